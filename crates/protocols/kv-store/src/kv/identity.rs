@@ -102,7 +102,7 @@ impl Kv {
             is_member: !outlook.joining,
             has_members: outlook.members > 0 || self.replicas.len() > 0,
             has_reply: self.replicas.len() > 0,
-            has_all_replies: self.replicas.knows_all_members(),
+            has_all_replies: self.knows_all_databases(),
             has_failed_members: outlook.failed_members,
             merged: self.discovery.merged(),
             ..Evidence::default()
@@ -126,6 +126,12 @@ impl Kv {
         }
     }
 
+    /// Returns `true` if the local database has been compared with those of all live members. A
+    /// purged one cannot be until a member has reported its generation.
+    fn knows_all_databases(&self) -> bool {
+        self.replicas.knows_all_members() && self.outdated_peers().next().is_none()
+    }
+
     /// Returns what keeps a readable database from counting as that of the cluster.
     pub(super) fn admission_obstacle(&self) -> Option<Awaiting> {
         if !self.state().is_readable()
@@ -135,7 +141,7 @@ impl Kv {
             None
         } else if self.conflicting_peers().next().is_some() {
             Some(Awaiting::Merge)
-        } else if self.replicas.knows_all_members() {
+        } else if self.knows_all_databases() {
             Some(Awaiting::FailedMembers)
         } else {
             Some(Awaiting::Members)
