@@ -53,7 +53,11 @@ impl Kv {
                     self.publish(cx, self.me, Segment::ALL, key_version);
                 }
             } else {
-                newer.extend(table.last_write(key).filter(|local| local.stamp != version));
+                // After a restart, endpoint state can reuse the version of a tombstone.
+                let differs = |local: &LastWrite| {
+                    local.stamp != version || (local.value.is_none() && value.is_some())
+                };
+                newer.extend(table.last_write(key).filter(differs));
             }
         }
         self.flush(cx);
