@@ -234,12 +234,24 @@ impl Fleet<'_> {
     /// Crashes and restarts a node that changes its generation within `timeout`.
     fn crash_follower(&mut self, timeout: Duration) -> Step {
         let Some(node) = self.await_follower(timeout)? else { return Ok(()) };
+        if self.is_alone_with_unsaved_write(node) {
+            return Ok(());
+        }
         if self.run.hosts.kv(node).is_following() {
             self.run.log(|| format!("n{node} crashes during a purge"));
         }
         let stop = self.run.choose(&[Stop::Kill, Stop::PowerCut]);
         self.restart(node, stop);
         self.await_ready(&[node]).map(drop)
+    }
+
+    /// Returns whether a crash would destroy the only copy of the last write, before its
+    /// acknowledgement.
+    fn is_alone_with_unsaved_write(&mut self, node: u32) -> bool {
+        let Some(&write @ Write::Numbered(_)) = self.run.truth.writes.last() else { return false };
+        self.run.truth.contacts(node).next().is_none()
+            && write.is_in(self.run.hosts.kv(node).table())
+            && !write.is_in(self.run.hosts.stored_replica(node).table())
     }
 
     /// Purges while some replica has a wrong clock, and writes there before and afterwards.
