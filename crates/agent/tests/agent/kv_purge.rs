@@ -110,6 +110,18 @@ fn a_malformed_request_starts_no_purge() {
 }
 
 #[test]
+fn a_sole_agent_that_cannot_reach_its_seed_needs_force() {
+    let machine = Machine::new();
+    let (a, seed) = machine.start("a", &[]);
+    let _b = machine.start("b", &["--join", &seed]);
+    assert_exit(&machine.run("wait --agent b"), 0);
+    a.terminate();
+    let refusal = || text(&machine.run("kv purge --yes --agent b").stderr);
+    poll("the refusal", refusal, |refusal| refusal.contains("cannot reach a seed"));
+    assert_exit(&machine.run("kv purge --yes --force --agent b"), 0);
+}
+
+#[test]
 fn a_lost_member_must_be_removed_or_overridden() {
     let machine = Machine::new();
     let (_a, seed) = machine.start("a", &[]);

@@ -126,6 +126,8 @@ pub enum PurgeError {
     Unanswered(Vec<PeerId>),
     /// These replicas are not synced with this node, or cannot write to their disks.
     Differing(Vec<PeerId>),
+    /// This node is alone, and cannot reach a seed at which its cluster may be running.
+    UnreachedSeed,
 }
 
 impl PurgeError {
@@ -151,7 +153,11 @@ impl fmt::Display for PurgeError {
                 "this node's key-value store is not synced, or the node is leaving: retry, or use \
                  another node"
             }
-            PurgeError::Disk => "writing to disk failed: check whether the disk is full",
+            PurgeError::Disk => "writing to disk failed: check whether the disk is full or broken",
+            PurgeError::UnreachedSeed => {
+                "this node is alone and cannot reach a seed, so its cluster may be running \
+                 elsewhere: restore the connection, or force the purge"
+            }
             PurgeError::LostMembers(_) => {
                 "a member is lost, and may have writes that no other has: bring it back, remove \
                  it from the cluster, or force the purge"

@@ -43,7 +43,7 @@ pub(super) async fn run(
     };
     let body = tokio::select! {
         body = wait(agent, started) => body.map_err(|failure| {
-            let hint = "a purge that has passed its checks continues, even after a restart: run \
+            let hint = "a purge that has reached the disk continues, even after a restart: run \
                         the command again to see whether anything is left";
             with_hint(failure, hint)
         })?,
@@ -91,7 +91,8 @@ async fn wait(agent: Option<&str>, mut body: Value) -> Result<Value, Failure> {
     // A single connection cannot reach a restarted agent, whose ids begin again.
     let mut connection = find::agent(agent).await?.into_connection().await?;
     let spinner = output::spinner();
-    let mut next_report = Instant::now() + FIRST_REPORT;
+    let started = Instant::now();
+    let mut next_report = started + FIRST_REPORT;
     loop {
         let purge: Purge = decode(&body)?;
         if purge.id != id {
@@ -101,10 +102,14 @@ async fn wait(agent: Option<&str>, mut body: Value) -> Result<Value, Failure> {
         if purge.is_finished() {
             return Ok(body);
         }
-        spinner.set_message(activity(&purge));
+        let mut message = activity(&purge);
+        if started.elapsed() >= REPORT_INTERVAL {
+            message += "; `bruit health` on each replica shows what delays it";
+        }
+        spinner.set_message(message.clone());
         spinner.tick();
         if spinner.is_hidden() && Instant::now() >= next_report {
-            eprintln!("bruit: {}", activity(&purge));
+            eprintln!("bruit: {message}");
             next_report = Instant::now() + REPORT_INTERVAL;
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -2,7 +2,7 @@
 
 use super::Composite;
 use bruit_kv::{PurgeError, PurgeOptions};
-use bruit_proto::{Context, Protocol};
+use bruit_proto::{Context, Peers, Protocol};
 use bruit_swim::{Member, Status};
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
@@ -10,8 +10,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// enabled.
     ///
     /// # Errors
-    /// Fails if members are [lost](Composite::lost_members) and the purge is not forced, if the
-    /// node does not know yet which members are replicas, or if the store refuses.
+    /// Fails if members are [lost](Composite::lost_members) or the node is cut off from its seeds,
+    /// unless the purge is forced. Also fails if the node does not know yet which members are
+    /// replicas, or if the store refuses.
     pub fn purge_kv(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -54,6 +55,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             && (lifecycle.is_joining(swim) || (!options.force && lifecycle.awaits_missing_list()))
         {
             return Err(PurgeError::NotSynced);
+        }
+        let has_unreached_seed = self.lifecycle.get().is_some_and(|lifecycle| {
+            !lifecycle.has_reached_seeds() || lifecycle.has_unknown_seed()
+        });
+        if !options.force && swim.is_empty() && has_unreached_seed {
+            return Err(PurgeError::UnreachedSeed);
         }
         // A member whose announcements have not arrived may be a replica of an earlier release.
         let unknown: Vec<_> = self

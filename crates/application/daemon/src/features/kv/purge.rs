@@ -25,6 +25,12 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
             "a missing member may have writes that no other has; start {names}, or use `bruit \
              force-leave` for a member that will not return; --force skips this check"
         ),
+        PurgeRefusal::UnreachedSeed => {
+            "this agent is alone and cannot reach a seed; if its cluster runs elsewhere, a purge \
+             here would make it drop the old keys that this agent lacks; restore the connection, \
+             or use --force if this is the last replica"
+                .into()
+        }
         PurgeRefusal::TooOld(_) => {
             format!("an older release cannot follow a purge; upgrade {names}")
         }
