@@ -231,7 +231,8 @@ fn a_member_that_exits_at_once_saves_what_it_has_dropped() {
     assert_stderr(&purge, 0, &["knows of no other replica"]);
     let b = cluster.start("b", 8, &[]);
     cluster.until_status("b", |status| status["horizon_ms"].is_u64());
-    b.terminate();
+    assert_stderr(&cluster.machine.run("leave --agent b"), 0, &["kv-lost.jsonl"]);
+    b.wait();
     assert_eq!(cluster.machine.read("b/kv-lost.jsonl").trim_end(), job(0));
 }
 

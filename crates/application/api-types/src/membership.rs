@@ -174,7 +174,7 @@ pub struct Left {
     #[cfg_attr(test, schemars(schema_with = "crate::openapi::always_true"))]
     pub left: bool,
     /// Present if no member has acknowledged the leave, so that they may list the agent as dead
-    /// instead.
+    /// instead, or if the agent leaves discarded writes behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }

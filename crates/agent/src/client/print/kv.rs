@@ -114,6 +114,12 @@ pub(in crate::client) fn merged(Merged { with, unmergeable, purged }: &Merged) {
     } else {
         println!("merged with the database of {}", names(with));
     }
+    if with.len() > 1 {
+        println!(
+            "if they have several databases, this merges one: repeat the command while `bruit kv \
+             status` lists conflicting members"
+        );
+    }
 }
 
 /// Formats a watch event as one line.

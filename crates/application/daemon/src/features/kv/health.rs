@@ -81,10 +81,7 @@ impl KvHealth {
                 space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
             }),
             apart: if verdicts.united { None } else { separated_members(full) },
-            unsaved_losses: kv
-                .lost()
-                .next()
-                .map(|first| Unsaved { count: kv.lost().len(), cause: first.cause }),
+            unsaved_losses: Unsaved::of(kv),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
                 let effect = "the keys written there win over concurrent writes until that time; \

@@ -13,7 +13,7 @@ use bruit::stacks::Full;
 use bruit_api::kv::Change;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
@@ -28,9 +28,15 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// The lost writes that are still in the replica.
 pub(super) struct Unsaved {
-    pub(super) count: usize,
+    count: usize,
     /// The cause of the first one.
-    pub(super) cause: LossCause,
+    cause: LossCause,
+}
+
+impl Unsaved {
+    pub(super) fn of(kv: &bruit::stacks::kv::Kv) -> Option<Unsaved> {
+        kv.lost().next().map(|first| Unsaved { count: kv.lost().len(), cause: first.cause })
+    }
 }
 
 /// The state of the file.
@@ -41,6 +47,8 @@ pub(crate) struct LostFile {
     save_now: Notify,
     /// Signals that all lost writes have been saved, or that saving has failed.
     paused: Notify,
+    /// What the operator must know about lost writes once the agent has exited.
+    exit_warning: OnceLock<String>,
 }
 
 #[derive(Clone, Default)]
@@ -177,20 +185,27 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
 /// Saves the remaining lost writes of an agent that exits, and reminds the operator of the file.
 pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
     let lost_file = &agent.state::<Replica>().lost_file;
-    let is_pending = |full: &Full| full.kv().is_some_and(|kv| kv.lost().next().is_some());
-    while agent.node.handle().inspect(is_pending).await? {
+    let read = |full: &Full| full.kv().and_then(Unsaved::of);
+    let mut unsaved = agent.node.handle().inspect(read).await?;
+    while unsaved.is_some() {
         let paused = lost_file.paused.notified();
         lost_file.save_now.notify_one();
         paused.await;
-        if let Some(error) = lost_file.get().error {
-            warn!(target: LOG, file = %path(agent).display(), error, "cannot save discarded writes");
+        unsaved = agent.node.handle().inspect(read).await?;
+        if lost_file.get().error.is_some() {
             break;
         }
     }
-    if let Some(problem) = problem(agent, None).await {
+    if let Some(problem) = problem(agent, unsaved).await {
         warn!(target: LOG, "{problem}");
+        _ = lost_file.exit_warning.set(problem);
     }
     Ok(())
+}
+
+/// Describes the lost writes that an agent has left behind at its exit.
+pub(crate) fn exit_warning(agent: &Agent) -> Option<String> {
+    agent.state::<Replica>().lost_file.exit_warning.get().cloned()
 }
 
 /// Returns some of the lost writes, or `None` if the store is disabled.

@@ -9,6 +9,7 @@ mod settings;
 mod space;
 
 pub(super) use health::handover_obstacles;
+pub(super) use lost::exit_warning;
 pub(super) use routes::large;
 pub(super) use space::write_problem;
 

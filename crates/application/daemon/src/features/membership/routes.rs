@@ -139,7 +139,10 @@ async fn leave(
     }
     let mut phase = agent.phase.subscribe();
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
-    let warning = agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.into());
+    let unconfirmed =
+        agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.to_owned());
+    let warnings = unconfirmed.into_iter().chain(crate::features::kv::exit_warning(&agent));
+    let warning = warnings.reduce(|all, next| all + ". " + &next);
     Ok(Json(Left { left: true, warning }))
 }
 
