@@ -39,6 +39,9 @@ const MAX_PACKETS_PER_TURN: usize = 64;
 /// A turn handles connection events until they have carried this many bytes, or a full queue of
 /// them. With one event per turn, a seed that is busy with datagrams would starve its joiners.
 const MAX_STREAM_BYTES_PER_TURN: usize = 4 << 10;
+/// The task yields after a turn of this length. By its end the next input is often ready, as in the
+/// steps of a purge, so the runtime would otherwise not get to poll for I/O.
+const LONG_TURN: Duration = Duration::from_millis(1);
 /// The number of input sources: the unicast socket, commands, connection events, the disk, the
 /// multicast socket, the listener.
 const SOURCES: u8 = 6;
@@ -179,7 +182,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             if more {
                 tokio::task::yield_now().await;
             }
-            more = match poll_fn(|cx| self.poll_wake(cx)).await {
+            let wake = poll_fn(|cx| self.poll_wake(cx)).await;
+            let started = Instant::now();
+            more = match wake {
                 // Read multicast first, so that gossip copies of the same events are recognised as
                 // duplicates.
                 Wake::Packets => {
@@ -213,6 +218,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             if self.node.deadline().is_some_and(|(at, _)| at <= now.mono) {
                 self.node.tick(now);
             }
+            more |= started.elapsed() >= LONG_TURN;
         }
     }
 
