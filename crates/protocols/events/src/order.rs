@@ -234,10 +234,11 @@ impl Order {
             let has_no_gap = match self.serials_since_last(stamp) {
                 Some(1) => has_lower_times || (is_under_load && catch_up.is_none()),
                 Some(_) => false,
-                // The first events of a process in a backlog have often left all windows.
+                // The first events of a process in a backlog have often left all windows. Those
+                // before a young event may still be on their way.
                 None => {
-                    has_lower_times
-                        && (catch_up.is_some() || self.serials_since_start(stamp) <= Some(1))
+                    let is_old = queue.events[stamp].stored.arrival.age >= MAX_ORDER_WAIT;
+                    has_lower_times && (is_old || self.serials_since_start(stamp) <= Some(1))
                 }
             };
             if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to)
