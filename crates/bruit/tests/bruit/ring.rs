@@ -320,3 +320,37 @@ fn simulated_nodes_keep_their_role_across_restarts() {
             .unwrap();
     }
 }
+
+#[test]
+#[cfg(feature = "kv")]
+fn a_new_node_takes_no_slots_until_its_store_has_the_held_members() {
+    use crate::network::{SECOND, start_all};
+    use tokio::time::sleep;
+
+    fn holding(builder: Builder) -> Builder {
+        let ring = Config { on_crash: OnCrash::Hold, ..Config::default() };
+        builder.kv(bruit::kv::Config::default()).ring(ring)
+    }
+
+    bruit::testkit::simulate(1, async |network| {
+        let [a, b] = start_all(&network, holding).await;
+        for node in [&a, &b] {
+            node.ring().set_status(RingStatus::Ready).await.unwrap();
+        }
+        wait_for_ring(&[&a, &b], has_owners(&["a", "b"])).await;
+        a.kv().put("large", vec![7; 10_000]).await.unwrap();
+        sleep(20 * SECOND).await;
+        b.leave().await.unwrap();
+
+        let host = network.host("c");
+        network.set_path_mtu("c", 1_400);
+        let builder = holding(Node::bind("0.0.0.0:7946").name("c").seeds(["a"]));
+        let c = host.run(builder.start()).await.unwrap();
+        c.ring().set_status(RingStatus::Ready).await.unwrap();
+        sleep(30 * SECOND).await;
+        assert!(has_owners(&["a", "b"])(&a.ring().snapshot().unwrap()));
+        network.heal();
+        sleep(60 * SECOND).await;
+        wait_for_ring(&[&a, &c], has_owners(&["a", "b", "c"])).await;
+    });
+}

@@ -87,7 +87,7 @@ pub enum Discovery {
     Alone,
     /// The node has not found its cluster.
     Joining,
-    /// The node has live peers, and awaits the endpoint state of some.
+    /// The node awaits the endpoint state of some live peers, or the list of held members.
     Partial,
     /// The node has live peers, and awaits the endpoint state of none.
     Complete,

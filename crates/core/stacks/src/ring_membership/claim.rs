@@ -55,6 +55,11 @@ impl Full {
             .collect()
     }
 
+    /// Returns whether the ring depends on claims that the key-value store has yet to supply.
+    pub(super) fn awaits_claims(&self, config: &Config) -> bool {
+        config.on_crash == OnCrash::Hold && self.kv().is_some_and(|kv| !kv.is_ready())
+    }
+
     /// Writes or releases this node's claim to match `status`. A joining node keeps the claim of
     /// its previous process.
     pub(super) fn update_claim(

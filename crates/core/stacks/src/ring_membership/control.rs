@@ -63,7 +63,7 @@ impl RingHook {
             full.control_mut().on_departure();
         }
         if !full.control_mut().is_discovered() {
-            let discovery = full.discovery();
+            let discovery = full.discovery(&self.config);
             full.control_mut().observe(cx.now, discovery);
         }
         let mut is_accepted = true;
@@ -170,7 +170,7 @@ impl Full {
             .filter(move |peer| *peer != me)
     }
 
-    fn discovery(&self) -> Discovery {
+    fn discovery(&self, config: &Config) -> Discovery {
         let lifecycle = self.lifecycle();
         let is_alone = self.swim().is_empty();
         // A node that restarts without its members and has no seed to wait for owns its slots, as
@@ -182,6 +182,9 @@ impl Full {
         };
         if !has_cluster {
             return Discovery::Joining;
+        }
+        if self.awaits_claims(config) {
+            return Discovery::Partial;
         }
         if is_alone {
             return Discovery::Alone;
