@@ -94,6 +94,29 @@ fn member_that_fails_during_the_checks_is_named() {
     });
 }
 
+#[test]
+fn purger_that_no_replica_can_follow_reports_a_stall() {
+    simulate(1, async |network| {
+        let nodes: [Node; 3] = start_all(&network, durable).await;
+        fill(&nodes[0]).await;
+        nodes[0].kv().put("kept", vec![7; 10_000]).await.unwrap();
+        delete(&nodes[0]).await;
+        sleep(2 * SECOND).await;
+        network.set_path_mtu("a", 1_400);
+        nodes[0].kv().start_purge(options()).await.unwrap();
+        sleep(70 * SECOND).await;
+        for node in &nodes {
+            assert_eq!(node.stalled_repairs().await.unwrap().len(), 1, "{}", node.name());
+        }
+        network.heal();
+        sleep(60 * SECOND).await;
+        assert_purged(&nodes, &["kept"]).await;
+        for node in &nodes {
+            assert!(node.stalled_repairs().await.unwrap().is_empty(), "{}", node.name());
+        }
+    });
+}
+
 /// Calls `run` with growing delays, until it reports that the work had ended before the fault. A
 /// simulated write takes 2 ms, so each write of the first 60 ms is interrupted.
 fn for_each_delay(run: impl AsyncFn(Network, Duration) -> bool) {
@@ -245,4 +268,29 @@ async fn purge_raises_the_format_and_shrinks_an_idle_log() {
     start().await.unwrap().stop().await;
     assert!(log().starts_with(b"bruit 2\n"), "a repair keeps the format");
     std::fs::remove_dir_all(&dir).unwrap();
+}
+
+#[tokio::test]
+async fn runtime_polls_for_io_between_the_steps_of_a_purge() {
+    let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
+    assert!(node.kv().ready(120 * SECOND).await.unwrap());
+    for batch in 0..300 {
+        let mut put = Write::new();
+        let mut delete = Write::new();
+        for key in deleted_keys().map(|key| format!("{batch}/{key}")) {
+            put = put.put(&key, "old");
+            delete = delete.delete(&key);
+        }
+        node.kv().write(put).await.unwrap();
+        node.kv().write(delete).await.unwrap();
+    }
+    sleep(10 * MS).await;
+    node.kv().start_purge(options()).await.unwrap();
+    let mut counts = std::collections::BTreeSet::new();
+    while !node.kv().purge_progress().await.unwrap().unwrap().status.is_finished() {
+        // A task that yields resumes only after the runtime has polled for I/O.
+        tokio::task::yield_now().await;
+        counts.insert(node.kv().tombstones().await.unwrap().count);
+    }
+    assert!(counts.len() >= 5, "the 30 steps have left only these counts: {counts:?}");
 }

@@ -41,6 +41,8 @@ pub(crate) struct GenerationProgress {
     pub(crate) is_settled: bool,
     /// Whether the replica is readable. The origin denies that while its database is withheld.
     pub(crate) is_readable: bool,
+    /// Whether its copy of a later generation is stalled.
+    pub(crate) is_stalled: bool,
 }
 
 /// The answer to a survey.
@@ -79,6 +81,7 @@ impl Extension {
                 progress.generation.encode(&mut out);
                 out.push(progress.is_settled.into());
                 out.push(progress.is_readable.into());
+                out.push(progress.is_stalled.into());
             }
             Extension::Donation(source) => {
                 out.push(DONATION);
@@ -114,6 +117,7 @@ impl Extension {
                     generation: Generation::decode(input)?,
                     is_settled: take_bool(input)?,
                     is_readable: take_bool(input)?,
+                    is_stalled: take_bool(input)?,
                 },
             },
             DONATION => Extension::Donation(Source::decode(input)?),

@@ -92,6 +92,19 @@ impl Kv {
             })
     }
 
+    /// Returns one of the readable peers, if all of them have yet to follow this node's generation.
+    /// Until one has, this node cannot repair its own copy. Prefers a peer that is stalled.
+    pub(super) fn awaited_follower(&self) -> Option<PeerId> {
+        if !self.generation().is_purged() || !self.is_settled() {
+            return None;
+        }
+        let peers = self.generations.iter().filter(|(peer, _)| self.replicas.is_readable(**peer));
+        if peers.clone().any(|(peer, _)| self.shares_generation(*peer)) || self.is_behind() {
+            return None;
+        }
+        peers.max_by_key(|(_, known)| known.progress.is_stalled).map(|(peer, _)| *peer)
+    }
+
     /// Returns the last handshake of `peer`, if its database or the local one has been purged.
     fn purged_with(&self, peer: PeerId) -> Option<&PeerGeneration> {
         let known = self.generations.get(&peer)?;
@@ -107,6 +120,7 @@ impl Kv {
             generation: self.generation().clone(),
             is_settled: self.is_settled(),
             is_readable: self.state().is_readable(),
+            is_stalled: self.progress.is_copy_stalled(),
         };
         Extension::Handshake { origin, is_request, progress }.into_message()
     }

@@ -24,7 +24,7 @@ enum Subject {
     Checksum(PeerId),
     /// A peer has a later version of a key than the one with the fingerprint `held`.
     Entry { key_hash: u64, held: u64 },
-    /// A peer has a later generation. Nothing is compared until its copy has arrived.
+    /// The peers are in another generation. Nothing is compared until the later one is copied.
     Generation,
 }
 
@@ -43,12 +43,26 @@ pub(super) struct Progress {
     /// How far a large value has got since one was last complete. A transfer that always breaks at
     /// the same point makes no progress.
     furthest_piece: usize,
+    /// Whether the copy of a later generation was stalled at the last review.
+    is_copy_stalled: bool,
+}
+
+impl Progress {
+    pub(super) fn is_copy_stalled(&self) -> bool {
+        self.is_copy_stalled
+    }
 }
 
 impl Kv {
     /// Returns the differences from other replicas that repair is failing to close.
     pub fn stall(&self, now: Time) -> Option<Stall> {
-        let mut stall = self.progress.stalls.stall(now)?;
+        let stalls = &self.progress.stalls;
+        // Only a follower can tell whether its copy is stalled, or merely long.
+        let is_copy_failing = self.follower.is_copying()
+            || stalls.has_failure()
+            || self.generations.values().any(|known| known.progress.is_stalled);
+        let mut stall =
+            stalls.stall_among(now, |subject| subject != Subject::Generation || is_copy_failing)?;
         if self.is_over_capacity() {
             stall.cause = Some(StallCause::Full);
         }
@@ -134,6 +148,7 @@ impl Kv {
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
         let is_copying = self.follower.is_copying();
+        let counterpart = if is_copying { self.repair.donor() } else { self.awaited_follower() };
         let table = self.repair.ledger();
         let stalls = &mut self.progress.stalls;
         if mutant("stall outlasts its repair")
@@ -144,12 +159,13 @@ impl Kv {
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
         stalls.retain(|subject| match subject {
             Subject::Checksum(_) => true,
-            Subject::Generation => is_copying,
+            Subject::Generation => is_copying || counterpart.is_some(),
             Subject::Entry { key_hash, .. } => subject == Subject::entry(table, key_hash),
         });
-        if is_copying && let Some(donor) = self.repair.donor() {
-            stalls.combine(cx.now, donor, Subject::Generation);
+        if let Some(peer) = counterpart {
+            stalls.combine(cx.now, peer, Subject::Generation);
         }
+        self.progress.is_copy_stalled = is_copying && stalls.stall(cx.now).is_some();
         let Some(recheck) = stalls.recheck(cx.now, RECHECK_INTERVAL) else { return };
         match recheck.subject {
             // The follower repeats its transfer by itself.

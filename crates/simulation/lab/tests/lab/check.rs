@@ -19,7 +19,7 @@ fn cases_are_deterministic() {
 /// Each of these seeds once exposed a bug.
 #[test]
 fn regression_cases_pass() {
-    for seed in [535, 802068] {
+    for seed in [535, 802068, 954898] {
         let violation = verify(&swarm::generate(seed)).violation;
         assert_eq!(violation, None, "bruit lab check --seed {seed} --seeds 1");
     }
