@@ -10,6 +10,7 @@ use crate::settings::Shape::Number;
 use crate::settings::value::number;
 use crate::settings::{Fault, Setting, Settings, Values, fault};
 use bruit::lifecycle::Wait;
+use bruit::ring::OnCrash;
 use bruit::stacks::lifecycle::Unready;
 use bruit::{Membership, Stopped};
 use bruit_api::health::HealthCheck;
@@ -54,11 +55,14 @@ async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let report = Report::read(agent).await?;
     let verdicts = report.verdicts;
     let problem = report.problem(agent).await?;
+    let awaits_held_members = report.unready.contains(&Unready::Store)
+        && agent.loaded().settings.get::<RingSettings>().on_crash == OnCrash::Hold;
     let waits_for = |reason, subject: &str| {
         let cause = match (&problem, !verdicts.joined) {
             _ if report.status.phase.is_departing() => "the agent is leaving",
             (Some(_), true) => "see the check `joined`",
             (Some(_), false) => "see the check `connected`",
+            (None, _) if reason == Unready::Ring && awaits_held_members => "see the check `whole`",
             (None, _) => {
                 "the state of some members has not arrived; this ends within seconds unless the \
                  check `reachable` fails"
