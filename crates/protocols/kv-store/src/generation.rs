@@ -3,6 +3,7 @@
 //! In a generation, a key without an entry counts as deleted at the *horizon*. That one timestamp
 //! stands for all the tombstones that have been purged.
 
+use crate::origin::Origin;
 use bruit_kit::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
 
@@ -12,6 +13,9 @@ pub const PURGE_WRITER: PeerId = PeerId(u64::MAX);
 /// The number of ancestors that a handshake has room for. An earlier one is treated as a fork,
 /// which has the same result, because a descendant has no old key that its ancestor lacks.
 const MAX_ANCESTORS: usize = 16;
+/// The number of merged parts that it has room for. A replica of any other part drops and saves its
+/// unreplicated old values, as if it had missed a purge.
+const MAX_PARTS: usize = 16;
 
 /// The state of a database between two purges. The default is that before the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +24,34 @@ pub struct Generation {
     horizon: Hlc,
     /// The ids of the latest generations that this one derives from, newest first.
     ancestors: Vec<u64>,
+    /// The [ids](Part::ids) of the parts that have been merged since the last purge, newest first.
+    parts: Vec<u64>,
+}
+
+/// One side of a merge.
+#[derive(Clone, Copy)]
+pub(crate) struct Part<'a> {
+    pub(crate) origin: &'a Origin,
+    pub(crate) generation: &'a Generation,
+}
+
+impl Part<'_> {
+    /// Returns the id of the generation or, before the first purge, those of all the databases
+    /// that the data comes from.
+    fn ids(self) -> Vec<u64> {
+        if self.generation.is_purged() {
+            vec![self.generation.id]
+        } else {
+            [&[self.origin.id][..], &self.origin.merged].concat()
+        }
+    }
+}
+
+/// Alternates between two lists, with the same result for either order.
+fn interleave(lists: [Vec<u64>; 2], limit: usize) -> Vec<u64> {
+    let mut ids: Vec<_> = lists.into_iter().flat_map(|ids| ids.into_iter().enumerate()).collect();
+    ids.sort_unstable();
+    ids.into_iter().map(|(_, id)| id).take(limit).collect()
 }
 
 impl Generation {
@@ -59,20 +91,27 @@ impl Generation {
             id: random.max(1),
             horizon: newest.max(Hlc(self.horizon.0.saturating_add(1))),
             ancestors: self.lineage().take(MAX_ANCESTORS).collect(),
+            parts: Vec::new(),
         }
     }
 
     /// Returns the first generation of the `database` that results from merging two others. It is
     /// the same on whichever node the operator starts the merge.
-    pub(crate) fn union(&self, other: &Generation, database: u64) -> Generation {
-        let mut ancestors: Vec<_> =
-            self.lineage().enumerate().chain(other.lineage().enumerate()).collect();
-        ancestors.sort_unstable();
+    pub(crate) fn union(parts: [Part<'_>; 2], database: u64) -> Generation {
+        let [a, b] = parts.map(|part| part.generation);
+        let part_ids = parts.map(|part| [part.ids(), part.generation.parts.clone()].concat());
         Generation {
-            id: mix(self.id ^ other.id ^ database).max(1),
-            horizon: Hlc(self.horizon.max(other.horizon).0.saturating_add(1)),
-            ancestors: ancestors.into_iter().map(|(_, id)| id).take(MAX_ANCESTORS).collect(),
+            id: mix(a.id ^ b.id ^ database).max(1),
+            horizon: Hlc(a.horizon.max(b.horizon).0.saturating_add(1)),
+            ancestors: interleave([a.lineage().collect(), b.lineage().collect()], MAX_ANCESTORS),
+            parts: interleave(part_ids, MAX_PARTS),
         }
+    }
+
+    /// Returns `true` if this generation results from `part` by merges alone. A merge removes no
+    /// tombstone, so a replica of that part can keep all its entries.
+    pub(crate) fn is_merged_from(&self, part: Part<'_>) -> bool {
+        part.ids().iter().all(|id| self.parts.contains(id))
     }
 
     fn lineage(&self) -> impl Iterator<Item = u64> {
@@ -84,26 +123,37 @@ impl Wire for Generation {
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.id.to_be_bytes());
         out.extend_from_slice(&self.horizon.0.to_be_bytes());
-        out.push(self.ancestors.len() as u8);
-        for id in &self.ancestors {
-            out.extend_from_slice(&id.to_be_bytes());
+        for ids in [&self.ancestors, &self.parts] {
+            out.push(ids.len() as u8);
+            for id in ids {
+                out.extend_from_slice(&id.to_be_bytes());
+            }
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Generation, Malformed> {
         let id = input.u64()?;
         let horizon = Hlc(input.u64()?);
-        let count = usize::from(input.u8()?);
-        if count > MAX_ANCESTORS || (id == 0 && (horizon.0 != 0 || count != 0)) {
+        let ancestors = decode_ids(input, MAX_ANCESTORS)?;
+        let parts = decode_ids(input, MAX_PARTS)?;
+        let generation = Generation { id, horizon, ancestors, parts };
+        if !generation.is_purged() && generation != Generation::default() {
             return Err(Malformed("invalid generation"));
         }
-        let ancestors = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
-        Ok(Generation { id, horizon, ancestors })
+        Ok(generation)
     }
 
     fn size(&self) -> usize {
-        17 + 8 * self.ancestors.len()
+        18 + 8 * (self.ancestors.len() + self.parts.len())
     }
+}
+
+fn decode_ids(input: &mut Reader<'_>, limit: usize) -> Result<Vec<u64>, Malformed> {
+    let count = usize::from(input.u8()?);
+    if count > limit {
+        return Err(Malformed("too many ids in a generation"));
+    }
+    (0..count).map(|_| input.u64()).collect()
 }
 
 /// Identifies one generation of one database.

@@ -14,7 +14,7 @@ use super::generations::{Join, PeerGeneration};
 use super::{Cx, Kv, TICK};
 use crate::compare::Repair;
 use crate::extension::Extension;
-use crate::generation::{Generation, Source};
+use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::sync::Input;
@@ -161,13 +161,17 @@ impl Kv {
         });
         let Some(offer) = best.cloned() else { return };
         let mut target = offer.progress.generation.clone();
-        let mut keeps_all = offer.source() == self.source() && !self.table().is_partial();
-        let mut origin = self.own_origin(cx.now);
+        let own_origin = self.own_origin(cx.now);
+        let mine = Part { origin: &own_origin, generation: self.generation() };
+        let has_all_purges = offer.source() == self.source() || target.is_merged_from(mine);
+        let mut keeps_all = has_all_purges && !self.table().is_partial();
+        let mut origin = own_origin.clone();
         match offer.join {
             Some(Join::Adopt) => origin.adopt(&offer.origin),
             Some(Join::Unite) => {
                 origin = origin.union(&offer.origin);
-                target = target.union(self.generation(), origin.id);
+                let theirs = Part { origin: &offer.origin, generation: &offer.progress.generation };
+                target = Generation::union([mine, theirs], origin.id);
                 keeps_all = true;
             }
             None => {}

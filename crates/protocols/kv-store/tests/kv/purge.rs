@@ -302,6 +302,28 @@ fn a_merge_keeps_the_old_keys_and_the_purges_of_both_databases() {
     }
 }
 
+#[test]
+fn a_replica_that_missed_a_merge_drops_its_keys_only_after_a_later_purge() {
+    let left = purged(&database(&["a", "b"], 1), "a", 6);
+    let second = database(&["x", "y"], 2);
+    for right in [changed(&second, &[del("x")], 3), purged(&second, "x", 3)] {
+        let absent = changed(&right, &[put("unreplicated", "old")], 5);
+        let [a, b] = admitted(&left, 1);
+        let [c, d] = admitted(&right, 3);
+        let mut cluster = boot(&[&a, &b, &c, &d], 9);
+        cluster.h.run(MINUTE);
+        cluster.h.turn(1, |kv, cx| kv.merge(cx));
+        assert_settles_with(&mut cluster, 4, &["b", "y"]);
+        let merged = cluster.h.disk(1);
+
+        let mut cluster = boot(&[merged, &absent, &second], 10);
+        assert_settles_with(&mut cluster, 3, &["b", "unreplicated", "y"]);
+        let mut cluster = boot(&[&purged(merged, "y", 10), &absent], 12);
+        assert_settles_with(&mut cluster, 2, &["b"]);
+        assert_eq!(lost(&cluster, 2), ["unreplicated", "y"]);
+    }
+}
+
 /// Returns the disks of the sites `first` and `first + 1` in a cluster with this database.
 fn admitted(disk: &Disk, first: u32) -> [Disk; 2] {
     let mut cluster = boot(&[disk; 4], 8);
