@@ -92,17 +92,14 @@ impl Kv {
             })
     }
 
-    /// Returns one of the readable peers, if all of them have yet to follow this node's generation.
-    /// Until one has, this node cannot repair its own copy. Prefers a peer that is stalled.
-    pub(super) fn awaited_follower(&self) -> Option<PeerId> {
-        if !self.generation().is_purged() || !self.is_settled() {
-            return None;
-        }
-        let peers = self.generations.iter().filter(|(peer, _)| self.replicas.is_readable(**peer));
-        if peers.clone().any(|(peer, _)| self.shares_generation(*peer)) || self.is_behind() {
-            return None;
-        }
-        peers.max_by_key(|(_, known)| known.progress.is_stalled).map(|(peer, _)| *peer)
+    /// Returns the readable peers, if all of them have yet to follow this node's generation. Until
+    /// one has, this node cannot repair its own copy.
+    pub(super) fn awaited_followers(&self) -> Vec<PeerId> {
+        let is_alone_in_generation = self.generation().is_purged()
+            && self.is_settled()
+            && !self.replicas.readable().any(|peer| self.shares_generation(peer))
+            && !self.is_behind();
+        if is_alone_in_generation { self.replicas.readable().collect() } else { Vec::new() }
     }
 
     /// Returns the last handshake of `peer`, if its database or the local one has been purged.

@@ -148,7 +148,8 @@ impl Kv {
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
         let is_copying = self.follower.is_copying();
-        let counterpart = if is_copying { self.repair.donor() } else { self.awaited_follower() };
+        let counterparts =
+            if is_copying { Vec::from_iter(self.repair.donor()) } else { self.awaited_followers() };
         let table = self.repair.ledger();
         let stalls = &mut self.progress.stalls;
         if mutant("stall outlasts its repair")
@@ -159,10 +160,10 @@ impl Kv {
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
         stalls.retain(|subject| match subject {
             Subject::Checksum(_) => true,
-            Subject::Generation => is_copying || counterpart.is_some(),
+            Subject::Generation => is_copying || !counterparts.is_empty(),
             Subject::Entry { key_hash, .. } => subject == Subject::entry(table, key_hash),
         });
-        if let Some(peer) = counterpart {
+        for peer in counterparts {
             stalls.combine(cx.now, peer, Subject::Generation);
         }
         self.progress.is_copy_stalled = is_copying && stalls.stall(cx.now).is_some();

@@ -117,7 +117,8 @@ impl Kv {
     }
 
     pub(super) fn abort_stalled_transfer(&mut self, now: Time) {
-        if !self.repair.is_fetching() {
+        // A follower cannot donate in any case, so it keeps its position however slow the link is.
+        if !self.repair.is_fetching() || self.follower.is_copying() {
             self.transfer.active_at = now;
         } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT
         {
