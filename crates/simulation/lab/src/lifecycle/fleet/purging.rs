@@ -245,13 +245,22 @@ impl Fleet<'_> {
         self.await_ready(&[node]).map(drop)
     }
 
-    /// Returns whether a crash would destroy the only copy of the last write, before its
-    /// acknowledgement.
+    /// Returns whether a crash would destroy the only copy of a write before its acknowledgement.
     fn is_alone_with_unsaved_write(&mut self, node: u32) -> bool {
-        let Some(&write @ Write::Numbered(_)) = self.run.truth.writes.last() else { return false };
-        self.run.truth.contacts(node).next().is_none()
-            && write.is_in(self.run.hosts.kv(node).table())
-            && !write.is_in(self.run.hosts.stored_replica(node).table())
+        let stored = self.run.hosts.stored_replica(node);
+        let Run { hosts, truth, .. } = &*self.run;
+        truth.writes.iter().any(|&write| {
+            let has_write = |node| hosts.is_applied(write, hosts.kv(node).table());
+            let is_only_here = match write {
+                // It has just been sent, and may be on its way.
+                Write::Numbered(_) if truth.writes.last() == Some(&write) => {
+                    truth.contacts(node).next().is_none()
+                }
+                Write::Record { .. } => !truth.running().any(|it| it != node && has_write(it)),
+                _ => false,
+            };
+            is_only_here && has_write(node) && !hosts.is_applied(write, stored.table())
+        })
     }
 
     /// Purges while some replica has a wrong clock, and writes there before and afterwards.
