@@ -142,7 +142,8 @@ pub(crate) struct PurgeOptions {
         value_parser = humantime::parse_duration
     )]
     pub(crate) older_than: Duration,
-    /// Purge although members are lost: dead, and not removed with `bruit force-leave`.
+    /// Purge although dead members have not been removed with `bruit force-leave`, or although the
+    /// agent is alone and cannot reach a seed.
     #[arg(long)]
     pub(crate) force: bool,
     /// Confirm the purge, which cannot be undone.

@@ -271,7 +271,7 @@ fn independently_created_databases_are_merged_on_request() {
     assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(
         text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout),
-        "merged with the database of b\n"
+        "merging with the database of b\n"
     );
     wait_for_value(&machine, "a", "of/b", b"1");
     wait_for_value(&machine, "b", "of/a", b"1");

@@ -112,7 +112,7 @@ pub(in crate::client) fn merged(Merged { with, unmergeable, purged }: &Merged) {
             names(with)
         );
     } else {
-        println!("merged with the database of {}", names(with));
+        println!("merging with the database of {}", names(with));
     }
     if with.len() > 1 {
         println!(

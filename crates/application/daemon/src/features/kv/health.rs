@@ -125,7 +125,7 @@ fn outdated_members(full: &Full) -> Option<String> {
     names(full, full.kv()?.outdated_peers()).map(|names| {
         format!(
             "{names}: release too old for a purged database, so reads there are stale and writes \
-             there are not replicated; upgrade it"
+             there are not replicated; upgrade it, or check its link if it runs 0.4.0 or later"
         )
     })
 }
