@@ -389,6 +389,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
 
     /// Executes the node's pending outputs.
     fn execute_outputs(&mut self) {
+        // Without a disk, a batch completes at once. If time advanced here, each completion could
+        // start the next step of a long job, and the loop would last until that job ends.
+        let mut completed_at = None;
         while let Some(output) = self.node.poll() {
             match output {
                 Output::Packet { to, bytes } => {
@@ -419,7 +422,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 Output::Drop { stream } => drop(self.streams.remove(&stream)),
                 Output::Persist { receipt, batch } => {
                     if let Some(outcome) = self.disk.persist(receipt, batch) {
-                        let now = self.now();
+                        let now = *completed_at.get_or_insert_with(|| self.now());
                         self.node.stored(now, receipt, outcome);
                     }
                 }
