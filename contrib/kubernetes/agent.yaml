@@ -62,7 +62,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bruit
-          image: localhost/bruit:0.4.0
+          image: localhost/bruit:0.5.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
