@@ -123,6 +123,8 @@ function invalidate() {
   requestFrame();
 }
 
+// `bruit demo` serves this page below its own.
+byId("demo").hidden = !location.pathname.endsWith("/lab/");
 byId("presets").append(...presetLinks);
 window.addEventListener("popstate", () => openLocation([]));
 window.addEventListener("resize", invalidate);

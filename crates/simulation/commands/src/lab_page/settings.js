@@ -159,7 +159,7 @@ export const setups = (settings) => PANES.filter((pane) => pane === "setup" || s
 export function runUrl(settings, setup) {
   const all = { ...settings, until: settings.until || defaultUntil(settings) };
   const shared = SHARED.filter((name) => all[name] !== "").map((name) => [name, all[name]]);
-  return `/v1/lab/run?${new URLSearchParams([["setup", setup], ...shared])}`;
+  return `v1/lab/run?${new URLSearchParams([["setup", setup], ...shared])}`;
 }
 
 /** Returns the percentage in a crash such as `root@50%`, or an empty string for any other. @param {string} crash */
