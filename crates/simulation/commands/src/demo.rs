@@ -5,6 +5,7 @@ mod cluster;
 mod command;
 mod copies;
 mod faults;
+mod lab_host;
 mod neighbours;
 mod player;
 mod preparation;
@@ -12,6 +13,7 @@ mod scenes;
 mod server;
 mod stage;
 mod status_counts;
+mod story;
 mod table;
 mod text;
 
@@ -27,6 +29,7 @@ use serde_json::json;
 use stage::{CurrentScene, Stage};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
@@ -100,7 +103,7 @@ async fn serve_headless(
     format: Format,
 ) -> Result<ExitCode> {
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
-    let state = server::AppState::new(&stage.cluster, commands.0, Arc::default());
+    let state = server::AppState::new(&stage, commands.0, Arc::default());
     let (_server, at) = server::serve(at, state).await?;
     format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
     print(&first, format).await;
@@ -124,9 +127,10 @@ async fn serve_with_terminal(
     at: &str,
 ) -> Result<ExitCode> {
     let commands = mpsc::channel(MAX_PENDING_COMMANDS);
+    stage.has_viewer.store(true, Ordering::Relaxed);
     let observer = stage.cluster.observer.clone();
     let signals = Arc::new(StartSignals::default());
-    let state = server::AppState::new(&stage.cluster, commands.0.clone(), Arc::clone(&signals));
+    let state = server::AppState::new(&stage, commands.0.clone(), Arc::clone(&signals));
     let (_server, at) = server::serve(at, state).await?;
     let table = table::Table::new(table::Inputs {
         observer,

@@ -8,7 +8,7 @@ mod memory;
 mod overlay;
 mod paper;
 mod rounds;
-mod serve;
+pub(crate) mod serve;
 mod sweep;
 mod topology;
 

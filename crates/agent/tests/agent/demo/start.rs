@@ -60,6 +60,26 @@ fn on_a_terminal_a_page_that_reconnects_starts_the_scenes() {
     demo.wait_for_scene("join");
 }
 
+/// Plays `step` during the tour, and returns the scene that follows it.
+fn scene_after(demo: &Demo, step: &str) -> serde_json::Value {
+    let captions = demo.stream("").filter(|item| item["kind"] == "caption");
+    demo.execute("play", serde_json::json!({ "step": step }));
+    let steps = captions.map(|item| item["step"].clone());
+    steps.skip_while(|name| name != step).find(|name| name != step).expect("another scene")
+}
+
+#[test]
+fn on_a_terminal_pause_and_resume_wait_for_a_click() {
+    let (demo, _keyboard) = waiting_demo();
+    assert_eq!(scene_after(&demo, "restart"), "cut");
+    assert_eq!(scene_after(&demo, "pause"), "resume");
+}
+
+#[test]
+fn without_a_terminal_the_tour_includes_pause() {
+    assert_eq!(scene_after(&Demo::with_options(&["--nodes", "3"]), "restart"), "pause");
+}
+
 #[test]
 fn fault_before_the_scenes_is_injected_into_a_joined_cluster() {
     let (demo, _keyboard) = waiting_demo();

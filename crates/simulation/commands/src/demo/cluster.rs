@@ -15,6 +15,7 @@ use bruit_observer::{Observer, RunState, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::sleep;
 
@@ -64,6 +65,8 @@ pub(super) struct Cluster {
     pub(super) slots: Vec<Slot>,
     pub(super) observer: Observer,
     pub(super) membership: Membership,
+    /// The names of the nodes on each side of the partitions.
+    pub(super) sides: watch::Sender<Vec<Vec<String>>>,
     /// Whether the hash ring is enabled.
     ring: bool,
     core: CoreConfig,
@@ -96,6 +99,7 @@ impl Cluster {
             state,
             aggregate,
             partitions: Partitions::default(),
+            sides: watch::Sender::default(),
             loss: 0,
             is_joined: false,
         }
@@ -231,6 +235,11 @@ impl Cluster {
             .with_context(|| format!("unknown node {name}"))
     }
 
+    /// Returns the names of these slots.
+    pub(super) fn names(&self, slots: impl IntoIterator<Item = usize>) -> Vec<String> {
+        slots.into_iter().map(|i| self.slots[i].name.clone()).collect()
+    }
+
     /// Returns the node in slot `i`, if it is running.
     pub(super) fn node(&self, i: usize) -> Result<&Node> {
         self.slots[i].node()
@@ -315,6 +324,8 @@ impl Cluster {
     /// Applies the current partitions and packet loss to each node. A paused node is updated when
     /// it resumes.
     pub(super) async fn apply_faults(&self) {
+        let sides = self.partitions.sides(self.slots.len());
+        self.sides.send_replace(sides.into_iter().map(|side| self.names(side)).collect());
         for i in self.running() {
             self.show(i);
         }

@@ -24,6 +24,18 @@ impl Partitions {
         self.0.iter().any(|(island, _)| island.contains(&i) != island.contains(&j))
     }
 
+    /// Groups `n` nodes so that no partition divides a group.
+    pub(super) fn sides(&self, n: usize) -> Vec<Vec<usize>> {
+        let mut sides: Vec<Vec<usize>> = Vec::new();
+        for i in 0..n {
+            match sides.iter_mut().find(|side| !self.separates(side[0], i)) {
+                Some(side) => side.push(i),
+                None => sides.push(vec![i]),
+            }
+        }
+        sides
+    }
+
     /// Returns the blocked links of node `i`. Both ends of a link apply the block, so that open
     /// connections also break.
     pub(super) fn blocked_links(&self, i: usize, addresses: &[SocketAddr]) -> Partition {

@@ -29,6 +29,15 @@ impl Neighbours {
         Neighbours { links: all.iter().map(mutual).collect() }
     }
 
+    /// Records the current links, so that the page can highlight those that the scene adds.
+    pub(super) async fn remember(stage: &Stage) {
+        let mut links = Vec::new();
+        for (node, peers) in Neighbours::among(stage, &stage.views().await).links {
+            links.extend(peers.iter().map(|peer| [node, *peer].map(|id| stage.name_of(id))));
+        }
+        stage.illustrate(|story| story.old_links = Some(links));
+    }
+
     /// Waits until the overlay is connected.
     pub(super) async fn connect(stage: &mut Stage) -> Outcome {
         stage.until(|stage, views| Neighbours::among(stage, views).is_connected()).await

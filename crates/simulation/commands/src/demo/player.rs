@@ -8,12 +8,13 @@ use super::stage::{Outcome, Stage};
 use anyhow::Result;
 use bruit_api::demo::SceneResult;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 
-/// The pause after each scene, in which its caption and result can be read.
-const READING_TIME: Duration = Duration::from_secs(3);
+/// The pause after each scene while the demo has no viewer.
+const UNWATCHED_PAUSE: Duration = Duration::from_secs(3);
 
 /// The signs that a user is watching. Either one starts the tour.
 #[derive(Default)]
@@ -36,6 +37,8 @@ pub(super) struct Player<F> {
     on_result: F,
     /// Whether each scene is followed by the next one.
     is_touring: bool,
+    /// Whether the tour omits the scenes that [wait for a click](Scene::waits_for_click).
+    is_abridged: bool,
     /// The scene that needs no preparation, because its predecessor has succeeded and the cluster
     /// is unchanged since.
     ready_for: Option<usize>,
@@ -49,6 +52,7 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
             stage,
             on_result,
             is_touring: true,
+            is_abridged: false,
             ready_for: Some(1),
         }
     }
@@ -84,6 +88,7 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
         match tour {
             Tour::Immediate => self.play_from(1).await,
             Tour::After(signals) => {
+                self.is_abridged = true;
                 self.wait_for_user(&signals).await;
                 self.play_from(1).await;
             }
@@ -101,7 +106,8 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
             () = signals.page_opened.notified() => {
                 self.stage.set_waiting(false);
                 // The nodes would join before the page has loaded.
-                let _ = timeout(READING_TIME, signals.enter_pressed.notified()).await;
+                let reading_time = self.scenes[0].reading_time();
+                let _ = timeout(reading_time, signals.enter_pressed.notified()).await;
             }
         }
     }
@@ -121,7 +127,12 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
     /// Plays a scene and, during the tour, all that follow it. The result of a single scene stays
     /// on display.
     async fn play_from(&mut self, first: usize) {
+        // A click on `pause` also plays `resume`, because the later scenes need all nodes.
+        let is_abridged = self.is_abridged && !self.scenes[first].waits_for_click();
         for (index, scene) in self.scenes.iter().enumerate().skip(first) {
+            if is_abridged && scene.waits_for_click() {
+                continue;
+            }
             self.ready_for = None;
             self.stage.begin(scene.caption);
             let outcome = (scene.play)(&mut self.stage).await;
@@ -131,7 +142,8 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
             if !self.is_touring && !matches!(scene.precondition, Precondition::Stopped) {
                 return;
             }
-            sleep(READING_TIME).await;
+            let has_viewer = self.stage.has_viewer.load(Ordering::Relaxed);
+            sleep(if has_viewer { scene.reading_time() } else { UNWATCHED_PAUSE }).await;
         }
         self.end_scenes();
     }

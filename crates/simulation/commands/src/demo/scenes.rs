@@ -20,6 +20,7 @@ mod write;
 
 use super::preparation::Precondition;
 use super::stage::{Outcome, SceneFuture, Stage};
+use super::story::Symbol;
 use anyhow::Result;
 use bruit::Membership;
 use std::time::Duration;
@@ -33,11 +34,30 @@ pub(super) struct Scene {
     pub(super) play: for<'a> fn(&'a mut Stage) -> SceneFuture<'a>,
 }
 
+impl Scene {
+    /// Returns whether the tour on a terminal omits the scene. A pause is mostly waiting.
+    pub(super) fn waits_for_click(&self) -> bool {
+        matches!(self.caption.step, "pause" | "resume")
+    }
+
+    /// Returns how long a viewer needs for the result: about 35 words, and the picture.
+    pub(super) fn reading_time(&self) -> Duration {
+        Duration::from_secs(match self.caption.step {
+            "start" => 5,
+            // The replay takes nine seconds, and an exchange has three messages to read.
+            "event" | "exchange" => 13,
+            _ => 9,
+        })
+    }
+}
+
 /// The description of a scene.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Caption {
     /// The name of the scene.
     pub(super) step: &'static str,
+    /// The sentence that introduces the scene to a viewer.
+    pub(super) title: &'static str,
     /// The property that the scene demonstrates.
     pub(super) claim: &'static str,
     /// The condition that stops the timer, worded to follow "until".
@@ -101,6 +121,7 @@ macro_rules! scene {
     (
         $step:literal, $bound:literal s,
         $claim:literal,
+        titled $title:literal,
         given $state:ident $(($scene:expr))?,
         until $goal:literal,
         $play:path
@@ -108,6 +129,7 @@ macro_rules! scene {
         pub(super) const SCENE: super::Scene = super::Scene {
             caption: super::Caption {
                 step: $step,
+                title: $title,
                 claim: $claim,
                 goal: $goal,
                 bound: std::time::Duration::from_secs($bound),

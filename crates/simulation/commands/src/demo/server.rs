@@ -1,10 +1,11 @@
-//! The demo's web server: the observer's page, plus routes that inject faults and play scenes.
+//! The demo's web server: the observer's page, the lab, and routes that inject faults and play
+//! scenes.
 
-use super::cluster::Cluster;
 use super::command::{Action, Command, Request};
 use super::copies::copies;
 use super::player::StartSignals;
 use super::scenes::Scene;
+use super::stage::{CurrentScene, Stage};
 use anyhow::{Context, Result};
 use axum::Json;
 use axum::extract::State;
@@ -18,9 +19,11 @@ use bruit_http::{
 };
 use bruit_observer::Observer;
 use serde::Deserialize;
+use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::sync::{mpsc, oneshot};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// The state that request handlers share.
 #[derive(Clone)]
@@ -29,19 +32,25 @@ pub(crate) struct AppState {
     scenes: &'static [Scene],
     commands: mpsc::Sender<Request>,
     signals: Arc<StartSignals>,
+    now: watch::Receiver<CurrentScene>,
+    sides: watch::Receiver<Vec<Vec<String>>>,
+    has_viewer: Arc<AtomicBool>,
 }
 
 impl AppState {
     pub(super) fn new(
-        cluster: &Cluster,
+        stage: &Stage,
         commands: mpsc::Sender<Request>,
         signals: Arc<StartSignals>,
     ) -> AppState {
         AppState {
-            observer: cluster.observer.clone(),
-            scenes: super::scenes::of(cluster.membership),
+            observer: stage.cluster.observer.clone(),
+            scenes: super::scenes::of(stage.cluster.membership),
             commands,
             signals,
+            now: stage.now.subscribe(),
+            sides: stage.cluster.sides.subscribe(),
+            has_viewer: Arc::clone(&stage.has_viewer),
         }
     }
 }
@@ -49,7 +58,10 @@ impl AppState {
 /// Starts serving the page at `at`. Returns the server and its bound address.
 pub(super) async fn serve(at: &str, state: AppState) -> Result<(Server, SocketAddr)> {
     let detector = map_request_with_state(Arc::clone(&state.signals), detect_page);
-    let router = state.observer.router().merge(router(routes(), state)).layer(detector);
+    let mut routes = routes();
+    routes.push(("GET", "/story.json", get(story)));
+    let lab = super::lab_host::router().context("cannot start the lab")?;
+    let router = state.observer.router().merge(router(routes, state)).layer(detector).merge(lab);
     Server::at(at, bruit_daemon::refuse_undeclared_parameters(router))
         .await
         .with_context(|| format!("cannot serve the page at {at}"))
@@ -67,7 +79,15 @@ async fn detect_page(
     request
 }
 
-/// Returns the routes that exist only in the demo.
+/// Returns the current scene's story and the sides of the partitions, which the page polls.
+async fn story(State(state): State<AppState>) -> Json<Value> {
+    state.has_viewer.store(true, Ordering::Relaxed);
+    let CurrentScene { story, preparation, .. } = state.now.borrow().clone();
+    let sides = state.sides.borrow().clone();
+    Json(json!({ "story": story, "preparation": preparation, "sides": sides }))
+}
+
+/// Returns the API routes that exist only in the demo.
 fn routes() -> Routes<AppState> {
     vec![
         ("POST", "/v1/leave", post(leave)),

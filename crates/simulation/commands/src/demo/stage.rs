@@ -4,10 +4,15 @@
 use super::cluster::Cluster;
 use super::scenes::Caption;
 use super::status_counts::StatusCounts;
+use super::story::{Milestone, Story, Symbol};
+use super::text::duration;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
 use bruit_api::demo::{SceneCaption, SceneResult};
 use bruit_observer::View;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -23,15 +28,21 @@ const QUIET_PERIOD: Duration = Duration::from_secs(1);
 pub(super) struct Outcome {
     pub(super) done: bool,
     pub(super) seen: String,
+    /// What a viewer reads instead of `seen` if the scene reached its goal.
+    narration: String,
 }
 
 impl Outcome {
     pub(super) fn new(done: bool, seen: impl Into<String>) -> Outcome {
-        Outcome { done, seen: seen.into() }
+        Outcome { done, seen: seen.into(), narration: String::new() }
+    }
+
+    pub(super) fn narrated(self, narration: String) -> Outcome {
+        Outcome { narration, ..self }
     }
 }
 
-/// The current scene, as the terminal UI shows it.
+/// The current scene, as the terminal UI and the page show it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CurrentScene {
     /// `None` once the scenes have ended.
@@ -42,6 +53,7 @@ pub(super) struct CurrentScene {
     pub(super) preparation: Option<String>,
     /// The scene's live details.
     pub(super) lines: Vec<String>,
+    pub(super) story: Story,
 }
 
 /// The cluster and the state of the current scene.
@@ -52,7 +64,9 @@ pub(super) struct Stage {
     pub(super) accused: Vec<(String, Option<PeerId>)>,
     /// How often the scene `cut` has been played. It writes new values each time.
     pub(super) cuts: u64,
-    now: watch::Sender<CurrentScene>,
+    /// Whether the demo has a terminal UI, or a browser has shown its page.
+    pub(super) has_viewer: Arc<AtomicBool>,
+    pub(super) now: watch::Sender<CurrentScene>,
     /// The start of the current scene. `bound` is its time limit, and `took` its duration once it
     /// has reached its goal.
     start: Instant,
@@ -71,6 +85,7 @@ impl Stage {
             cluster,
             accused: Vec::new(),
             cuts: 0,
+            has_viewer: Arc::default(),
             now,
             start: Instant::now(),
             bound: Duration::ZERO,
@@ -105,6 +120,7 @@ impl Stage {
         self.now.send_replace(CurrentScene {
             caption: Some(caption),
             preparation: preparation.clone(),
+            story: Story { step: caption.step, title: caption.title, ..Story::default() },
             ..CurrentScene::default()
         });
         self.cluster.observer.set_caption(Some(SceneCaption {
@@ -125,10 +141,16 @@ impl Stage {
     /// next scene begins.
     pub(super) fn end(
         &self,
-        Caption { step, claim, goal, bound }: Caption,
+        Caption { step, claim, goal, bound, .. }: Caption,
         outcome: Outcome,
     ) -> SceneResult {
         let took = self.took.unwrap_or_else(|| self.start.elapsed());
+        let narration = if outcome.done {
+            outcome.narration
+        } else {
+            format!("The scene failed: {}.", outcome.seen)
+        };
+        self.illustrate(|story| story.result = Some(narration));
         let result = SceneResult {
             step: step.into(),
             claim: claim.into(),
@@ -160,6 +182,43 @@ impl Stage {
         });
     }
 
+    /// Changes what the page draws for the scene.
+    pub(super) fn illustrate(&self, change: impl FnOnce(&mut Story)) {
+        self.now.send_modify(|now| change(&mut now.story));
+    }
+
+    /// Marks the nodes that the scene is about.
+    pub(super) fn point_at(&self, nodes: impl IntoIterator<Item = usize>) {
+        self.illustrate(|story| story.subjects = self.cluster.names(nodes));
+    }
+
+    /// Adds a milestone to the story's trail.
+    pub(super) fn note(&self, symbol: Symbol, text: impl Into<String>) {
+        self.illustrate(|story| story.trail.push(Milestone { symbol, text: text.into() }));
+    }
+
+    /// Adds a milestone if the scene has reached its goal.
+    pub(super) fn note_success(&self, outcome: &Outcome, symbol: Symbol, text: &str) {
+        if outcome.done {
+            self.note(symbol, text);
+        }
+    }
+
+    /// Draws an arrow from each peer that raised a suspicion of node `i`, and notes the first.
+    pub(super) fn show_accusers(&self, i: usize) {
+        let ids = self.accused.iter().filter(|x| x.0 == self.name(i)).filter_map(|x| x.1);
+        let ids: BTreeSet<PeerId> = ids.collect();
+        if !ids.is_empty() && self.now.borrow().story.arrows.is_empty() {
+            self.note(Symbol::Suspect, format!("suspected after {}", self.time()));
+        }
+        self.illustrate(|story| story.arrows = ids.iter().map(|id| self.name_of(*id)).collect());
+    }
+
+    /// Formats the scene's duration, as last recorded.
+    pub(super) fn time(&self) -> String {
+        duration(self.took.unwrap_or_else(|| self.elapsed()).as_millis() as f64)
+    }
+
     /// Polls until `check` returns true or the overtime has passed, and records the elapsed time as
     /// the scene's duration.
     pub(super) async fn until(
@@ -169,10 +228,10 @@ impl Stage {
         loop {
             self.collect_suspicions();
             let views = self.views().await;
-            let (done, seen) = check(self, &views);
             self.done();
+            let (done, seen) = check(self, &views);
             if done || !self.has_time_left() {
-                return Outcome { done, seen };
+                return Outcome::new(done, seen);
             }
             sleep(POLL_INTERVAL).await;
         }

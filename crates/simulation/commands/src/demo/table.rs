@@ -203,13 +203,8 @@ impl Table {
         let scenes = self.observer.scenes();
         let logged = std::mem::take(&mut self.scenes);
         for scene in scenes.iter().filter(|scene| !logged.contains(scene)) {
-            self.log_line(format!(
-                "{} {}, {}: {}",
-                scene.step,
-                text::verdict(scene),
-                text::timing(scene),
-                scene.seen
-            ));
+            let verb = if scene.done { "took" } else { "failed after" };
+            self.log_line(format!("{} {verb} {}", scene.step, text::duration(scene.ms as f64)));
         }
         self.scenes = scenes;
     }
@@ -277,7 +272,7 @@ impl Table {
         let plain = |lines: Vec<String>| {
             lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>()
         };
-        let CurrentScene { caption, is_waiting, preparation, lines: details } =
+        let CurrentScene { caption, is_waiting, preparation, lines: details, story } =
             self.now.borrow().clone();
         let bold = Style::new().add_modifier(Modifier::BOLD);
         if is_waiting {
@@ -292,21 +287,12 @@ impl Table {
             );
         }
         let Some(caption) = caption else { return ("interactive", plain(self.selected_node())) };
-        let progress = match self.scenes.last().filter(|result| result.step == caption.step) {
-            Some(result) => vec![
-                format!("{}, {}", text::verdict(result), text::timing(result)),
-                result.seen.clone(),
-            ],
-            None => vec![match preparation {
-                Some(preparation) => format!("preparing: {preparation}"),
-                None => format!(
-                    "waiting {}",
-                    text::goal(caption.goal, caption.bound.as_millis() as u64)
-                ),
-            }],
-        };
-        let claim = styled(caption.claim, bold);
-        (caption.step, claim.chain(plain(progress)).chain(plain(details)).collect())
+        let progress = story.result.unwrap_or_else(|| match preparation {
+            Some(preparation) => format!("preparing: {preparation}"),
+            None => format!("waiting until {}", caption.goal),
+        });
+        let title = styled(caption.title, bold);
+        (caption.step, title.chain(plain(vec![progress])).chain(plain(details)).collect())
     }
 
     /// Describes the selected node.

@@ -28,7 +28,7 @@ pub(super) fn duration(ms: f64) -> String {
 }
 
 /// Returns the label for a scene's result.
-pub(super) fn verdict(scene: &SceneResult) -> &'static str {
+fn verdict(scene: &SceneResult) -> &'static str {
     match (scene.ok, scene.done) {
         (true, _) => "ok",
         (false, true) => "LATE",
@@ -37,12 +37,12 @@ pub(super) fn verdict(scene: &SceneResult) -> &'static str {
 }
 
 /// Describes what a scene's timer measures, and its limit.
-pub(super) fn goal(goal: &str, bound_ms: u64) -> String {
+fn goal(goal: &str, bound_ms: u64) -> String {
     format!("until {goal} (limit {} s)", bound_ms as f64 / 1_000.0)
 }
 
 /// Formats a scene's duration together with what it measures.
-pub(super) fn timing(scene: &SceneResult) -> String {
+fn timing(scene: &SceneResult) -> String {
     let waited = if scene.done { "" } else { " spent waiting" };
     format!("{} ms{waited} {}", scene.ms, goal(&scene.goal, scene.bound))
 }

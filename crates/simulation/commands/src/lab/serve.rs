@@ -12,7 +12,7 @@ use crate::cli::{Format, ServeOptions};
 use anyhow::{Context, Result};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
-use bruit_http::{Routes, Server, router};
+use bruit_http::{Routes, Server};
 use serde_json::json;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,12 +40,16 @@ fn routes() -> Routes<Permits> {
     ]
 }
 
+/// Returns the router of the page and its simulations, which the demo serves too.
+pub(crate) fn router() -> axum::Router {
+    bruit_http::router(routes(), Arc::new(Semaphore::new(MAX_RUNS)))
+}
+
 /// Runs `lab serve` until it is interrupted.
 pub(crate) fn run(options: &ServeOptions, format: Format) -> Result<ExitCode> {
     crate::runtime()?.block_on(async {
         let wanted = &options.http;
-        let router = router(routes(), Arc::new(Semaphore::new(MAX_RUNS)));
-        let (server, at) = Server::at(wanted, router)
+        let (server, at) = Server::at(wanted, router())
             .await
             .with_context(|| format!("cannot serve the page at {wanted}"))?;
         let page = format!("http://{at}/");

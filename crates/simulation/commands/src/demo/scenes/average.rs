@@ -5,6 +5,7 @@ use bruit::Node;
 scene!(
     "average", 5 s,
     "each node publishes its load, and every node learns the cluster average",
+    titled "Every node learns the average load of the cluster",
     given Healthy,
     until "every node has the new average",
     play
@@ -31,7 +32,12 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         if known == nodes.len() || !stage.has_time_left() {
             stage.done();
             stage.show(Vec::new());
-            return Ok(Outcome::new(known == nodes.len(), seen));
+            let narration = format!(
+                "Each node published only its own load, between {min} and {max} %. After {}, all \
+                 had the same average.",
+                stage.time()
+            );
+            return Ok(Outcome::new(known == nodes.len(), seen).narrated(narration));
         }
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }

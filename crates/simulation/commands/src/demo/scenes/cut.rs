@@ -2,6 +2,7 @@ use super::super::faults::Direction;
 use super::{Outcome, Result, Stage, scene};
 use crate::demo::stage::POLL_INTERVAL;
 use bruit::PeerId;
+use bruit_api::state::StateValue;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -9,6 +10,7 @@ scene!(
     "cut", 15 s,
     "in a partition, each half keeps running and declares the other dead; then both write the same \
      key",
+    titled "The network splits in two, and each half keeps running",
     given Healthy,
     until "each half has declared the other dead and has its own write",
     play
@@ -24,6 +26,19 @@ const WRITE_GAP: Duration = Duration::from_millis(20);
 /// partition.
 pub(super) fn written_values(stage: &Stage) -> [String; 2] {
     [0, 1].map(|side| format!("n_val={}", 2 * stage.cuts + side))
+}
+
+/// Shows each node's value of the key, and marks the nodes that have the later write.
+pub(super) fn show_key(stage: &Stage) {
+    let [_, value] = written_values(stage);
+    let written = StateValue {
+        node: stage.name(stage.cluster.slots.len() - 1).into(),
+        namespace: Some(KEY.0.into()),
+        key: KEY.1.into(),
+        value,
+        ..StateValue::default()
+    };
+    stage.illustrate(|story| story.written = Some(written));
 }
 
 async fn play(stage: &mut Stage) -> Result<Outcome> {
@@ -61,8 +76,8 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                 )
             };
             stage.show(vec![
-                format!("{}: {left} of {all} remote entries are dead", of(0)),
-                format!("{}: {right} of {all} remote entries are dead", of(half)),
+                format!("{} have declared {} nodes dead", of(0), left / half),
+                format!("{} have declared {} nodes dead", of(half), right / (n - half)),
             ]);
             (
                 left == all && right == all,
@@ -77,6 +92,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.cluster.node(0)?.state().set_in(KEY.0, KEY.1, &written[0]).await?;
     sleep(WRITE_GAP).await;
     stage.cluster.node(n - 1)?.state().set_in(KEY.0, KEY.1, &written[1]).await?;
+    show_key(stage);
     let mut values = stage.values(KEY).await;
     while values != written && stage.has_time_left() {
         sleep(POLL_INTERVAL).await;
@@ -85,5 +101,9 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.done();
     outcome.done &= values == written;
     outcome.seen = format!("{}; {}/{} is {}", outcome.seen, KEY.0, KEY.1, values.join(" and "));
-    Ok(outcome)
+    Ok(outcome.narrated(format!(
+        "Each half declared the other dead, and accepted a write to the same key. The key now has \
+         two values: {}.",
+        values.join(" and ")
+    )))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 scene!(
     "event", 2 s,
     "an event spreads as a rumor: each node goes from susceptible to infective to removed",
+    titled "An event spreads like a rumor: each node passes it to a few others",
     given Healthy,
     until "every node has stopped forwarding the event",
     play
@@ -47,13 +48,18 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             (spread.removed == total, summary)
         })
         .await;
+    let spread = stage.cluster.observer.coverage(&id);
     if outcome.done {
         // Polling notices the end late. The page's event box uses these same timestamps.
-        stage.set_duration(Duration::from_millis(
-            stage.cluster.observer.coverage(&id).forwarding_ms.round() as u64,
-        ));
+        stage.set_duration(Duration::from_millis(spread.forwarding_ms.round() as u64));
     }
-    Ok(outcome)
+    stage.illustrate(|story| story.event = Some(id));
+    Ok(outcome.narrated(format!(
+        "It reached all {} nodes in {}. A node is susceptible until it receives the event, \
+         infective while it forwards it, and then removed.",
+        spread.removed,
+        duration(spread.delivery_ms)
+    )))
 }
 
 /// Returns a block character whose height is proportional to `received / total`.

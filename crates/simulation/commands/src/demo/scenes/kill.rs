@@ -1,4 +1,4 @@
-use super::{Outcome, Result, Stage, scene, victim};
+use super::{Outcome, Result, Stage, Symbol, scene, victim};
 use crate::demo::text::duration;
 use bruit::{PeerId, Status};
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 scene!(
     "kill", 12 s,
     "a killed node is suspected by several peers and declared dead; its phi also rises above 8",
+    titled "A node crashes, and its peers detect the failure",
     given Healthy,
     until "the node is dead in every view and its phi has reached 8",
     play
@@ -18,19 +19,23 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let victim = victim(stage);
     let name = stage.name(victim).to_owned();
     stage.cluster.kill(victim).await;
+    stage.point_at([victim]);
+    stage.note(Symbol::Stopped, "killed");
     let mut phi = 0.0f64;
     let mut accusers = 0;
     let mut dead_after = None;
     let mut phi_after = None;
     let mut by = None;
-    Ok(stage
-        .until(move |stage, views| {
+    let outcome = stage
+        .until(|stage, views| {
             let seen = stage.seen(victim, views);
             phi = phi.max(seen.phi.unwrap_or_default());
             accusers = accusers.max(seen.accusers);
             by = by.or_else(|| stage.accused.iter().find(|x| x.0 == name).and_then(|x| x.1));
-            if seen.dead == seen.total() {
-                dead_after = dead_after.or(Some(stage.elapsed()));
+            stage.show_accusers(victim);
+            if seen.dead == seen.total() && dead_after.is_none() {
+                dead_after = Some(stage.elapsed());
+                stage.note(Symbol::Dead, format!("declared dead after {}", stage.time()));
             }
             if phi >= PHI_THRESHOLD {
                 phi_after = phi_after.or(Some(stage.elapsed()));
@@ -60,5 +65,9 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             );
             (dead_after.is_some() && phi_after.is_some(), summary)
         })
-        .await)
+        .await;
+    Ok(outcome.narrated(format!(
+        "{name} stopped answering probes, so its peers suspected it. It did not refute the \
+         suspicion, and all of them declared it dead."
+    )))
 }

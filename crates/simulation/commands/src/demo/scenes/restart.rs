@@ -1,9 +1,10 @@
-use super::{Outcome, Result, Stage, scene, victim};
+use super::{Outcome, Result, Stage, Symbol, scene, victim};
 use bruit::PeerId;
 
 scene!(
     "restart", 4 s,
     "the node restarts and is alive again everywhere, with a higher generation",
+    titled "The crashed node restarts, and the cluster takes it back",
     given After(&super::kill::SCENE),
     until "every node has the new generation",
     play
@@ -20,6 +21,9 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         .await?
         .map_or(0, |endpoint| endpoint.heart_beat.generation);
     stage.cluster.restart(victim).await?;
+    stage.point_at([victim]);
+    stage.note(Symbol::Dead, "was dead after a crash");
+    stage.note(Symbol::Started, "restarted");
     let mut outcome = stage.until(|stage, views| stage.all_alive(views)).await;
     let nodes: Vec<_> =
         stage.cluster.running().map(|i| stage.cluster.node(i).cloned()).collect::<Result<_>>()?;
@@ -45,7 +49,12 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
             stage.done();
             outcome.seen =
                 format!("{}, {name} went from generation {before} to {new}", outcome.seen);
-            return Ok(outcome);
+            stage.note_success(&outcome, Symbol::Alive, "alive, in a new generation");
+            return Ok(outcome.narrated(format!(
+                "{name} returned with a higher generation number, which replaces its old state. \
+                 Every node had it after {}.",
+                stage.time()
+            )));
         }
         tokio::time::sleep(super::super::stage::POLL_INTERVAL).await;
     }

@@ -1,4 +1,4 @@
-use super::{Outcome, Result, Stage, paused_node, scene};
+use super::{Outcome, Result, Stage, Symbol, paused_node, scene};
 use bruit::PeerId;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -6,6 +6,7 @@ use tokio::time::sleep;
 scene!(
     "resume", 5 s,
     "the node resumes and refutes its death, without suspecting others because of its own pause",
+    titled "The frozen node resumes, and refutes its death",
     given After(&super::pause::SCENE),
     until "every node is alive in every view",
     play
@@ -18,7 +19,12 @@ const OBSERVATION_TIME: Duration = Duration::from_secs(3);
 async fn play(stage: &mut Stage) -> Result<Outcome> {
     let paused_node = paused_node(stage);
     stage.cluster.resume(paused_node).await?;
+    stage.point_at([paused_node]);
+    stage.note(Symbol::Paused, "was paused");
+    stage.note(Symbol::Dead, "was declared dead");
+    stage.note(Symbol::Started, "resumed");
     let outcome = stage.until(|stage, views| stage.all_alive(views)).await;
+    stage.note_success(&outcome, Symbol::Alive, "alive again, without a restart");
     sleep(OBSERVATION_TIME).await;
     stage.collect_suspicions();
     let name = stage.name(paused_node);
@@ -31,5 +37,11 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     } else {
         format!("it suspects {}", accused.join(", "))
     };
-    Ok(Outcome::new(outcome.done && suspects_none, format!("{}, {accused}", outcome.seen)))
+    let outcome =
+        Outcome::new(outcome.done && suspects_none, format!("{}, {accused}", outcome.seen));
+    Ok(outcome.narrated(format!(
+        "After {}, every peer had {name} as alive again. It did not mistake its own pause for a \
+         failure of the others.",
+        stage.time()
+    )))
 }

@@ -3,6 +3,7 @@ use super::{Outcome, Result, Stage, scene};
 scene!(
     "stop", 2 s,
     "all nodes stop",
+    titled "All nodes stop",
     given Healthy,
     until "every socket is closed",
     play

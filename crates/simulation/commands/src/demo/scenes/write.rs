@@ -1,7 +1,8 @@
-use super::{Outcome, Result, Stage, scene, writer};
+use super::{Outcome, Result, Stage, Symbol, scene, writer};
 use crate::demo::stage::POLL_INTERVAL;
 use crate::demo::text::duration;
 use bruit::kv::{Version, Write};
+use bruit_api::state::StateValue;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -9,6 +10,7 @@ scene!(
     "write", 5 s,
     "a key-value write survives its writer's crash: the writer is killed as soon as a second node \
      has acknowledged the write",
+    titled "A write survives the crash of the node that made it",
     given Healthy,
     until "every survivor reads the value",
     play
@@ -40,6 +42,19 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     };
     let acknowledged = duration(stage.elapsed().as_secs_f64() * 1_000.0);
     stage.cluster.kill(writer).await;
+    let written = StateValue {
+        node: name.clone(),
+        key: KEY.into(),
+        value: VALUE.into(),
+        ..StateValue::default()
+    };
+    stage.illustrate(|story| {
+        story.written = Some(written);
+        story.readers = Some(Vec::new());
+    });
+    stage.point_at([writer]);
+    stage.note(Symbol::Written, format!("wrote {VALUE}"));
+    stage.note(Symbol::Stopped, "killed after one ACK");
     let crash = format!(
         "{name} wrote {KEY} = {VALUE}, had it acknowledged after {acknowledged} and was killed"
     );
@@ -47,34 +62,44 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     let (readers, survivors) = wait_for_readers(stage, version, &crash).await;
     stage.done();
     let seen = format!("{crash}; {readers} of {survivors} survivors read it");
+    stage.note(Symbol::Written, format!("{readers} survivors have {VALUE}"));
     sleep(DOWNTIME).await;
 
     stage.cluster.restart(writer).await?;
+    stage.note(Symbol::Started, "restarted empty");
     let (all_readers, all) =
         wait_for_readers(stage, version, &format!("{name} has restarted without its data")).await;
     stage.show(Vec::new());
     let recovery = if all_readers == all { "has it again" } else { "did not get it back" };
-    Ok(Outcome::new(
+    let outcome = Outcome::new(
         readers == survivors && all_readers == all,
         format!("{seen}; {name} restarted empty and {recovery}"),
-    ))
+    );
+    stage.note_success(&outcome, Symbol::Written, &format!("got {VALUE} back"));
+    Ok(outcome.narrated(format!(
+        "{name} was killed as soon as one peer had its write. The value still reached all \
+         {survivors} survivors, and {name} got it back when it restarted."
+    )))
 }
 
 /// Waits until every running node reads this version of the value, or time is up. Returns how many
 /// do, and how many are running.
 async fn wait_for_readers(stage: &Stage, version: Version, status: &str) -> (usize, usize) {
     loop {
-        let mut readers = 0;
+        let mut names = Vec::new();
         let mut running = 0;
         for node in stage.cluster.running().filter_map(|i| stage.cluster.node(i).ok()) {
             // A replica refuses reads while it is bootstrapping.
             let entry = node.kv().get(KEY).await.ok().flatten();
-            readers +=
-                usize::from(entry.is_some_and(|entry| {
-                    entry.version == version && entry.value == VALUE.as_bytes()
-                }));
+            if entry
+                .is_some_and(|entry| entry.version == version && entry.value == VALUE.as_bytes())
+            {
+                names.push(node.name().to_owned());
+            }
             running += 1;
         }
+        let readers = names.len();
+        stage.illustrate(|story| story.readers = Some(names));
         stage.show(vec![
             status.into(),
             format!("{readers} of {running} running nodes read {KEY} = {VALUE}"),
