@@ -13,6 +13,7 @@ const FILES: Files = files![
     "scenes.js" "series.js" "style.css" "summary.js" "theme.js" "timeline.js" "traffic.js" "tree.js"
     "types.js" "views.css" "words.js" "world.js"
     "connection.js" "notice.js" "route.js" "signin.js" "stream.js" "token.js" "write.js"
+    "sequence.js" "sides.js" "story.js" "symbols.js" "trail.js"
     "dashboard/dashboard.css" "dashboard/dashboard.js" "dashboard/editor.js" "dashboard/entry.js"
     "dashboard/format.js" "dashboard/health.js" "dashboard/member.js" "dashboard/members.js"
     "dashboard/patch.js" "dashboard/resource.js" "dashboard/services.js" "dashboard/store.js"

@@ -13,7 +13,6 @@ const TOLERANCE = 1e-9;
 export class Averages {
   #world;
   #centre = byId("average");
-  #legendNote = byId("legend-average");
   #rendered = "";
 
   /** @param {World} world */
@@ -27,7 +26,7 @@ export class Averages {
     const rendered = JSON.stringify(values);
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
-    this.#centre.hidden = this.#legendNote.hidden = !values;
+    this.#centre.hidden = !values;
     const [title, average, convergence] = values ?? ["", "", ""];
     this.#centre.replaceChildren(h("p", { class: "name" }, title), h("strong", {}, average), h("p", {}, convergence));
     set(this.#centre, "title", title);

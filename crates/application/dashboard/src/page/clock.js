@@ -27,6 +27,11 @@ export class Clock {
     return this.#past === null;
   }
 
+  /** Whether a replay with a fixed end is shown, such as that of an event. */
+  get isInExcerpt() {
+    return !this.live && this.#until < Infinity;
+  }
+
   /** The displayed time. */
   get shown() {
     return this.#past ?? this.now;

@@ -4,9 +4,11 @@ import { has, isTrue, truth } from "./averages.js";
 import { byId, h, s, set } from "./dom.js";
 import { Glyph } from "./glyph.js";
 import { sharpen } from "./ink.js";
-import { layout } from "./layout.js";
+import { groupByZone, layout } from "./layout.js";
 import { drawLinks } from "./links.js";
+import { drawSides } from "./sides.js";
 import { drawPackets, FLIGHT_MS } from "./traffic.js";
+import { drawArrows, noteAt, Trail } from "./trail.js";
 import { arrived, drawTree, GROWTH_MS } from "./tree.js";
 import { alike } from "./words.js";
 import { copyAt } from "./write.js";
@@ -16,10 +18,12 @@ import { copyAt } from "./write.js";
 
 /** Returns the space for a label beside the outermost ring, in pixels: half a node, a gap and the name. */
 const labelWidth = (/** @type {number} */ characters) => 32 + 6.5 * Math.min(characters, 12);
+/** The additional space around each of two sides of a partition, in pixels. */
+const SIDE_MARGIN = 18;
 /** Below this width, in pixels, labels omit the prefix that all names share. */
 const NARROW_WIDTH = 480;
 /** Returns the number of characters of a written value that fit beside a node, given the width of the view. */
-const valueLength = (/** @type {number} */ width) => (width < NARROW_WIDTH ? 2 : 6);
+const valueLength = (/** @type {number} */ width) => (width < NARROW_WIDTH ? 2 : 7);
 /** The label of each layer's button. @type {[Layer, string][]} */
 const LAYERS = [
   ["status", "Status"],
@@ -37,6 +41,8 @@ export class Cluster {
   #canvas = /** @type {HTMLCanvasElement} */ (byId("traffic"));
   #svg = byId("nodes");
   #zones = s("g", { class: "zones", "aria-hidden": "true" });
+  #sides = s("g", { class: "sides" });
+  #trail = new Trail();
   #nodes = s("g", {});
   #numbers = s("g", { class: "numbers", "aria-hidden": "true" });
   #layers = LAYERS.map(([layer, label]) => {
@@ -46,7 +52,7 @@ export class Cluster {
   /** @type {Map<string, Glyph>} */
   #glyphs = new Map();
   /** @type {Layout} */
-  #layout = layout([], 1, 1, false, 0);
+  #layout = layout([], 1, 1, [], 0);
   #layoutKey = "";
   #byZone = false;
   /** The number of nodes that were drawn as infected in the last frame. */
@@ -56,7 +62,7 @@ export class Cluster {
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    this.#svg.append(this.#zones, this.#nodes, this.#numbers);
+    this.#svg.append(this.#zones, this.#sides, this.#trail.element, this.#nodes, this.#numbers);
     byId("layers").append(...this.#layers.map(({ button }) => button));
     new ResizeObserver(([entry]) => {
       this.#size = { width: entry.contentRect.width, height: entry.contentRect.height };
@@ -84,18 +90,27 @@ export class Cluster {
       button.hidden = layer === "write" && !this.#world.latest.write;
     }
     const { width, height } = this.#size;
-    const layoutKey = `${width} ${height} ${this.#byZone} ${names.join(" ")}`;
+    const { sides } = moment.partition;
+    const isDivided = sides.length > 0;
+    this.#stage.classList.toggle("divided", isDivided);
+    const layoutKey = JSON.stringify([width, height, this.#byZone, names, sides]);
     if (layoutKey !== this.#layoutKey) this.#arrange(nodes);
     this.#layoutKey = layoutKey;
+    this.#sides.replaceChildren(...(isDivided ? drawSides(this.#world, this.#layout) : []));
+    this.#trail.update(this.#world.drawnStory, this.#layout);
     const [infected, average] = [this.#infected(), truth(this.#world)];
     for (const node of nodes) {
       const { node: selected, picked } = this.#world;
       const glyph = this.#glyphs.get(node.name);
       const gauge = has(this.#world, node.name);
       const labelled = this.#layout.labels || selected === node.name;
+      const copy = copyAt(this.#world, node.name);
+      // A side shows its values in its centre, which leaves room only for short ones.
+      const hasRoom = !isDivided || (copy?.value.length ?? 0) <= valueLength(0);
+      glyph?.showNote(labelled && width >= NARROW_WIDTH ? noteAt(this.#world, node) : "");
       glyph?.number(gauge, isTrue(gauge?.average ?? null, average), labelled);
-      glyph?.showCopy(copyAt(this.#world, node.name), labelled, valueLength(width));
-      glyph?.show(node, this.#world.seen(node.name), infected.get(node.name), {
+      glyph?.showCopy(copy, labelled && hasRoom, valueLength(width));
+      glyph?.show(node, this.#world.drawnAs(node.name), infected.get(node.name), {
         selected: selected === node.name,
         picked: picked.has(node.name),
         labelled,
@@ -108,13 +123,16 @@ export class Cluster {
     const { width, height } = this.#size;
     const prefixLength = width < NARROW_WIDTH ? alike(nodes.map((node) => node.name)) : 0;
     const characters = Math.max(0, ...nodes.map((node) => node.name.length - prefixLength));
-    this.#layout = layout(nodes, width, height, this.#byZone, labelWidth(characters));
+    /** @type {[string, typeof nodes][]} */
+    const sides = this.#world.moment.partition.sides.map((side) => ["", nodes.filter(({ name }) => side.includes(name))]);
+    const groups = this.#byZone ? groupByZone(nodes) : sides;
+    this.#layout = layout(nodes, width, height, groups, labelWidth(characters) + (sides.length === 2 ? SIDE_MARGIN : 0));
     set(this.#svg, "viewBox", `0 0 ${width} ${height}`);
-    const zone = (/** @type {Layout["zones"][number]} */ { name, x, y, radius }) => [
+    const zone = (/** @type {Layout["groups"][number]} */ { name, x, y, radius }) => [
       s("circle", { cx: x, cy: y, r: radius + 34 }),
       s("text", { x, y: y + 4, "text-anchor": "middle" }, name),
     ];
-    this.#zones.replaceChildren(...this.#layout.zones.flatMap(zone));
+    this.#zones.replaceChildren(...(this.#byZone ? this.#layout.groups.flatMap(zone) : []));
     const present = new Set(nodes.map((node) => node.name));
     for (const [name, glyph] of this.#glyphs) {
       if (present.has(name)) continue;
@@ -152,16 +170,17 @@ export class Cluster {
 
   /** Draws the animated parts for the displayed time. */
   frame() {
-    const { clock, history, moment, drawnRumor: rumor } = this.#world;
+    const { clock, moment, drawnStory, drawnRumor: rumor } = this.#world;
     const infected = this.#infected().size;
     if (infected !== this.#infectedCount) this.update();
     this.#infectedCount = infected;
     const context = sharpen(this.#canvas, this.#size.width, this.#size.height);
     const at = clock.shown;
     const infections = rumor && moment.infections.get(rumor.id);
-    if (moment.partial) drawLinks(context, moment, this.#layout);
+    if (moment.partial) drawLinks(context, this.#world, this.#layout);
+    if (drawnStory) drawArrows(context, drawnStory, this.#layout);
     if (rumor && infections) drawTree(context, infections.values(), this.#layout, rumor.at_ms, at, this.#growth);
-    if (!reducedMotion.matches || !clock.live) drawPackets(context, history.packets, this.#layout, at, FLIGHT_MS * this.#speed);
+    if (!reducedMotion.matches || !clock.live) drawPackets(context, this.#world, this.#layout, FLIGHT_MS * this.#speed);
   }
 
   /** @param {string | null} name */

@@ -21,14 +21,16 @@ export const STATUSES = /** @type {const} */ (["dead", "left", "suspect", "alive
 /**
  * @param {Moment} moment
  * @param {string} target
+ * @param {string[]} [observers] The nodes whose views count. By default, all do.
  * @returns {Seen}
  */
-export function seen(moment, target) {
+export function seen(moment, target, observers) {
   const by = { alive: 0, suspect: 0, dead: 0, left: 0, unknown: 0 };
   const accusers = new Set();
   let [of, incarnation, since] = [0, 0, 0];
   for (const [observer, row] of moment.views) {
     if (observer === target && moment.views.size > 1) continue;
+    if (observers && !observers.includes(observer)) continue;
     const entry = row.get(target);
     of += 1;
     by[entry?.status ?? "unknown"] += 1;

@@ -172,6 +172,8 @@ export class Controls {
     this.#world.picked.clear();
     this.#world.revision += 1;
     this.#world.clock.goLive();
+    // This ends a scene, but its key stays on display.
+    if (this.#world.shows("write")) this.#world.chooseLayer("write");
     execute("heal", {});
   }
 

@@ -4,6 +4,7 @@ import { byId, h } from "./dom.js";
 import { GROWTH_MS } from "./tree.js";
 import { clockTime, count, duration } from "./words.js";
 
+/** @import {Moment} from "./moment.js" */
 /** @import {Rumor} from "./types.js" */
 /** @import {World} from "./world.js" */
 
@@ -23,7 +24,6 @@ const REPLAY_MARGIN = 0.12;
  * @property {boolean} all Whether all running nodes are watched.
  * @property {number} hops The highest hop count.
  * @property {number} sending The number of nodes that still forward it.
- * @property {number} first The time of the first delivery, in Unix milliseconds.
  * @property {number} deliveryMs The time from the first delivery to the latest one.
  * @property {number} forwardingMs The time from the first delivery to the latest time at which a node stopped forwarding it.
  */
@@ -42,10 +42,10 @@ export class Events {
   }
 
   update() {
-    const { moment, rumor, drawnRumor } = this.#world;
+    const { clock, moment, rumor, drawnRumor } = this.#world;
     const events = [...moment.events.values()].slice(-MAX_LISTED).reverse();
     const rows = events.map((event) => ({ event, reach: this.#reach(event), selected: event.id === rumor?.id }));
-    const rendered = JSON.stringify([rows, drawnRumor?.id, this.#world.clock.live]);
+    const rendered = JSON.stringify([rows, drawnRumor?.id, clock.isInExcerpt, clock.speed]);
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
     this.#empty.hidden = rows.length > 0;
@@ -54,22 +54,20 @@ export class Events {
     const focused = focusedId && this.#list.querySelector(`[data-event="${CSS.escape(focusedId)}"]`);
     if (focused instanceof HTMLElement) focused.focus({ preventScroll: true });
     this.#caption.replaceChildren(...(drawnRumor ? eventBox(drawnRumor, this.#reach(drawnRumor)) : []));
-    byId("legend-event").hidden = !drawnRumor;
+    if (drawnRumor && clock.isInExcerpt) this.#caption.append(replayLabel(this.#world, drawnRumor));
   }
 
   /** @param {Rumor} event @returns {Reach} */
   #reach(event) {
     const infections = [...(this.#world.moment.infections.get(event.id)?.values() ?? [])];
-    const last = infections.reduce((latest, { at_ms }) => Math.max(latest, at_ms), event.at_ms);
-    const first = infections.reduce((earliest, { at_ms }) => Math.min(earliest, at_ms), event.at_ms);
+    const { first, deliveryMs } = deliveries(this.#world.moment, event);
     return {
       got: infections.length,
       of: Math.max(infections.length, addressed(this.#world)),
       all: watchesAll(this.#world),
       hops: infections.reduce((max, { hop }) => Math.max(max, hop), 0),
       sending: infections.filter(({ state }) => state === "infective").length,
-      first,
-      deliveryMs: last - first,
+      deliveryMs,
       forwardingMs: infections.reduce((latest, { removed_ms }) => Math.max(latest, removed_ms ?? first), first) - first,
     };
   }
@@ -99,21 +97,42 @@ export class Events {
         class: "quiet",
         title: "Replay in slow motion",
         "aria-label": `Replay ${event.name} in slow motion`,
-        click: () => this.#replay(event, reach),
+        click: () => this.#replay(event),
       },
       "↺ Replay",
     );
     return h("li", { class: selected ? "chosen" : null }, select, selected ? replay : null);
   }
 
-  /** @param {Rumor} event @param {Reach} reach */
-  #replay(event, { first, deliveryMs }) {
-    this.#world.chooseEvent(event.id);
-    const speed = Math.min(MAX_REPLAY_SPEED, Math.max(deliveryMs, 0.1) / REPLAY_MS);
-    const margin = REPLAY_MARGIN * REPLAY_MS * speed;
-    this.#world.clock.look(first - margin, speed, first + deliveryMs + GROWTH_MS * speed + 2 * margin);
+  /** @param {Rumor} event */
+  #replay(event) {
+    replay(this.#world, event);
     location.hash = "#cluster";
   }
+}
+
+/** Returns the time of an event's first delivery, and the time from then to its latest. @param {Moment} moment @param {Rumor} event */
+function deliveries({ infections }, event) {
+  const times = [event, ...(infections.get(event.id)?.values() ?? [])].map(({ at_ms }) => at_ms);
+  const first = Math.min(...times);
+  return { first, deliveryMs: Math.max(...times) - first };
+}
+
+/** Replays an event's deliveries in slow motion. @param {World} world @param {Rumor} event */
+export function replay(world, event) {
+  const { first, deliveryMs } = deliveries(world.latest, event);
+  const speed = Math.min(MAX_REPLAY_SPEED, Math.max(deliveryMs, 0.1) / REPLAY_MS);
+  const margin = REPLAY_MARGIN * REPLAY_MS * speed;
+  world.showEvent(event.id);
+  world.clock.look(first - margin, speed, first + deliveryMs + GROWTH_MS * speed + 2 * margin);
+}
+
+/** @param {World} world @param {Rumor} event */
+function replayLabel(world, event) {
+  const { speed } = world.clock;
+  const pace = speed > 0 ? `${Math.round(1 / speed)}× slower` : "paused";
+  const real = watchesAll(world) ? h("span", {}, `It really took ${duration(deliveries(world.latest, event).deliveryMs)}.`) : null;
+  return h("p", { class: "replay" }, h("b", {}, `Replay, ${pace}.`), " ", real);
 }
 
 /**

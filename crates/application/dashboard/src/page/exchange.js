@@ -1,8 +1,9 @@
-// The exchange view: the SYN, ACK and ACK2 of one captured exchange, as three cards.
+// The exchange view: the SYN, ACK and ACK2 of one captured exchange, as a diagram and three cards.
 
 import { request } from "./ask.js";
 import { byId, h, say, set } from "./dom.js";
 import { differing, read } from "./notation.js";
+import { sequence } from "./sequence.js";
 import { bytes, clockTime } from "./words.js";
 
 /** @import {Line} from "./notation.js" */
@@ -14,12 +15,15 @@ const MESSAGES = /** @type {const} */ (["syn", "ack", "ack2"]);
 export class ExchangeView {
   #world;
   #title = h("p", { class: "lead" });
+  #sequence = h("div", { class: "sequence" });
   #cards = h("div", { class: "exchange" });
   #next = h("button", { type: "button" }, "Capture next");
   #node = h("select", { id: "exchange-at" });
   #problem = h("p", { class: "problem", role: "status", hidden: true });
   /** @type {Exchange | null} */
   #displayed = null;
+  /** The exchange of the demo's scene, as JSON. */
+  #sceneKey = "";
   #waiting = true;
   #started = false;
   #namesKey = "";
@@ -33,14 +37,15 @@ export class ExchangeView {
     this.#next.addEventListener("click", () => this.#captureNext());
     const explanation = h(
       "p",
-      { class: "soft" },
+      { class: "soft small" },
       "SYN lists the initiator's digests as node:generation:version. ACK requests what the peer is missing and carries its newer values. ACK2 carries the requested values. Only differences are transferred; they are highlighted.",
     );
     byId("view-exchange").append(
       h("div", { class: "head" }, h("h2", {}, "Exchange"), bar),
-      explanation,
       this.#title,
       this.#problem,
+      this.#sequence,
+      explanation,
       this.#cards,
     );
   }
@@ -54,11 +59,25 @@ export class ExchangeView {
       this.#node.replaceChildren(...watched.map((name) => h("option", { value: name }, name)));
       if (watched.includes(previous)) this.#node.value = previous;
     }
+    this.#followScene();
     if (!this.#started && watched.length > 0) this.#start();
-    if (this.#waiting && exchange && exchange !== this.#displayed) this.#display(exchange);
+    // A new stream repeats a node's last exchange, however old it is.
+    if (this.#waiting && exchange && !isSame(exchange, this.#displayed)) this.#display(exchange);
     say(this.#next, this.#waiting ? "Waiting for an exchange" : "Capture next");
     set(this.#next, "aria-busy", this.#waiting ? "true" : null);
     if (!this.#displayed) say(this.#title, "No exchange yet. Nodes exchange state only when their views differ.");
+  }
+
+  /** Shows the exchange of the demo's scene, until the user asks for another. */
+  #followScene() {
+    const { story } = this.#world.latest;
+    const key = story?.exchange ? JSON.stringify(story.exchange) : "";
+    if (key === this.#sceneKey) return;
+    this.#sceneKey = key;
+    if (!story?.exchange) return;
+    this.#started = true;
+    this.#problem.hidden = true;
+    this.#display({ ...story.exchange, at: story.subjects[0], at_ms: NaN });
   }
 
   /** Shows the latest exchange from before the view was opened, until the stream delivers a new one. */
@@ -66,20 +85,21 @@ export class ExchangeView {
     this.#started = true;
     await this.#loadLatest();
     this.#problem.hidden = true;
-    this.#waiting = true;
-    this.#world.revision += 1;
+    if (!this.#sceneKey) this.#captureNext();
   }
 
   #captureNext() {
     this.#waiting = true;
     this.#world.revision += 1;
-    this.#displayed ??= this.#world.exchange;
+    this.#world.exchange = null;
   }
 
   /** Fetches and shows the latest exchange that the selected node initiated. */
   async #loadLatest() {
     const at = this.#node.value;
+    const sceneKey = this.#sceneKey;
     const { data: trace, problem } = await request(`/v1/trace?at=${encodeURIComponent(at)}`);
+    if (sceneKey !== this.#sceneKey) return;
     const none = `${at} has not initiated an exchange yet: its state has always matched its peers'.`;
     this.#problem.hidden = !problem;
     if (problem) say(this.#problem, problem.code === "no-exchange" ? none : `Cannot show an exchange: ${problem.detail}.`);
@@ -93,11 +113,15 @@ export class ExchangeView {
     const lines = read(exchange);
     const highlighted = differing(lines);
     const { at, with: peer } = exchange;
-    const time = Number.isFinite(exchange.at_ms) ? ` at ${clockTime(exchange.at_ms)}` : "";
+    const time = Number.isFinite(exchange.at_ms) ? `, captured at ${clockTime(exchange.at_ms)}` : "";
     say(this.#title, `${at} with ${peer}${time}: ${highlighted.size} of ${lines.syn.length} digests differ`);
+    this.#sequence.replaceChildren(...sequence(exchange));
     this.#cards.replaceChildren(...exchangeCards(exchange));
   }
 }
+
+/** @param {Exchange} a @param {Exchange | null} b */
+const isSame = (a, b) => a.at === b?.at && a.with === b.with && MESSAGES.every((name) => a[name].join() === b[name].join());
 
 /**
  * Returns the cards of SYN, ACK and ACK2, with the lines of the nodes that differ highlighted.

@@ -35,6 +35,7 @@ export class Glyph {
   #own = s("text", { class: "own" });
   #average = s("text", {});
   #copy = s("text", {});
+  #note = s("text", { class: "note" });
   #copyHalo = s("circle", { class: "halo" });
   /** The node's copy of the written key, as text for the accessible name. */
   #copyText = "";
@@ -47,7 +48,7 @@ export class Glyph {
   #hit = s("circle", { class: "hit" });
   element = s("g", { class: "node", tabindex: 0, role: "button" });
   /** The gauge, the average and the written value. They are outside `element`, whose accessible name already includes them. */
-  numbers = s("g", {}, this.#own, this.#average, this.#copy);
+  numbers = s("g", {}, this.#own, this.#average, this.#copy, this.#note);
 
   /** @param {string} name */
   constructor(name) {
@@ -84,6 +85,12 @@ export class Glyph {
     position(this.#own, 1, LINE_HEIGHT - this.#labelShift);
     position(this.#average, -1, 0);
     position(this.#copy, -1, 0);
+    position(this.#note, 1, LINE_HEIGHT - this.#labelShift);
+  }
+
+  /** @param {string} text The node's part in a scene, which goes below its name. */
+  showNote(text) {
+    say(this.#note, text);
   }
 
   /**
@@ -94,7 +101,7 @@ export class Glyph {
   showCopy(copy, visible, maxLength) {
     say(this.#copy, visible ? shorten(copy?.value ?? "", maxLength) : "");
     set(this.#copy, "class", copy?.isCurrent ? "written" : null);
-    set(this.#copyHalo, "class", copy?.isCurrent ? "halo written" : "halo");
+    set(this.#copyHalo, "class", copy?.isCurrent ? "halo written" : copy ? "halo older" : "halo");
     this.#copyText = copy ? `has ${copy.isCurrent ? "the written" : "another"} value, ${shorten(copy.value)}` : "";
   }
 
@@ -108,7 +115,7 @@ export class Glyph {
     say(this.#own, visible ? own : "");
     say(this.#average, visible ? average : "");
     set(this.#average, "class", isTrue ? "average true" : "average");
-    set(this.#label, "dy", visible && own ? (-this.#labelShift).toFixed(1) : null);
+    set(this.#label, "dy", (visible && own) || this.#note.textContent ? (-this.#labelShift).toFixed(1) : null);
     this.#gaugeText = [own && `value ${own}`, average && `cluster average ${average}`].filter(Boolean).join(", ");
   }
 

@@ -1,4 +1,4 @@
-// Positions the nodes: on one ring, on concentric rings if there are many, or on one ring per zone.
+// Positions the nodes: on one ring, on concentric rings if there are many, or on one ring per zone or side of a partition.
 
 /** @import {Node, Spot} from "./types.js" */
 
@@ -10,10 +10,14 @@ const MIN_RADIUS = 5;
 /** The margin above and below a ring with labels, and around a ring without them, in pixels. */
 const LABELLED_MARGIN = 56;
 const UNLABELLED_MARGIN = 34;
-/** The width on the left that the zone layout reserves for the event box and the legend, in pixels. */
+/** The width on the left that a layout with groups reserves for the event box and the legend, in pixels. */
 const LEGEND_WIDTH = 200;
 /** With more nodes than this, only the selected node and those that are not alive have labels. */
 const MAX_LABELS = 48;
+/** The height that a narrow layout with groups reserves for the boxes above it, and again for the buttons below. */
+const BOX_HEIGHT = 48;
+
+/** @typedef {{name: string, x: number, y: number, radius: number}} Group */
 
 /**
  * @typedef {object} Layout
@@ -21,32 +25,31 @@ const MAX_LABELS = 48;
  * @property {number} radius The radius of a node.
  * @property {boolean} labels
  * @property {{x: number, y: number}} middle
- * @property {{name: string, x: number, y: number, radius: number}[]} zones
+ * @property {Group[]} groups
  */
 
 /**
  * @param {Node[]} nodes In display order.
  * @param {number} width
  * @param {number} height
- * @param {boolean} byZone
+ * @param {[string, Node[]][]} groups With fewer than two, all nodes share a ring.
  * @param {number} labelWidth The space for a label beside the outermost ring.
  * @returns {Layout}
  */
-export function layout(nodes, width, height, byZone, labelWidth) {
+export function layout(nodes, width, height, groups, labelWidth) {
   const labels = nodes.length <= MAX_LABELS;
   const [x, y] = [width / 2, height / 2];
   const available = labels ? Math.min(x - labelWidth, y - LABELLED_MARGIN) : Math.min(x, y) - UNLABELLED_MARGIN;
   const outerRadius = Math.max(40, available);
-  const zones = byZone ? groupByZone(nodes) : [];
-  if (zones.length < 2) {
+  if (groups.length < 2) {
     const ring = rings(nodes, x, y, outerRadius);
-    return { ...ring, labels, middle: { x, y }, zones: [] };
+    return { ...ring, labels, middle: { x, y }, groups: [] };
   }
-  return { ...zoneLayout(zones, width, height, labels ? labelWidth : UNLABELLED_MARGIN), labels, middle: { x, y } };
+  return { ...groupLayout(groups, width, height, labels ? labelWidth : UNLABELLED_MARGIN), labels, middle: { x, y } };
 }
 
 /** @param {Node[]} nodes */
-function groupByZone(nodes) {
+export function groupByZone(nodes) {
   /** @type {Map<string, Node[]>} */
   const zones = new Map();
   for (const node of nodes) {
@@ -90,9 +93,10 @@ function rings(nodes, x, y, outerRadius) {
  * @param {number} height
  * @param {number} labelWidth
  */
-function zoneLayout(groups, width, height, labelWidth) {
+function groupLayout(groups, width, height, labelWidth) {
   const left = width > LEGEND_WIDTH * 3 ? LEGEND_WIDTH : 0;
-  const cellSize = (/** @type {number} */ columns) => [(width - left) / columns, height / Math.ceil(groups.length / columns)];
+  const top = left ? 0 : BOX_HEIGHT;
+  const cellSize = (/** @type {number} */ columns) => [(width - left) / columns, (height - 2 * top) / Math.ceil(groups.length / columns)];
   const fit = (/** @type {number} */ columns) => Math.min(...cellSize(columns));
   const columns = groups.map((_, i) => i + 1).reduce((best, candidate) => (fit(candidate) > fit(best) ? candidate : best));
   const [w, h] = cellSize(columns);
@@ -100,15 +104,15 @@ function zoneLayout(groups, width, height, labelWidth) {
   /** @type {Map<string, Spot>} */
   const spots = new Map();
   let radius = MAX_RADIUS;
-  const zones = groups.map(([name, nodes], i) => {
+  const placed = groups.map(([name, nodes], i) => {
     const row = Math.floor(i / columns);
     const inRow = Math.min(columns, groups.length - row * columns);
     const x = (width + left) / 2 + ((i % columns) - (inRow - 1) / 2) * w;
-    const y = (row + 0.5) * h;
+    const y = top + (row + 0.5) * h;
     const ring = rings(nodes, x, y, outerRadius);
     ring.spots.forEach((spot, node) => spots.set(node, spot));
     radius = Math.min(radius, ring.radius);
     return { name, x, y, radius: outerRadius };
   });
-  return { spots, radius, zones };
+  return { spots, radius, groups: placed };
 }

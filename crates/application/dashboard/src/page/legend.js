@@ -1,48 +1,66 @@
-// The legend of the cluster view.
+// The legend of the cluster view. It explains only the layers that are drawn.
 
-import { h, s } from "./dom.js";
+import { byId, h } from "./dom.js";
+import { symbol } from "./symbols.js";
+import { isJoining } from "./trail.js";
 
-/** @typedef {[label: string, kind: string, path: string]} Entry */
+/** @import {SymbolName} from "./symbols.js" */
+/** @import {World} from "./world.js" */
+/** @typedef {Partial<Record<SymbolName, string>>} Entries The label of each symbol. */
 
-/** @type {Entry[]} */
-const STATES = [
-  ["alive", "alive", "M1.8 8a6.2 6.2 0 1 0 12.4 0a6.2 6.2 0 1 0-12.4 0z"],
-  ["suspect", "suspect", "M8 1.5L14.5 13.5H1.5z"],
-  ["dead", "dead", "M3 3L13 13M13 3L3 13"],
-  ["left", "left", "M2.5 8a5.5 5.5 0 1 0 11 0a5.5 5.5 0 1 0-11 0z"],
-];
-/** @type {Entry[]} */
-const PACKETS = [
-  ["failure detection", "swim", "M4.5 8a3.5 3.5 0 1 0 7 0a3.5 3.5 0 1 0-7 0z"],
-  ["state exchange", "state", "M4 4H12V12H4z"],
-  ["event", "event", "M8 2L14 8L8 14L2 8z"],
-];
+const STATES = { alive: "alive", suspect: "suspect", dead: "dead", left: "left" };
+const PACKETS = { swim: "failure detection", state: "state exchange", event: "event" };
+const EVENT = {
+  susceptible: "susceptible: lacks it",
+  infective: "infective: forwards it",
+  removed: "removed: has finished",
+  branch: "passed the event to",
+};
+const WRITE = { written: "has the last write", older: "has another value" };
 
-/** Creates the legend. It starts collapsed on narrow screens, where it would cover the nodes. */
-export function legend() {
-  const list = (/** @type {string} */ title, /** @type {string} */ className, /** @type {Entry[]} */ entries) =>
-    h("ul", { "aria-label": title, class: className }, ...entries.map(([label, kind, path]) => entry(label, kind, path)));
-  const ring = h("p", {}, "Shape: the status that most peers see. Ring: the share of each status.");
-  const average = "Numbers: the node's value below its name, its copy of the average inside.";
-  return h(
-    "details",
-    { open: window.innerWidth > 1_100 },
-    h("summary", {}, "Legend"),
-    list("Nodes", "states", STATES),
-    list("Packets", "packets", PACKETS),
-    ring,
-    h("p", { id: "legend-event", hidden: true }, "Arrows: which node passed the event to which."),
-    h("p", { id: "legend-average", hidden: true }, average),
-    h("p", { id: "legend-write", hidden: true }, "Inside: each node's value of the key. Halo: it has the last write."),
-  );
+export class Legend {
+  #world;
+  #content = h("div");
+  #rendered = "";
+
+  /** @param {World} world */
+  constructor(world) {
+    this.#world = world;
+    // Between these widths, the open legend would cover nodes. On a narrower screen it is below them.
+    const open = window.innerWidth > 1_100 || window.innerWidth <= 860;
+    byId("legend").append(h("details", { open }, h("summary", {}, "Legend"), this.#content));
+  }
+
+  update() {
+    const { moment } = this.#world;
+    const marks = drawnMarks(this.#world);
+    const peers = moment.partition.sides.length > 0 ? "peers on its side" : "peers";
+    const notes = [`Shape: the status that most ${peers} see. Ring: the share of each status.`];
+    if (this.#world.shows("average") && moment.kept.length > 0) {
+      notes.push("Numbers: the node's value below its name, its copy of the average inside.");
+    }
+    const rendered = JSON.stringify([marks, notes]);
+    if (rendered === this.#rendered) return;
+    this.#rendered = rendered;
+    const lists = [list("Marks", marks), list("Nodes", STATES), list("Packets", PACKETS)];
+    this.#content.replaceChildren(...lists, ...notes.map((note) => h("p", {}, note)));
+  }
 }
 
-/** @param {string} label @param {string} kind @param {string} path */
-function entry(label, kind, path) {
-  const icon = s(
-    "svg",
-    { viewBox: "0 0 16 16", width: 14, height: 14, "aria-hidden": "true" },
-    s("path", { class: `mark ${kind}`, d: path }),
-  );
-  return h("li", {}, icon, label);
+/** @param {World} world */
+function drawnMarks(world) {
+  const { moment, drawnRumor, drawnStory: story } = world;
+  /** @type {Entries} */
+  const marks = { ...(drawnRumor && EVENT), ...(world.shows("write") && moment.write && WRITE) };
+  if (story?.step === "start") marks.unknown = "in no peer's view";
+  if (moment.partial) marks.neighbours = "neighbours";
+  if (story?.old_links) marks.link = "new neighbours";
+  if (story?.arrows.length) Object.assign(marks, isJoining(story) ? { arrow: "joined through" } : { accusation: "first to suspect" });
+  return marks;
+}
+
+/** @param {string} title @param {Entries} entries */
+function list(title, entries) {
+  const items = Object.entries(entries).map(([name, label]) => h("li", {}, symbol(/** @type {SymbolName} */ (name)), label));
+  return h("ul", { "aria-label": title, hidden: items.length === 0 }, ...items);
 }

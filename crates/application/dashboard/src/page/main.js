@@ -11,13 +11,14 @@ import { byId, say, set } from "./dom.js";
 import { Events } from "./events.js";
 import { ExchangeView } from "./exchange.js";
 import { Feed } from "./feed.js";
-import { legend } from "./legend.js";
+import { Legend } from "./legend.js";
 import { Meter } from "./meter.js";
 import { Panel } from "./panel.js";
 import { Ring } from "./ring.js";
 import { currentRoute, href, navigate, watchRoute } from "./route.js";
 import { Scenes } from "./scenes.js";
 import { SignIn } from "./signin.js";
+import { StoryFollower } from "./story.js";
 import { bannered, summed } from "./summary.js";
 import { startTheme } from "./theme.js";
 import { Timeline } from "./timeline.js";
@@ -26,7 +27,6 @@ import { WrittenKey } from "./write.js";
 
 /** @typedef {{update(): void, frame?(): void}} Component `update` runs when the world has changed, `frame` in every frame. */
 
-byId("legend").append(legend());
 const world = new World();
 const meter = new Meter();
 const feed = new Feed({
@@ -46,6 +46,7 @@ const feed = new Feed({
 const banner = new ConnectionBanner(world, feed);
 new SignIn(() => feed.start());
 const dashboard = new Dashboard(world, feed);
+const story = new StoryFollower(world);
 const cluster = new Cluster(world);
 /** The views that draw the world, which the timeline can replay. @type {Record<string, Component>} */
 const views = {
@@ -61,6 +62,7 @@ const shared = [
   new Events(world),
   new Averages(world),
   new WrittenKey(world),
+  new Legend(world),
   new Controls(world),
   panel,
   new Scenes(world),
@@ -110,6 +112,7 @@ function updateHeader() {
   for (const view of ["services", "changes", "kv"]) tab(view).hidden = !isAgent || partial;
   for (const view of ["exchange", "accusations"]) tab(view).hidden = partial;
   tab("ring").hidden = !world.ring;
+  byId("lab").hidden = !world.demo;
 }
 
 /** Records in the URL a node that the user has selected or deselected. */
@@ -129,7 +132,7 @@ function draw(time) {
       updateHeader();
       for (const component of components) component.update();
     }
-    for (const component of [...components, banner, dashboard]) component.frame?.();
+    for (const component of [...components, banner, dashboard, story]) component.frame?.();
   });
   meter.frame();
   requestAnimationFrame(draw);

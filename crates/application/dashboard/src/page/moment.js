@@ -3,7 +3,7 @@
 // Stream items change the state only here. Views are copied on write, so copying a moment costs one entry per observer,
 // and later changes do not affect the copy.
 
-/** @import {Infection, Item, Kept, Node, Picture, Row, Rumor, Status, Write} from "./types.js" */
+/** @import {Infection, Item, Kept, Node, Partition, Picture, Row, Rumor, Status, Story, Write} from "./types.js" */
 
 /** The maximum number of events, which matches the server's limit. */
 const MAX_EVENTS = 64;
@@ -34,8 +34,12 @@ export class Moment {
   infections = new Map();
   /** @type {Kept[]} */
   kept = [];
-  /** @type {Write | null} The last write from the demo's controls. */
+  /** @type {Write | null} The last write from the demo's controls or scenes. */
   write = null;
+  /** @type {Story | null} */
+  story = null;
+  /** @type {Partition} */
+  partition = { sides: [], isHealed: false };
 
   /** @param {Picture} picture */
   static of(picture) {
@@ -71,6 +75,8 @@ export class Moment {
     copy.infections = new Map(this.infections);
     copy.kept = this.kept;
     copy.write = this.write;
+    copy.story = this.story;
+    copy.partition = this.partition;
     return copy;
   }
 
@@ -98,6 +104,7 @@ export class Moment {
     else if (item.kind === "loss") this.loss = item.percent ?? 0;
     else if (item.kind === "kept") this.kept = item.kept ?? [];
     else if (item.kind === "write") this.write = item.write ?? null;
+    else if (item.kind === "story") Object.assign(this, { story: item.story, partition: item.partition });
   }
 
   /** @param {Item} item */

@@ -1,13 +1,20 @@
-// The demo's scenes: a button that plays each, and the caption, timing and result of the current one.
+// The demo's scenes: a button that plays each, and the caption of the current one.
 
 import { byId, h, say, set } from "./dom.js";
 import { attempt } from "./notice.js";
+import { navigate } from "./route.js";
+import { duration } from "./words.js";
 
-/** @import {Caption, Scene} from "./types.js" */
+/** @import {Caption, Scene, Story} from "./types.js" */
 /** @import {World} from "./world.js" */
 
 /** The symbol and the word for each state of a scene, by CSS class. */
-const STATES = { kept: ["✓", "passed"], missed: ["✗", "did not pass"], running: ["▶", "running"], unplayed: ["▷", "not played"] };
+const STATES = { kept: ["✓", "played"], missed: ["✗", "failed"], running: ["▶", "running"], unplayed: ["▷", "not played"] };
+/** The caption for the interactive mode, which follows the scenes. */
+const INSTRUCTIONS = [
+  "The cluster is now under your control",
+  "Use the controls to kill, pause or partition a node, or to send an event. Select a node to see its details, or a scene to play it.",
+];
 
 export class Scenes {
   #world;
@@ -33,11 +40,13 @@ export class Scenes {
       updateButton(this.#button(i), { step, scene: isShown ? shown : results.get(step), isShown });
     }
     while (this.#list.children.length > steps.length) this.#list.lastElementChild?.remove();
-    const rendered = JSON.stringify(shown && [shown.step, shown.preparation, timing(shown), "seen" in shown && shown.seen]);
+    const { story } = this.#world.latest;
+    const lines = story ? describe(story, caption) : caption ? [] : INSTRUCTIONS;
+    const rendered = JSON.stringify([lines, shown?.step]);
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
-    set(this.#caption, "data-scene", shown?.step);
-    this.#caption.replaceChildren(...(shown ? describe(shown) : instructions()));
+    set(this.#caption, "data-scene", story?.step);
+    this.#caption.replaceChildren(...lines.map((line) => h("p", {}, line)));
     this.#centreCurrentButton();
   }
 
@@ -63,18 +72,19 @@ export class Scenes {
     this.#world.clock.goLive();
     this.#world.picked.clear();
     this.#world.followScene();
+    navigate("#cluster");
     attempt("play the scene", { path: "/v1/demo/play", body: { step } });
   }
 }
 
 /** @param {Caption | Scene} scene */
-const stateOf = (scene) => ("ok" in scene ? (scene.ok ? "kept" : "missed") : "running");
+const stateOf = (scene) => ("done" in scene ? (scene.done ? "kept" : "missed") : "running");
 
 /** @param {Element} button @param {{step: string, scene?: Caption | Scene, isShown: boolean}} content */
 function updateButton(button, { step, scene, isShown }) {
   const state = scene ? stateOf(scene) : "unplayed";
   const [symbol, word] = STATES[state];
-  const result = scene && "seen" in scene ? ` again\n${timing(scene)} until ${scene.goal}\n${scene.seen}` : "";
+  const result = scene && "done" in scene && scene.done ? ` again\n${duration(scene.ms)} until ${scene.goal}` : "";
   set(button, "class", `scene ${state}`);
   set(button, "data-scene", step);
   set(button, "title", `Play this scene${result}`);
@@ -84,37 +94,9 @@ function updateButton(button, { step, scene, isShown }) {
   say(button.children[1], step);
 }
 
-/**
- * Returns the words that precede a scene's goal: its duration, once it has one.
- * @param {Caption | Scene} scene
- */
-function timing(scene) {
-  if (!("ms" in scene)) return "Waiting";
-  const time = `${scene.ms.toLocaleString("en")} ms`;
-  if (!scene.done) return `Failed: ${time} spent waiting`;
-  return scene.ok ? time : `Late: ${time}`;
-}
-
-/** @param {Caption | Scene} scene */
-function describe(scene) {
-  // The claim is not yet true of the cluster below it.
-  if (scene.preparation) {
-    return [h("p", { class: "claim" }, `Preparing the scene "${scene.step}"`), h("p", { class: "timing" }, scene.preparation)];
-  }
-  const verdict = h("span", { class: `verdict ${stateOf(scene)}` }, timing(scene));
-  const limit = h("span", { class: "limit" }, `(limit ${scene.bound / 1_000} s)`);
-  return [
-    h("p", { class: "claim" }, scene.claim),
-    h("p", { class: "timing" }, verdict, ` until ${scene.goal} `, limit),
-    h("p", { class: "seen" }, "seen" in scene ? scene.seen : ""),
-  ];
-}
-
-/** Returns the caption for the interactive mode, which follows the scenes. */
-function instructions() {
-  return [
-    h("p", { class: "claim" }, "The cluster is now under your control"),
-    h("p", {}, "Use the controls to kill, pause or partition a node, or to send an event. Select a node to see its details."),
-    h("p", { class: "seen" }, "Select a scene above to play it."),
-  ];
+/** Returns the two lines of a scene's caption. @param {Story} story @param {Caption | null} caption */
+function describe({ step, title, preparation, result }, caption) {
+  // The title is not yet true of the cluster below it.
+  if (preparation) return [`Preparing the scene "${step}"`, `The demo is ${preparation}.`];
+  return [title, result ?? (caption?.step === step ? `Waiting until ${caption.goal}…` : "")];
 }

@@ -9,9 +9,11 @@ import { clockTime, count } from "./words.js";
 export function summed(world) {
   if (!world.known) return world.connection === "lost" ? "no server" : "connecting";
   const counts = { alive: 0, suspect: 0, dead: 0, left: 0, unknown: 0 };
-  for (const name of world.moment.nodes.keys()) counts[world.seen(name).shown] += 1;
+  for (const name of world.moment.nodes.keys()) counts[world.drawnAs(name).shown] += 1;
   const others = /** @type {const} */ (["suspect", "dead", "left", "unknown"]).filter((status) => counts[status] > 0);
   const rest = others.map((status) => `${counts[status]} ${status}`);
+  const { sides, isHealed } = world.moment.partition;
+  if (sides.length > 0 && !isHealed) rest.push(`split into ${sides.length} groups`);
   if (world.moment.loss > 0) rest.push(`${world.moment.loss} % packet loss`);
   return [count(world.moment.nodes.size, "node"), `${counts.alive} alive`, ...rest].join(" · ");
 }

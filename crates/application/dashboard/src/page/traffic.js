@@ -5,6 +5,7 @@ import { ink } from "./ink.js";
 
 /** @import {Layout} from "./layout.js" */
 /** @import {Packet} from "./types.js" */
+/** @import {World} from "./world.js" */
 
 /** The duration of a dot's animation. The packet itself takes less than a millisecond on loopback. */
 export const FLIGHT_MS = 650;
@@ -30,17 +31,18 @@ export function kind({ messages }) {
 
 /**
  * @param {CanvasRenderingContext2D} context
- * @param {Packet[]} packets Oldest first.
+ * @param {World} world
  * @param {Layout} layout
- * @param {number} at The displayed time.
  * @param {number} flight The duration of a dot's animation, in displayed time.
  */
-export function drawPackets(context, packets, layout, at, flight) {
+export function drawPackets(context, { history: { packets }, clock: { shown: at }, moment }, layout, flight) {
+  const sides = moment.partition.isHealed ? [] : moment.partition.sides;
   const [from, to] = [after(packets, at - flight), after(packets, at)];
   for (let i = Math.max(from, to - MAX_DOTS); i < to; i++) {
     const packet = packets[i];
     const [a, b] = [layout.spots.get(packet.from), layout.spots.get(packet.to)];
-    if (!a || !b) continue;
+    // Packets are sampled at the sender, including those that a partition drops.
+    if (!a || !b || sides.some((side) => side.includes(packet.from) !== side.includes(packet.to))) continue;
     const progress = (at - packet.at_ms) / flight;
     const eased = progress * progress * (3 - 2 * progress);
     context.globalAlpha = Math.min(1, 8 * progress, 5 * (1 - progress)) * 0.9;

@@ -41,7 +41,6 @@ export function arrived(infection, start, at, growth) {
  * @param {number} growth
  */
 export function drawTree(context, infections, layout, start, at, growth) {
-  const { middle } = layout;
   context.lineCap = "round";
   for (const infection of infections) {
     const { node, via, hop } = infection;
@@ -49,22 +48,31 @@ export function drawTree(context, infections, layout, start, at, growth) {
     const [a, b] = [via ? layout.spots.get(via) : undefined, layout.spots.get(node)];
     if (!a || !b || at < begin) continue;
     const progress = Math.min(1, (at - begin) / growth);
-    // Branches curve towards the centre, so that those between adjacent nodes are visible too.
-    const midpoint = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
-    const bend = Math.min(0.45, Math.hypot(a.x - b.x, a.y - b.y) / 450 + 0.06);
-    const c = { x: midpoint.x + (middle.x - midpoint.x) * bend, y: midpoint.y + (middle.y - midpoint.y) * bend };
-    const [root, tip] = trimEnds(a, b, c, layout.radius * 1.5);
-    const branch = partialCurve(root, c, tip, progress);
     context.strokeStyle = context.fillStyle = ink(/** @type {Ink} */ (`hop-${Math.min(hop, MAX_HOP_COLOUR)}`));
     context.lineWidth = Math.max(1.4, 3.4 - 0.55 * hop);
     context.globalAlpha = 0.92;
-    context.beginPath();
-    context.moveTo(root.x, root.y);
-    context.quadraticCurveTo(branch.c.x, branch.c.y, branch.end.x, branch.end.y);
-    context.stroke();
-    drawArrowhead(context, branch.c, branch.end, 5.5);
+    drawArrow(context, layout, { from: a, to: b, progress });
   }
   context.globalAlpha = 1;
+}
+
+/**
+ * Draws an arrow between two nodes. It curves towards the centre, so that one between adjacent nodes is visible too.
+ * @param {CanvasRenderingContext2D} context
+ * @param {Layout} layout
+ * @param {{from: Point, to: Point, progress: number}} arrow
+ */
+export function drawArrow(context, { middle, radius }, { from: a, to: b, progress }) {
+  const midpoint = { x: (a.x + b.x) / 2, y: (a.y + b.y) / 2 };
+  const bend = Math.min(0.45, Math.hypot(a.x - b.x, a.y - b.y) / 450 + 0.06);
+  const c = { x: midpoint.x + (middle.x - midpoint.x) * bend, y: midpoint.y + (middle.y - midpoint.y) * bend };
+  const [root, tip] = trimEnds(a, b, c, radius * 1.75);
+  const branch = partialCurve(root, c, tip, progress);
+  context.beginPath();
+  context.moveTo(root.x, root.y);
+  context.quadraticCurveTo(branch.c.x, branch.c.y, branch.end.x, branch.end.y);
+  context.stroke();
+  drawArrowhead(context, branch.c, branch.end, Math.max(5.5, radius * 0.75));
 }
 
 /** @typedef {{x: number, y: number}} Point */

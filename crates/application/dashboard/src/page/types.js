@@ -21,9 +21,31 @@
  * @typedef {{step: string, claim: string, goal: string, bound: number, preparation?: string}} Caption
  */
 /** @typedef {Caption & {seen: string, done: boolean, ok: boolean, ms: number}} Scene The result of a demo scene. */
+/**
+ * What a viewer reads and sees of a scene. The demo's `story.rs` describes the fields.
+ * @typedef {object} Story
+ * @property {string} step
+ * @property {string} title
+ * @property {string | null} preparation
+ * @property {string | null} result
+ * @property {string[]} subjects
+ * @property {{symbol: import("./symbols.js").SymbolName, text: string}[]} trail
+ * @property {string[]} arrows
+ * @property {string[][] | null} old_links
+ * @property {string | null} event
+ * @property {Omit<Exchange, "at" | "at_ms"> | null} exchange
+ * @property {StateValue | null} written
+ * @property {string[] | null} readers
+ * @property {string[][]} healed
+ * @property {string | null} replaced
+ */
+/** @typedef {{sides: string[][], isHealed: boolean}} Partition The groups of nodes that are drawn apart, if any. */
 
 /** @typedef {{node: string, namespace?: string, key: string, value: string, version: number}} StateValue */
-/** @typedef {{written: StateValue, copies?: Record<string, StateValue | null>}} Write A write, and each running node's copy. */
+/**
+ * A write, and each running node's copy. The page polls the copies, unless a scene supplies them.
+ * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>, isSupplied?: boolean}} Write
+ */
 /** @typedef {{value: string, isCurrent: boolean}} KeyCopy A node's value of the written key, and whether it is the new one. */
 
 /** @typedef {{own: number | null, average: number | null}} Has A node's number, and the average that it knows. */
@@ -72,7 +94,9 @@
  * @property {Runs} [runs]
  * @property {number} [percent]
  * @property {Kept[]} [kept]
- * @property {Write} [write] Only in the items that the page adds to its own history.
+ * @property {Write | null} [write] This and the following fields are only in the items that the page adds to its own history.
+ * @property {Story | null} [story]
+ * @property {Partition} [partition]
  */
 
 /** @typedef {{at_ms: number, dir: "in" | "out", peer: string, bytes: number, sealed: boolean, messages: string[]}} Decoded */

@@ -7,7 +7,7 @@ import { Moment } from "./moment.js";
 
 /** @import {Seen} from "./consensus.js" */
 /** @import {Connection} from "./feed.js" */
-/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Traffic, Write} from "./types.js" */
+/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Story, Traffic, Write} from "./types.js" */
 
 /**
  * What the demo's cluster view shows. Each layer includes the status of the nodes.
@@ -89,9 +89,33 @@ export class World {
     return cached;
   }
 
+  /**
+   * Returns the status with which a node is drawn. In a partition, only the peers on its side count, if it has any.
+   * @param {string} name
+   * @returns {Seen}
+   */
+  drawnAs(name) {
+    const { moment } = this;
+    if (this.demo && moment.partial) {
+      if (moment.nodes.get(name)?.runs === "stopped") return { ...this.seen(name), shown: "dead" };
+      // A former neighbour is never told of a restart, so only the current ones count.
+      const neighbours = [...moment.views].filter(([, view]) => view.get(name)?.status === "alive").map(([peer]) => peer);
+      if (neighbours.some((peer) => peer !== name)) return seen(moment, name, neighbours);
+    }
+    const side = moment.partition.sides.find((side) => side.includes(name));
+    const onSide = side && seen(moment, name, side);
+    return onSide?.of ? onSide : this.seen(name);
+  }
+
+  /** The story that the cluster view draws. It would obscure another layer than its own. */
+  get drawnStory() {
+    return this.shows(layerOf(this.moment.story)) ? this.moment.story : null;
+  }
+
   /** The event whose dissemination is shown. @returns {Rumor | undefined} */
   get rumor() {
-    const { events } = this.moment;
+    // A replay begins shortly before its event.
+    const { events } = this.clock.isInExcerpt ? this.#live : this.moment;
     return (this.#event && events.get(this.#event)) || [...events.values()].at(-1);
   }
 
@@ -110,9 +134,7 @@ export class World {
    * @param {Layer} layer
    */
   shows(layer) {
-    const step = this.caption?.preparation ? null : this.caption?.step;
-    const ofScene = step === "event" || step === "average" ? step : "status";
-    return !this.demo || layer === (this.#layer ?? ofScene);
+    return !this.demo || layer === (this.#layer ?? layerOf(this.moment.story));
   }
 
   /** @param {Layer} layer */
@@ -156,13 +178,47 @@ export class World {
     this.chooseEvent(null);
   }
 
-  /** Records the user's write, or how far it has spread. @param {Write} write */
+  /** Records a write, or how far it has spread. @param {Write | null} write */
   onWrite(write) {
-    if (JSON.stringify(write) === JSON.stringify(this.#live.write)) return;
-    const item = { kind: "write", entry: "", at_ms: this.clock.now, write };
+    if (!isEqual(write, this.#live.write)) this.#record({ kind: "write", write });
+  }
+
+  /** @param {Story | null} story @param {string[][]} sides The groups of nodes that no partition divides. */
+  onStory(story, sides) {
+    const before = this.#live.story;
+    const partition = sides.length > 1 ? { sides, isHealed: false } : { sides: this.#healedSides(story), isHealed: true };
+    if (isEqual([story, partition], [before, this.#live.partition])) return;
+    this.#record({ kind: "story", story, partition });
+    if (isEqual([story?.written, story?.readers], [before?.written, before?.readers])) return;
+    const { written, readers } = story ?? {};
+    if (written && readers) {
+      const running = [...this.#live.nodes.values()].filter(({ name, runs }) => runs !== "stopped" || readers.includes(name));
+      const copies = Object.fromEntries(running.map(({ name }) => [name, readers.includes(name) ? written : null]));
+      this.onWrite({ written, copies, isSupplied: true });
+    } else if (written) this.onWrite({ written });
+    else if (this.#live.write?.isSupplied) this.onWrite(null);
+  }
+
+  /** The sides of a healed partition stay apart until they have found each other. @param {Story | null} story */
+  #healedSides(story) {
+    if (story?.healed.length) return story.healed;
+    const { views, partition } = this.#live;
+    const isDivided = partition.sides.flat().some((name) => views.has(name) && seen(this.#live, name).shown === "dead");
+    return isDivided ? partition.sides : [];
+  }
+
+  /** Applies a change that is not on the stream. @param {Omit<Item, "entry" | "at_ms">} change */
+  #record(change) {
+    const item = { ...change, entry: "", at_ms: this.clock.now };
     this.#live.apply(item);
     this.history.add(this.#live, item);
     this.revision += 1;
+  }
+
+  /** Shows an event only until the next scene begins, however soon that is. @param {string} id */
+  showEvent(id) {
+    this.chooseEvent(id);
+    this.#layerHeldUntil = 0;
   }
 
   /** @param {string | null} id */
@@ -190,11 +246,9 @@ export class World {
     this.#setCaption(picture.caption ?? null);
     this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
     this.steps = picture.steps ?? [];
-    const { kept, write } = this.#live;
-    this.#live = Moment.of(picture);
-    // Snapshots do not include standing queries or the written key, so keep them until there are new results.
-    this.#live.kept = kept;
-    this.#live.write = write;
+    // Snapshots do not include these, so keep them until there are new results.
+    const { kept, write, story, partition } = this.#live;
+    this.#live = Object.assign(Moment.of(picture), { kept, write, story, partition });
     this.#showSentEvent();
     this.#snapshotEntry = picture.entry;
     this.history.restart(this.#live);
@@ -216,7 +270,7 @@ export class World {
     if (item.kind === "traffic") this.history.addTraffic(/** @type {Traffic} */ (untyped));
     else if (item.kind === "exchange") this.exchange = /** @type {Exchange} */ (untyped);
     else if (item.kind === "kept") {
-      if (JSON.stringify(item.kept) === JSON.stringify(this.#live.kept)) return;
+      if (isEqual(item.kept, this.#live.kept)) return;
       this.#live.apply(item);
       this.history.add(this.#live, item);
     } else if (!isAfter(item.entry, this.#snapshotEntry)) return;
@@ -256,6 +310,15 @@ export class World {
     this.#live.at = Math.max(this.#live.at, this.connection === "live" ? this.clock.now : 0);
     this.history.keep(this.#live);
   }
+}
+
+/** @param {unknown} a @param {unknown} b */
+const isEqual = (a, b) => JSON.stringify(a) === JSON.stringify(b);
+
+/** Returns the layer that shows a scene. That of an event opens with its replay. @param {Story | null} story @returns {Layer} */
+function layerOf(story) {
+  if (story?.written) return "write";
+  return story?.step === "average" && !story.preparation ? "average" : "status";
 }
 
 /**

@@ -1,4 +1,4 @@
-// The key that was last written with the demo's controls: each node's copy of it, and a box that counts them.
+// The key that was last written in the demo: each node's copy of it, and a box that counts them.
 
 import { request } from "./ask.js";
 import { byId, h } from "./dom.js";
@@ -26,13 +26,12 @@ export class WrittenKey {
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
     this.#box.replaceChildren(...(write ? describe(write) : []));
-    byId("legend-write").hidden = !write;
   }
 
   frame() {
     const { latest, connection } = this.#world;
     const isDue = performance.now() >= this.#nextPollAt && connection === "live";
-    if (isDue && latest.write && this.#world.shows("write")) this.#poll(latest.write.written);
+    if (isDue && latest.write && !latest.write.isSupplied && this.#world.shows("write")) this.#poll(latest.write.written);
   }
 
   /** @param {StateValue} written */
