@@ -52,6 +52,7 @@ mod message_size;
 mod on_graph;
 mod origin_crash;
 mod outcome;
+mod packet_kind;
 mod partition;
 mod population;
 mod recorder;
@@ -65,6 +66,7 @@ mod subject;
 pub mod timed;
 mod tree;
 mod true_average;
+mod update_rate;
 
 use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
 use detail::Recording;
@@ -90,6 +92,7 @@ pub use mail::DirectMail;
 pub use on_graph::OnGraph;
 pub use origin_crash::OriginCopies;
 pub use outcome::{Outcome, Round};
+pub use packet_kind::PacketKind;
 pub use partition::Partition;
 pub use population::{Churn, Population, STALE_CYCLES};
 pub use rumor::RumorMongering;
@@ -100,6 +103,7 @@ pub use share::Share;
 pub use standalone::Standalone;
 pub use subject::{Estimate, State, Subject};
 pub use tree::SpanningTree;
+pub use update_rate::UpdateCost;
 
 /// The environment that a subject runs in: cluster size, seed and faults.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 use super::averaging::{accuracy, value};
-use super::{Estimate, Experiment, Setup, State, Subject};
-use bruit_aggregate::{Aggregate, Config, Query};
+use super::{Estimate, Experiment, PacketKind, Setup, State, Subject};
+use bruit_aggregate::{Aggregate, Config, Message, Query};
 use bruit_proto::{Context, PeerId, Protocol, Record, Tags, Time, Wire};
 use bruit_sim::cycles::Complete;
 use std::sync::Arc;
@@ -71,6 +71,13 @@ impl Subject for TreeAggregation {
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
         message.size()
+    }
+    fn kind(message: &Message) -> PacketKind {
+        match message {
+            Message::Report(..) => PacketKind::Update,
+            Message::Heard(_) => PacketKind::Ack,
+            _ => PacketKind::Request,
+        }
     }
     fn copies_sent(&self, node: &Aggregate) -> u64 {
         node.counters().sent

@@ -1,4 +1,4 @@
-use super::{Experiment, Setup, State, Subject};
+use super::{Experiment, PacketKind, Setup, State, Subject};
 use crate::antientropy::{Items, Name, Node, item};
 use bruit_antientropy::{AntiEntropy, Compare, Config, Exchange, Message, Retention};
 use bruit_kit::{Hlc, Set};
@@ -123,6 +123,9 @@ impl Subject for Reconciliation {
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
         message.size()
+    }
+    fn kind(message: &<Self::Protocol as Protocol>::Message) -> PacketKind {
+        PacketKind::of_anti_entropy(message)
     }
     fn copies_sent(&self, node: &Node) -> u64 {
         node.counters().given

@@ -1,4 +1,4 @@
-use super::{Estimate, Experiment, Setup, Share, State, Subject};
+use super::{Estimate, Experiment, PacketKind, Setup, Share, State, Subject};
 use bruit_aggregate::averaging::{Averaging, Method};
 use bruit_proto::{Context, PeerId, Rng, Wire};
 use bruit_sim::cycles::{CYCLE, Complete};
@@ -69,6 +69,9 @@ impl<M: Method> Subject for GossipAveraging<M> {
     }
     fn message_size(message: &M::Message) -> usize {
         message.size()
+    }
+    fn kind(_: &M::Message) -> PacketKind {
+        PacketKind::Update
     }
     fn copies_sent(&self, node: &Averaging<M>) -> u64 {
         node.messages_sent()

@@ -1,5 +1,5 @@
 use super::message_size::{self, the_item};
-use super::{DirectMail, Experiment, RumorMongering, State, Subject};
+use super::{DirectMail, Experiment, PacketKind, RumorMongering, State, Subject};
 use crate::antientropy::Items;
 use crate::antientropy::backed::{Backed, Fast, Message};
 use bruit_antientropy::{self as antientropy, Config, Retention};
@@ -23,6 +23,10 @@ pub trait Backable: Subject {
     fn fast_message_size(_: &<Self::Fast as Protocol>::Message) -> usize {
         0
     }
+    /// Like [`Subject::kind`], for a message of the fast protocol.
+    fn fast_kind(_: &<Self::Fast as Protocol>::Message) -> PacketKind {
+        PacketKind::Other
+    }
 }
 
 impl Backable for RumorMongering {
@@ -33,6 +37,9 @@ impl Backable for RumorMongering {
     }
     fn fast_message_size(message: &<Self::Fast as Protocol>::Message) -> usize {
         message_size::rumor(message)
+    }
+    fn fast_kind(message: &<Self::Fast as Protocol>::Message) -> PacketKind {
+        PacketKind::of_rumor(message)
     }
 }
 
@@ -45,6 +52,9 @@ impl Backable for DirectMail {
     }
     fn fast_message_size(message: &<Self::Fast as Protocol>::Message) -> usize {
         message_size::mail(message)
+    }
+    fn fast_kind(message: &<Self::Fast as Protocol>::Message) -> PacketKind {
+        PacketKind::of_mail(message)
     }
 }
 
@@ -115,6 +125,12 @@ impl<S: Backable> Subject for WithAntiEntropy<S> {
         match message {
             Message::Fast(message) => S::fast_message_size(message),
             Message::Backup(message) => message.size(),
+        }
+    }
+    fn kind(message: &<Self::Protocol as Protocol>::Message) -> PacketKind {
+        match message {
+            Message::Fast(message) => S::fast_kind(message),
+            Message::Backup(message) => PacketKind::of_anti_entropy(message),
         }
     }
     fn copies_sent(&self, backed: &Backed<S::Fast>) -> u64 {

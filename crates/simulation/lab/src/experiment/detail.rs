@@ -1,6 +1,7 @@
 //! The optional part of a timed simulation's record, which only an animation needs.
 
 use super::Experiment;
+use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// The maximum number of nodes for which a [`Detail`] is recorded. An averaging protocol has a few
@@ -43,6 +44,10 @@ pub struct Detail {
     pub largest_component: Option<u32>,
     /// The delivered messages of the SYN, ACK and ACK2 exchange.
     pub exchange: Vec<ExchangeMessage>,
+    /// The tables of endpoint state, one after each turn that changed a table.
+    pub tables: Vec<Table>,
+    /// The peers that each round of endpoint state chose.
+    pub rounds: Vec<PeerChoice>,
     /// Descriptions of notable events, each with its time.
     pub notes: Vec<(u64, String)>,
 }
@@ -55,6 +60,8 @@ impl Detail {
         detail.edges.sort_by_key(|edge| edge.at_us);
         detail.estimates.sort_by_key(|estimate| estimate.at_us);
         detail.exchange.sort_by_key(|message| message.at_us);
+        detail.tables.sort_by_key(|table| table.at_us);
+        detail.rounds.sort_by_key(|round| round.at_us);
         detail.notes.sort_by_key(|note| note.0);
         detail
     }
@@ -100,4 +107,50 @@ pub struct ExchangeMessage {
     pub items: Vec<String>,
     /// The encoded size in bytes, without the envelope.
     pub bytes: usize,
+}
+
+/// The endpoint state that one node has of all nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Table {
+    /// The time of the change.
+    #[serde(rename = "at")]
+    pub at_us: u64,
+    /// The node that holds the table.
+    pub node: u32,
+    /// The sender of the message that changed it, if any.
+    pub from: Option<u32>,
+    /// The rows, in the order of their nodes.
+    pub rows: Vec<TableRow>,
+}
+
+/// The entry of one node in a [`Table`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct TableRow {
+    /// The node that the row describes.
+    pub node: u32,
+    /// Its generation, which rises when it restarts.
+    pub generation: u64,
+    /// The highest version of its heartbeat and its values.
+    pub version: u64,
+    /// The scenario's value as `key=value`, if the row has it.
+    pub value: Option<String>,
+}
+
+/// The peers to which a node sent a SYN in one round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PeerChoice {
+    /// The time of the round.
+    #[serde(rename = "at")]
+    pub at_us: u64,
+    /// The node that chose.
+    pub node: u32,
+    /// The random live peer, which may happen to be the seed.
+    pub live: Option<u32>,
+    /// The seed, if it was contacted in addition.
+    pub seed: Option<u32>,
+    /// A peer that the node lists as down.
+    pub unreachable: Option<u32>,
 }

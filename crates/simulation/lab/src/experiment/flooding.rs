@@ -1,4 +1,4 @@
-use super::{Experiment, Setup, State, Subject, message_size};
+use super::{Experiment, PacketKind, Setup, State, Subject, message_size};
 use crate::overlay::{Broadcast, Cyclon, Flood, FloodMessage, Node, NodeMessage};
 use bruit_proto::{Context, PeerId, Protocol, Rng};
 use bruit_sim::cycles::Isolated;
@@ -58,6 +58,9 @@ impl Subject for Flooding {
     fn message_size(_: &<Self::Protocol as Protocol>::Message) -> usize {
         // These nodes neither shuffle nor acknowledge, so every message is a copy of the item.
         message_size::forwarded_item()
+    }
+    fn kind(_: &<Self::Protocol as Protocol>::Message) -> PacketKind {
+        PacketKind::Update
     }
     fn copies_sent(&self, node: &Self::Protocol) -> u64 {
         node.broadcast.sent().items

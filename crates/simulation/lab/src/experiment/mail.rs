@@ -1,4 +1,4 @@
-use super::{Experiment, Setup, Share, State, Subject, message_size};
+use super::{Experiment, PacketKind, Setup, Share, State, Subject, message_size};
 use crate::epidemic::One;
 use crate::multicast::Group;
 use bruit_kit::Set;
@@ -81,6 +81,9 @@ impl Subject for DirectMail {
     }
     fn message_size(message: &mail::Message<(), ()>) -> usize {
         message_size::mail(message)
+    }
+    fn kind(message: &mail::Message<(), ()>) -> PacketKind {
+        PacketKind::of_mail(message)
     }
     fn copies_sent(&self, mail: &Mail<One>) -> u64 {
         mail.counters().data

@@ -1,6 +1,9 @@
 //! Experiments on a [topology](crate::topology).
 
-use super::{AnySubject, Engine, Estimate, Experiment, Outcome, Setup, Standalone, State, Subject};
+use super::{
+    AnySubject, Engine, Estimate, Experiment, Outcome, PacketKind, Setup, Standalone, State,
+    Subject,
+};
 use crate::topology::{Graph, LinkCounters, LinkTraffic, Topology};
 use bruit_proto::{Context, PeerId, Peers, Protocol, Wall};
 use bruit_sim::cycles::Overlay;
@@ -226,6 +229,9 @@ impl<S: Subject> Subject for Restricted<'_, S> {
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
         S::message_size(message)
+    }
+    fn kind(message: &<Self::Protocol as Protocol>::Message) -> PacketKind {
+        S::kind(message)
     }
     fn copies_sent(&self, protocol: &S::Protocol) -> u64 {
         self.subject.copies_sent(protocol)

@@ -1,7 +1,7 @@
 use super::delays::Delays;
 use super::detail::Detail;
 use super::timed::{CRASHED, Change, CycleTrace, Packet};
-use super::{Round, State};
+use super::{PacketKind, Round, State};
 
 /// The packet sample size per cycle. The recorder keeps at least this many packets, if there are
 /// that many, and at most twice it.
@@ -18,7 +18,9 @@ pub(super) struct Recorder {
     /// The time of the last state change, in microseconds.
     pub(super) changed_us: u64,
     pub(super) delays: Delays,
-    packets: Vec<Packet>,
+    packets: Vec<(Packet, PacketKind)>,
+    /// The kind of the packet that is being sent.
+    pub(super) kind: PacketKind,
     one_in: u64,
     sent: u64,
     /// The number of messages received in the current cycle.
@@ -39,6 +41,7 @@ impl Recorder {
             changed_us: 0,
             delays,
             packets,
+            kind: PacketKind::Other,
             one_in: 1,
             sent: 0,
             received: 0,
@@ -60,7 +63,7 @@ impl Recorder {
         if !self.sent.is_multiple_of(self.one_in) {
             return;
         }
-        self.packets.push(packet);
+        self.packets.push((packet, self.kind));
         if self.packets.len() == 2 * SAMPLE_SIZE {
             // Halve the sampling rate. Keep every second packet, which leaves the multiples of the
             // new interval.
@@ -92,10 +95,19 @@ impl Recorder {
         for change in changes.iter() {
             self.delays.record(change);
         }
-        packets.sort_by_key(|packet| packet.sent_us);
+        packets.sort_by_key(|(packet, _)| packet.sent_us);
+        let (packets, kinds) = packets.into_iter().unzip();
         self.sent = 0;
         let one_in = std::mem::replace(&mut self.one_in, 1);
-        CycleTrace { round, hash: self.hash, changes, one_in, packets, detail: Detail::default() }
+        CycleTrace {
+            round,
+            hash: self.hash,
+            changes,
+            one_in,
+            packets,
+            kinds,
+            detail: Detail::default(),
+        }
     }
 
     /// Records that a node crashed or left.

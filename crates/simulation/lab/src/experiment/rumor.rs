@@ -1,4 +1,4 @@
-use super::{Experiment, Setup, State, Subject, message_size};
+use super::{Experiment, PacketKind, Setup, State, Subject, message_size};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_proto::{Context, PeerId};
@@ -117,6 +117,9 @@ impl Subject for RumorMongering {
     }
     fn message_size(message: &Message<(), ()>) -> usize {
         message_size::rumor(message)
+    }
+    fn kind(message: &Message<(), ()>) -> PacketKind {
+        PacketKind::of_rumor(message)
     }
     fn copies_sent(&self, rumor: &Rumor<One>) -> u64 {
         rumor.counters().told

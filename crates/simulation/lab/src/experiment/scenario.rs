@@ -14,7 +14,7 @@ mod tree;
 use super::detail::{Detail, EdgeChange};
 use super::recorder::Recorder;
 use super::timed::{CycleTrace, Packet};
-use super::{Experiment, Outcome, Round, Setup, Share, SpanningTree, State};
+use super::{Experiment, Outcome, PacketKind, Round, Setup, Share, SpanningTree, State};
 use bruit_proto::{Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{Links, Observer, Solo};
@@ -39,6 +39,9 @@ pub enum Scenario {
     /// `overlay-healing`: HyParView repairs its overlay after a fraction of the nodes crashes,
     /// given by the setting `fail`.
     OverlayHealing(Share),
+    /// `syn-ack:round=cassandra`: like [`Exchange`](Self::Exchange), but one node is down, and a
+    /// round may also contact that node and the seed.
+    CassandraExchange,
 }
 
 impl Scenario {
@@ -52,7 +55,19 @@ impl Scenario {
         let mut settings = setup.without_topology();
         let (scenario, nodes) = match name {
             "tree-repair" => (Scenario::TreeRepair(SpanningTree::new(settings)?), tree::NODES),
-            "syn-ack" => (settings.finish().map(|()| Scenario::Exchange)?, exchange::NODES),
+            "syn-ack" => {
+                let round: Option<String> = settings.take("round")?;
+                settings.finish()?;
+                match round.as_deref() {
+                    None | Some("dynamo") => (Scenario::Exchange, exchange::NODES),
+                    Some("cassandra") => (Scenario::CassandraExchange, exchange::CASSANDRA_NODES),
+                    Some(other) => {
+                        return Err(format!(
+                            "invalid round {other:?}: expected dynamo or cassandra"
+                        ));
+                    }
+                }
+            }
             "swim-crash" => (settings.finish().map(|()| Scenario::SwimCrash)?, swim::NODES),
             "overlay-healing" => {
                 let fail = settings.take("fail")?.unwrap_or(overlay::DEFAULT_FAILURES);
@@ -90,6 +105,9 @@ impl Scenario {
                 tree::prepare(tree, experiment).play(experiment, on_cycle)
             }
             Scenario::Exchange => exchange::prepare(experiment).play(experiment, on_cycle),
+            Scenario::CassandraExchange => {
+                exchange::prepare_cassandra(experiment).play(experiment, on_cycle)
+            }
             Scenario::SwimCrash => swim::prepare(experiment).play(experiment, on_cycle),
             Scenario::OverlayHealing(fail) => {
                 overlay::prepare(*fail, experiment).play(experiment, on_cycle)
@@ -132,6 +150,10 @@ trait Script: Sized {
         _message: &<Self::Protocol as Protocol>::Message,
     ) {
     }
+    /// Returns the purpose of a message.
+    fn kind(message: &<Self::Protocol as Protocol>::Message) -> PacketKind;
+    /// Observes a packet that is sent in the current turn.
+    fn sent(&mut self, _to: u32, _kind: PacketKind) {}
     /// Returns whether the scenario has finished with `round`.
     fn is_over(run: &Run<Self>, round: &Round) -> bool;
 }
@@ -192,7 +214,12 @@ impl<S: Script> Observer<S::Protocol> for Watcher<S> {
         self.record.record_state(self.log.now_us, node, state as u8, from);
     }
 
+    fn sending(&mut self, messages: &[<S::Protocol as Protocol>::Message]) {
+        self.record.kind = messages.iter().map(S::kind).min().unwrap_or_default();
+    }
+
     fn sent(&mut self, at: Time, from: u32, to: u32, arrives: Option<Time>) {
+        self.script.sent(to, self.record.kind);
         let start = self.start.0;
         self.last_arrival = self.last_arrival.max(arrives.unwrap_or(at));
         self.record.packet(Packet {

@@ -1,4 +1,4 @@
-use super::Experiment;
+use super::{Experiment, PacketKind};
 use crate::topology::{Graph, LinkCounters};
 use bruit_proto::{Context, PeerId, Peers, Protocol, Wall};
 use bruit_sim::cycles::Overlay;
@@ -106,6 +106,10 @@ pub trait Subject {
     /// bytes are counted.
     fn message_size(_: &<Self::Protocol as Protocol>::Message) -> usize {
         0
+    }
+    /// Returns the purpose of a message.
+    fn kind(_: &<Self::Protocol as Protocol>::Message) -> PacketKind {
+        PacketKind::Other
     }
     /// Returns how often a node received the item from backup anti-entropy instead of the primary
     /// protocol.

@@ -16,7 +16,9 @@ use super::on_graph::is_confined;
 use super::population::Population;
 use super::recorder::Recorder;
 use super::true_average::TrueAverage;
-use super::{Experiment, NetworkTotals, OriginCrash, Outcome, Round, Subject, TrafficTotals};
+use super::{
+    Experiment, NetworkTotals, OriginCrash, Outcome, PacketKind, Round, Subject, TrafficTotals,
+};
 use bruit_proto::{Protocol, Time};
 use bruit_sim::cycles::{CYCLE, Overlay};
 use bruit_sim::{Observer, Solo};
@@ -63,6 +65,8 @@ pub struct CycleTrace {
     pub one_in: u64,
     /// The sampled packets, in order of send time.
     pub packets: Vec<Packet>,
+    /// The kind of each sampled packet.
+    pub kinds: Vec<PacketKind>,
     /// The protocol-specific events, if a [`Recording`] selects them.
     pub detail: Detail,
 }
@@ -260,6 +264,7 @@ impl<S: Subject> Observer<S::Protocol> for Watcher<'_, S> {
     }
 
     fn sending(&mut self, messages: &[<S::Protocol as Protocol>::Message]) {
+        self.record.kind = messages.iter().map(S::kind).min().unwrap_or_default();
         self.bytes += messages.iter().map(S::message_size).sum::<usize>() as u64;
     }
 

@@ -1,6 +1,6 @@
 mod members;
 
-use super::{Experiment, Setup, State, Subject, message_size};
+use super::{Experiment, PacketKind, Setup, State, Subject, message_size};
 use crate::epidemic::One;
 use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Message};
@@ -102,6 +102,9 @@ impl Subject for SpanningTree {
     }
     fn message_size(message: &Message<()>) -> usize {
         message_size::tree(message)
+    }
+    fn kind(message: &Message<()>) -> PacketKind {
+        PacketKind::of_tree(message)
     }
     fn copies_sent(&self, tree: &Tree<One>) -> u64 {
         tree.counters().data + tree.counters().repairs

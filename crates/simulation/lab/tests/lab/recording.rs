@@ -3,11 +3,16 @@
 
 use bruit_lab::experiment::detail::{Detail, MAX_DETAILED_NODES, Recording};
 use bruit_lab::experiment::timed::CycleTrace;
-use bruit_lab::experiment::{Experiment, Outcome, Runnable, Scenario};
+use bruit_lab::experiment::{Experiment, Outcome, PacketKind, RumorMongering, Runnable, Scenario};
 
 const SMALL: Experiment = Experiment { horizon: 100, ..Experiment::new(12, 1) };
-const SCENARIOS: [&str; 4] =
-    ["tree-repair:fan-out=2,repair=ack", "syn-ack", "swim-crash", "overlay-healing"];
+const SCENARIOS: [&str; 5] = [
+    "tree-repair:fan-out=2,repair=ack",
+    "syn-ack",
+    "syn-ack:round=cassandra",
+    "swim-crash",
+    "overlay-healing",
+];
 
 fn collect(
     run: impl FnOnce(&mut dyn FnMut(&CycleTrace) -> bool) -> Outcome,
@@ -117,10 +122,44 @@ fn scenarios_refuse_what_they_do_not_support() {
             "nodes: must be from 3 to 64 for swim-crash",
         ),
         ("syn-ack", Experiment { churn_ppm: 1, ..SMALL }, "syn-ack injects its own faults"),
+        ("syn-ack:round=riak", SMALL, "invalid round"),
         ("syn-ack:k=1", SMALL, "syn-ack has no setting k"),
         ("overlay-healing:topology=ring", SMALL, "overlay-healing cannot run on a topology"),
     ] {
         let message = play(setup, &experiment).expect_err(setup);
         assert!(message.starts_with(error), "{message}");
     }
+}
+
+#[test]
+fn only_update_packets_infect() {
+    for setup in
+        ["pull", "push:k=1,sync-every=2", "antientropy:topology=ring", "mail", "tree:repair=ack"]
+    {
+        let (_, traces) = record(setup, &SMALL, Recording::default());
+        let packets = traces.iter().flat_map(|trace| trace.packets.iter().zip(&trace.kinds));
+        let updates: Vec<_> = packets
+            .filter(|(_, kind)| **kind == PacketKind::Update)
+            .map(|(packet, _)| (packet.to, packet.arrives_us))
+            .collect();
+        for node in 0..SMALL.nodes {
+            let mut changes = traces.iter().flat_map(|trace| &trace.changes);
+            let first = changes.find(|change| change.node == node).expect(setup);
+            assert!(first.at_us == 0 || updates.contains(&(node, Some(first.at_us))), "{setup}");
+        }
+    }
+}
+
+/// Demers et al. 1987, section 1.4.
+#[test]
+fn updates_share_the_requests_of_pull() {
+    let cost = |setup: &str, interval| {
+        RumorMongering::new(setup.parse().unwrap(), &SMALL).unwrap().update_cost(&SMALL, interval)
+    };
+    for interval in [1, 20] {
+        let requests = cost("pull", interval).unwrap().messages[&PacketKind::Request];
+        assert_eq!(requests, f64::from(interval));
+        assert!(!cost("push", interval).unwrap().messages.contains_key(&PacketKind::Request));
+    }
+    assert_eq!(cost("push:k=1000", 20), None);
 }

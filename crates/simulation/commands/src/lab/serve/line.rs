@@ -3,9 +3,9 @@
 //! does not have are omitted.
 
 use super::topology::Description;
-use bruit_lab::experiment::detail::ExchangeMessage;
+use bruit_lab::experiment::detail::{ExchangeMessage, PeerChoice, Table};
 use bruit_lab::experiment::timed::CycleTrace;
-use bruit_lab::experiment::{Experiment, Outcome, Setup};
+use bruit_lab::experiment::{Experiment, Outcome, PacketKind, Setup, UpdateCost};
 use serde::Serialize;
 
 /// The placeholder for a missing number: a change without a sender, or a packet that never arrives.
@@ -33,6 +33,8 @@ struct Cycle<'a> {
     one_in: u64,
     /// Packets in time order: the send time, the arrival time or -1, the sender and the receiver.
     packets: Vec<i64>,
+    /// The kind of each of these packets.
+    kinds: &'a [PacketKind],
     /// The number of messages that all nodes received.
     messages: u64,
     /// Changes to the edges of a tree or an overlay in time order: the time, the node, its parent
@@ -57,6 +59,10 @@ struct Cycle<'a> {
     largest_component: Option<u32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     exchange: Vec<Delivery<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    tables: &'a [Table],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    rounds: &'a [PeerChoice],
     /// Notable events in time order, as pairs of the time and a description.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     notes: &'a [(u64, String)],
@@ -87,6 +93,9 @@ struct End<'a> {
     /// A warning, if the outcome is easy to misinterpret.
     #[serde(skip_serializing_if = "Option::is_none")]
     caveat: Option<&'a str>,
+    /// The cost with few and with many updates, if it was requested and can be measured.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    rates: &'a [UpdateCost],
 }
 
 pub(super) fn head(setup: &Setup, experiment: &Experiment, command: &str) -> String {
@@ -94,7 +103,7 @@ pub(super) fn head(setup: &Setup, experiment: &Experiment, command: &str) -> Str
 }
 
 pub(super) fn cycle(trace: &CycleTrace) -> String {
-    let CycleTrace { round, changes, one_in, packets, detail, .. } = trace;
+    let CycleTrace { round, changes, one_in, packets, kinds, detail, .. } = trace;
     let node = |node: Option<u32>| node.map_or(NONE, i64::from);
     let time = |us: u64| i64::try_from(us).unwrap_or(i64::MAX);
     let changes =
@@ -115,6 +124,7 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
         changes: changes.collect(),
         one_in: *one_in,
         packets: packets.collect(),
+        kinds,
         messages: round.messages,
         edges: edges.collect(),
         estimates: estimates.collect(),
@@ -127,12 +137,14 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
         error: round.error,
         largest_component: detail.largest_component,
         exchange: detail.exchange.iter().map(Delivery::from).collect(),
+        tables: &detail.tables,
+        rounds: &detail.rounds,
         notes: &detail.notes,
     })
 }
 
-pub(super) fn end(outcome: &Outcome, caveat: Option<&str>) -> String {
-    line(&End { outcome, caveat })
+pub(super) fn end(outcome: &Outcome, caveat: Option<&str>, rates: &[UpdateCost]) -> String {
+    line(&End { outcome, caveat, rates })
 }
 
 fn line(value: &impl Serialize) -> String {

@@ -9,7 +9,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use bruit_http::{Problem, ProblemCode, Query, body_bytes};
 use bruit_lab::experiment::timed::CycleTrace;
-use bruit_lab::experiment::{Runnable, Scenario};
+use bruit_lab::experiment::{Runnable, Scenario, Standalone};
 use futures_util::stream;
 use std::convert::Infallible;
 use tokio::sync::mpsc;
@@ -18,6 +18,8 @@ use tokio::task::spawn_blocking;
 /// The maximum number of cycles buffered for the client. With 100,000 nodes, each takes a few
 /// megabytes.
 const MAX_BUFFERED_CYCLES: usize = 2;
+/// The cycles between two updates, when there are few and when there are many.
+const UPDATE_INTERVALS: [u32; 2] = [20, 1];
 
 pub(super) async fn run(
     State(permits): State<Permits>,
@@ -67,7 +69,7 @@ fn try_simulate(
     lines: &mpsc::Sender<Result<String, String>>,
 ) -> Result<(), String> {
     let send = |line| lines.blocking_send(Ok(line)).is_ok();
-    let RunRequest { setup, experiment, recording } = request;
+    let RunRequest { setup, experiment, recording, rates } = request;
     let scenario = Scenario::new(setup, experiment)?;
     let command = if scenario.is_some() { String::new() } else { experiment.command(setup) };
     let mut on_cycle = |trace: &CycleTrace| {
@@ -75,7 +77,7 @@ fn try_simulate(
             && send(line::cycle(trace))
     };
     let end = match scenario {
-        Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), None),
+        Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), None, &[]),
         None => {
             let runnable = Runnable::new(setup, experiment)?;
             let (outcome, _) = runnable.record_while(
@@ -84,7 +86,16 @@ fn try_simulate(
                 &|| !lines.is_closed(),
                 &mut on_cycle,
             );
-            line::end(&outcome, runnable.caveat(experiment))
+            let costs: Option<Vec<_>> = match &runnable {
+                Runnable::Standalone(Standalone::Rumor(rumor)) if *rates && !lines.is_closed() => {
+                    UPDATE_INTERVALS
+                        .iter()
+                        .map(|every| rumor.update_cost(experiment, *every))
+                        .collect()
+                }
+                _ => None,
+            };
+            line::end(&outcome, runnable.caveat(experiment), &costs.unwrap_or_default())
         }
     };
     send(end);

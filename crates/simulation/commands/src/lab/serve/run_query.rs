@@ -33,6 +33,8 @@ pub(super) struct RunQuery {
     horizon: Option<String>,
     /// The cycle up to which a finished run continues. It has no command-line option.
     until: Option<String>,
+    /// Whether to measure a rumor with few and with many updates. It has no command-line option.
+    rates: Option<String>,
 }
 
 /// A validated run.
@@ -41,6 +43,7 @@ pub(super) struct RunRequest {
     pub(super) setup: Setup,
     pub(super) experiment: Experiment,
     pub(super) recording: Recording,
+    pub(super) rates: bool,
 }
 
 impl RunQuery {
@@ -94,7 +97,8 @@ impl RunQuery {
             }
         }
         let until = within("until", read("until", &self.until)?.unwrap_or(0), 0..=*HORIZON.end())?;
-        Ok(RunRequest { setup, experiment, recording: Recording { detail: true, until } })
+        let rates = read("rates", &self.rates)?.unwrap_or(false);
+        Ok(RunRequest { setup, experiment, recording: Recording { detail: true, until }, rates })
     }
 
     /// Parses the setup, and adds the topology to it.

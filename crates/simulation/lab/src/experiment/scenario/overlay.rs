@@ -3,9 +3,9 @@
 //! has only live ones.
 
 use super::{Log, Run, Script, lossless_links};
-use crate::experiment::{Experiment, Round, Share, State};
+use crate::experiment::{Experiment, PacketKind, Round, Share, State};
 use crate::overlay::{largest_component, records};
-use bruit_hyparview::{Config, HyParView};
+use bruit_hyparview::{Config, HyParView, Message};
 use bruit_kit::Roster;
 use bruit_proto::{PeerId, Peers, Rng};
 use bruit_sim::Solo;
@@ -101,6 +101,16 @@ impl Script for Healing {
         };
         log.set_edges(node, neighbours);
         state
+    }
+
+    fn kind(message: &Message) -> PacketKind {
+        match message {
+            Message::Neighbour { .. } | Message::Join(_) => PacketKind::Request,
+            Message::Ping(_) => PacketKind::Ping,
+            Message::Accept(..) | Message::Ack(_) => PacketKind::Ack,
+            Message::Refuse(_) => PacketKind::Nak,
+            _ => PacketKind::Other,
+        }
     }
 
     fn is_over(run: &Run<Self>, round: &Round) -> bool {

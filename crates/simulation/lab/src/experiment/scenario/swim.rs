@@ -2,7 +2,7 @@
 //! crashed node as alive, infective while it suspects it, and removed once it lists it as dead.
 
 use super::{Log, Run, Script, lossless_links, name};
-use crate::experiment::{Experiment, Round, State};
+use crate::experiment::{Experiment, PacketKind, Round, State};
 use crate::members::{published, solo_with_links};
 use bruit_proto::PeerId;
 use bruit_sim::cycles::{CYCLE, Isolated};
@@ -93,6 +93,16 @@ impl Script for SwimCrash {
             log.note(format!("{} pings {}", name(node), name(victim)));
         }
         state
+    }
+
+    fn kind(message: &Message) -> PacketKind {
+        match message {
+            Message::Ping { .. } => PacketKind::Ping,
+            Message::PingReq { .. } => PacketKind::PingRequest,
+            Message::Ack { .. } => PacketKind::Ack,
+            Message::Nack { .. } => PacketKind::Nak,
+            _ => PacketKind::Other,
+        }
     }
 
     fn is_over(_: &Run<Self>, round: &Round) -> bool {

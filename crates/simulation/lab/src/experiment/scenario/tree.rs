@@ -5,9 +5,9 @@
 
 use super::{Log, Run, Script, lossless_links};
 use crate::epidemic::One;
-use crate::experiment::{Experiment, Round, SpanningTree, State, Subject};
+use crate::experiment::{Experiment, PacketKind, Round, SpanningTree, State, Subject};
 use crate::multicast::Group;
-use bruit_multicast::Tree;
+use bruit_multicast::{Tree, tree};
 use bruit_proto::{Change, PeerId, Protocol};
 use bruit_sim::Solo;
 use bruit_sim::cycles::Overlay;
@@ -90,6 +90,10 @@ impl Script for TreeRepair {
 
     fn inspect(&mut self, _: &mut Log, _: u32, _: Option<u32>, tree: &Tree<One>) -> State {
         self.tree.state(tree)
+    }
+
+    fn kind(message: &tree::Message<()>) -> PacketKind {
+        PacketKind::of_tree(message)
     }
 
     fn is_over(run: &Run<Self>, round: &Round) -> bool {
