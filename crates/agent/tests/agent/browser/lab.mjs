@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
 import { frames, illustrate, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
-import { nextFrame, press, waitForRuns } from "./lab_helpers.mjs";
+import { nextFrame, openSettings, press, seek, waitForRuns } from "./lab_helpers.mjs";
 
 let running, browser;
 before(async () => {
@@ -54,6 +54,7 @@ const BACK = 10;
 /** Opens a page paused at cycle 0 and waits until its runs have been computed. */
 async function ready(settings, panes = 1) {
   const page = await browser.visit(address({ ...settings, at: "0" }), { viewport: SMALL });
+  await openSettings(page);
   await waitForRuns(page, panes);
   return page;
 }
@@ -246,6 +247,7 @@ test("every setting of a URL is shown in a control or reported", async () => {
   );
   const values = ["#setup-other-reset", "#horizon", "#transport select"].map((control) => page.inputValue(control));
   assert.deepEqual(await Promise.all(values), ["false", "9", "3"]);
+  await openSettings(page);
   await shot(page, "lab-notice");
   assert.deepEqual(await violations(page), []);
   assertNoErrors(page);
@@ -283,6 +285,7 @@ for (const colorScheme of ["light", "dark"]) {
       const settings = { setup: "rumor:exchange=push,k=3", beside: "rumor:exchange=push-pull,k=3", cut: "3..8", crash: "10%@6" };
       const page = await browser.visit(address({ ...settings, at: "6.06" }), { viewport, colorScheme });
       await waitForRuns(page, 2);
+      await openSettings(page);
       await shot(page, `lab-${viewport === PHONE ? "phone" : "screen"}-${colorScheme}`);
       assert.deepEqual(await violations(page), []);
       const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
@@ -297,8 +300,26 @@ test("the manual's screenshot explains the states, and its fields line up", asyn
   const page = await browser.visit(address({ preset: "why-gossip", at: "30" }), { viewport: { width: 1500, height: 900 } });
   await waitForRuns(page, 3);
   await page.locator("#terms", { hasText: "removed one has the update" }).waitFor();
+  await illustrate(page, "lab-page");
+  await openSettings(page);
   const top = async (id) => (await page.locator(`label[for="${id}"]`).boundingBox()).y;
   assert.equal(await top("third-k"), await top("third-stop"));
   assert.equal(await top("crash-share"), await top("crash-after"));
-  await illustrate(page, "lab-page");
+});
+
+test("the stage paints requests for pull, and only updates for push", async () => {
+  const page = await ready({ setup: "push", beside: "pull", nodes: "16", latency: "500ms" }, 2);
+  /** Returns the kinds of the legend whose colour is on each pane's canvas of packets. */
+  const painted = (panes) =>
+    panes.map((pane) => {
+      const canvas = pane.querySelector("canvas:last-child");
+      const { data } = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+      const colours = new Set();
+      for (let i = 0; i < data.length; i += 4) if (data[i + 3] === 255) colours.add(`rgb(${data.slice(i, i + 3).join(", ")})`);
+      const icons = [...pane.querySelectorAll(".kinds svg")].filter((icon) => colours.has(getComputedStyle(icon).color));
+      return icons.map((icon) => icon.parentElement.className);
+    });
+  await seek(page, 1.25);
+  const [push, pull] = await page.locator(".pane").evaluateAll(painted);
+  assert.ok(push.includes("update") && !push.includes("request") && pull.includes("request"), `${push} and ${pull}`);
 });

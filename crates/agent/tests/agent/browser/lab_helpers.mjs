@@ -15,6 +15,9 @@ export async function waitForRuns(page, panes = 1) {
   );
 }
 
+/** Unfolds the settings, without leaving the focus on their button. */
+export const openSettings = (page) => page.dispatchEvent("#more", "click");
+
 /** Presses a key and waits until a frame shows the result. */
 export async function press(page, key) {
   await page.keyboard.press(key);
@@ -28,7 +31,7 @@ export async function seek(page, cycle) {
   await nextFrame(page);
 }
 
-/** Returns what each pane shows: the number of nodes in each state, what its stage has drawn, and its outcome. */
+/** Returns what each pane shows: the number of nodes in each state, what it has sent and drawn, and its outcome. */
 export function readPanes(page) {
   return page.locator(".pane").evaluateAll((panes) =>
     panes.map((pane) => {
@@ -37,7 +40,9 @@ export function readPanes(page) {
       const [, edges, brokenEdges, arrows] = stage.getAttribute("aria-label").match(/\d+/g).map(Number);
       const [s, i, r, down, busiestLink] = ["s", "i", "r", "x", "link"].map(count);
       const outcome = pane.querySelector(".outcome").textContent;
-      return { s, i, r, down, busiestLink, edges, brokenEdges, arrows, outcome, layout: stage.dataset.layout };
+      const kinds = [...pane.querySelectorAll(".kinds li:has(svg)")].map((entry) => entry.textContent.split(": "));
+      const sent = Object.fromEntries(kinds.map(([label, count]) => [label, Number(count)]));
+      return { s, i, r, down, sent, busiestLink, edges, brokenEdges, arrows, outcome, layout: stage.dataset.layout };
     }),
   );
 }

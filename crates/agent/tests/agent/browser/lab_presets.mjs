@@ -29,6 +29,26 @@ async function panesAt(page, cycle) {
   return readPanes(page);
 }
 
+const LAPTOP = { width: 1366, height: 768 };
+
+/** Returns the rectangles of the elements that are displayed. */
+const boxes = (page, selector) =>
+  page.locator(`:is(${selector}):visible`).evaluateAll((all) => all.map((part) => part.getBoundingClientRect().toJSON()));
+
+/** Asserts that nothing scrolls or is cut off, and that each drawing is larger than any text or chart. */
+async function assertFitsWindow(page) {
+  const clipped = await page.locator("html, .pane, .pane h2, .keys, .results, #summary, #rates").evaluateAll((all) => {
+    const overflows = (part) => part.scrollHeight > part.clientHeight + 1 || part.scrollWidth > part.clientWidth + 1;
+    return all.filter(overflows).map((part) => part.className || part.tagName);
+  });
+  assert.deepEqual(clipped, []);
+  const others = await boxes(page, ".chart, .final, .keys, .notes, .versions, .message, #explanation, #controls, #rates figure");
+  const largest = Math.max(...others.map(({ width, height }) => width * height));
+  for (const { width, height } of await boxes(page, ".field-of-nodes")) {
+    assert.ok(height >= 280 && width * height > largest, `a drawing has only ${width} by ${height} pixels`);
+  }
+}
+
 /** Returns the labels of both axes of the first chart. */
 const axisLabels = (page) => page.locator(".plot").first().locator(".axis text").allTextContents();
 
@@ -65,16 +85,28 @@ const PRESETS = {
       for (const pane of await panesAt(page, 3)) assert.deepEqual([pane.s, pane.edges, pane.brokenEdges], [13, 38, 0]);
       const [none, ack, nak] = await panesAt(page);
       assert.deepEqual([none.s, ack.s, nak.s, ack.arrows, nak.arrows], [13, 0, 0, 38, 38]);
+      assert.deepEqual(
+        [none, ack, nak].map(({ sent }) => Object.keys(sent).join()),
+        ["update", "update,ACK,digest", "update,NAK,digest"],
+      );
       assert.ok(messages(ack) > 2 * messages(none) && messages(nak) > 2 * messages(none));
     },
   ],
   "push-pull": [
     3,
     async (page) => {
+      const [pushing, pulling] = await panesAt(page, 3);
+      assert.deepEqual(Object.keys(pushing.sent), ["update", "ACK"]);
+      assert.ok(pulling.sent.request >= 2 * 30 && pulling.sent.request > 5 * pulling.sent.update, "most ask in vain");
       const [push, pull, both] = await panesAt(page);
-      assert.ok(push.s > 0 && push.s < 10 && push.i === 0, push.outcome);
-      assert.deepEqual([pull.s, both.s, push.arrows, pull.arrows, pull.layout], [0, 0, 99 - push.s, 99, "infection"]);
+      assert.deepEqual([push.s, pull.s, both.s, push.arrows, pull.arrows, pull.layout], [0, 0, 0, 29, 29, "infection"]);
       assert.ok(messages(push) < Math.min(messages(pull), messages(both)));
+      assert.match((await page.locator("#rates h3").allInnerTexts()).join(), /^Few updates.*,Many updates/);
+      assert.deepEqual(await page.locator("#rates li:has(mark) > :first-child").allInnerTexts(), ["push", "pull"]);
+      const [few, many] = await boxes(page, "#rates li:nth-child(2) .request");
+      assert.ok(few.width > 10 * many.width, "many updates share the requests");
+      const [pushed, pulled] = await boxes(page, "#rates figure:last-child .update");
+      assert.ok(pulled.width < pushed.width, "pull needs fewer copies");
       const [pushHalf, pullHalf, bothHalf] = [push, pull, both].map((pane) => figure(pane, /half by cycle ([\d.]+)/));
       assert.ok(bothHalf < Math.min(pushHalf, pullHalf) && t99(both) < t99(pull));
     },
@@ -106,31 +138,39 @@ const PRESETS = {
         await page.getByRole("button", { name: "Next message" }).click();
         await nextFrame(page);
       };
-      let carried = 0;
-      for (let exchange = 0; exchange < 4; exchange++) {
-        for (const [step, name] of ["SYN", "ACK", "ACK2"].entries()) {
-          await next();
-          assert.match(await page.locator(".story .lead").textContent(), new RegExp(`receives the ${name} from`));
-          assert.equal(await page.locator(".message").count(), step + 1);
-        }
+      const node = (line) => line.split(":")[0];
+      const version = (line) => Math.max(...line.match(/(?<=:)\d+/g).slice(1));
+      const marked = (table, mark) => page.locator(".versions").nth(table).locator(`.${mark} td:first-child`).allInnerTexts();
+      const rounds = [];
+      const informed = new Set(["n1"]);
+      for (let message = 0; message < 18; message++) {
+        await next();
+        const [, receiver, name] = /^(n\d) receives the (\w+) from/.exec(await page.locator(".story .lead").textContent());
+        const step = ["SYN", "ACK", "ACK2"].indexOf(name);
+        assert.equal(await page.locator(".message").count(), step + 1);
         const [syn, ack, ack2] = await Promise.all(["syn", "ack", "ack2"].map((name) => lines(`[data-message="${name}"]`)));
-        const digests = new Map(syn.map((line) => /^(n\d):\d+:(\d+)$/.exec(line).slice(1)));
-        const [node, version] = [(line) => line.split(":")[0], (line) => Number(line.split(":").at(-1))];
-        const [requests, newer] = [ack.filter((line) => !line.includes(" ")), ack.filter((line) => line.includes(" "))];
-        assert.equal(digests.size, 4);
-        assert.ok(
-          requests.every((line) => version(line) < digests.get(node(line))),
-          String(requests),
-        );
-        assert.ok(
-          newer.every((line) => version(line) > digests.get(node(line))),
-          String(newer),
-        );
-        assert.deepEqual(ack2.map(node).sort(), requests.map(node).sort());
-        carried += [...ack, ...ack2].filter((line) => line.includes("load=5.2")).length;
-        assert.equal((await readPanes(page))[0].i, 1 + carried);
+        const digests = new Map(syn.map((line) => [node(line), version(line)]));
+        const requests = ack.filter((line) => !line.includes(" "));
+        const newer = ack.filter((line) => line.includes(" "));
+        assert.equal(digests.size, 5);
+        for (const line of requests) assert.ok(version(line) < digests.get(node(line)), line);
+        for (const line of newer) assert.ok(version(line) > digests.get(node(line)), line);
+        const requested = requests.map(node).sort();
+        if (name === "ACK2") assert.deepEqual(ack2.map(node).sort(), requested);
+        assert.deepEqual(await marked(1, name === "ACK2" ? "changed" : "requested"), requested);
+        assert.deepEqual(await marked(0, "changed"), newer.map(node).sort());
+        for (const line of [[], newer, ack2][step]) {
+          const [about, generation] = line.split(/[: ]/);
+          const table = await page.locator(".versions", { hasText: `Table of ${receiver}` }).innerText();
+          assert.match(table, new RegExp(`${about}\t${generation}\t\\d+ → ${version(line)}\t`));
+          if (line.includes("load=5.2")) informed.add(receiver);
+        }
+        assert.equal((await readPanes(page))[0].i, informed.size);
+        rounds.push(await page.locator(".round").innerText());
+        await assertFitsWindow(page);
       }
-      assert.equal(carried, 3);
+      assert.equal(informed.size, 4);
+      assert.match(rounds.join("\n"), /the live peer n[2-4], the seed n1 and the unreachable peer n5/);
     },
   ],
   swim: [
@@ -154,13 +194,13 @@ const PRESETS = {
     1,
     async (page, streams) => {
       const [intact] = await panesAt(page, 1);
-      assert.ok(intact.r === 150 && intact.edges > 4.5 * 75 && intact.edges <= 5 * 75, String(intact.edges));
+      assert.ok(intact.r === 80 && intact.edges > 4.5 * 40 && intact.edges <= 5 * 40, String(intact.edges));
       const [failed] = await panesAt(page, 2);
-      assert.ok(failed.down === 105 && failed.brokenEdges > failed.edges);
+      assert.ok(failed.down === 56 && failed.brokenEdges > failed.edges);
       const [healed] = await panesAt(page);
-      assert.deepEqual([healed.r, healed.brokenEdges], [45, 0]);
+      assert.deepEqual([healed.r, healed.brokenEdges], [24, 0]);
       const sizes = (await streams())[0].map((cycle) => cycle.largest_component);
-      assert.ok(sizes[1] === 150 && sizes[2] < 45 / 2 && sizes.at(-1) === 45, String(sizes));
+      assert.ok(sizes[1] === 80 && sizes[2] < 24 / 2 && sizes.at(-1) === 24, String(sizes));
     },
   ],
   average: [
@@ -189,18 +229,30 @@ for (const [index, [name, [panes, check]]] of Object.entries(PRESETS).entries())
     const prepare = (page) => page.on("request", (request) => request.url().includes("/v1/") && urls.push(request.url()));
     const page = await browser.visit(`${server.page}/?preset=${name}&at=0`, {
       prepare,
+      viewport: LAPTOP,
       colorScheme: index % 2 ? "dark" : "light",
     });
     await waitForRuns(page, panes);
     const explanation = await page.locator("#explanation").textContent();
     assert.equal(explanation.match(/\.( |$)/g).length, 2, explanation);
+    assert.deepEqual(await page.locator(".final h3").allInnerTexts(), Array(panes).fill("Final result"));
+    assert.deepEqual(await page.locator(".field:visible > span").allInnerTexts(), ["Nodes", "Loss 0%"]);
     await check(page, () => Promise.all(urls.map(fetchCycles)));
+    await assertFitsWindow(page);
+    for (const legend of await page.locator(".kinds").all()) {
+      const icons = await legend.locator("svg").evaluateAll((all) => all.flatMap((icon) => [icon.innerHTML, icon.style.color]));
+      assert.ok(icons.length > 0 && new Set(icons).size === icons.length, "each kind has its own shape and colour");
+    }
     for (const { outcome } of await readPanes(page)) assert.doesNotMatch(outcome, /\.\d{3}|NaN|undefined/);
     await shot(page, `lab-${name}`);
     await page.setViewportSize(PHONE);
     await nextFrame(page);
     assert.deepEqual(await violations(page), []);
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is too wide");
+    await page.setViewportSize({ width: 390, height: 844 });
+    await page.evaluate(() => scrollTo(0, 0));
+    const [timeline] = await boxes(page, "#transport");
+    for (const { bottom } of await boxes(page, ".field-of-nodes")) assert.ok(bottom <= timeline.top, `ends at ${bottom}`);
     assertNoErrors(page);
   });
 }
@@ -233,17 +285,21 @@ test("a preset is chosen, stepped through and changed by keyboard alone", async 
   await waitForRuns(page);
   assert.match(await caption(), /the SYN from/);
   await press(page, "ArrowRight");
-  assert.match(await caption(), /the ACK from/);
+  assert.match(await caption(), /the ACK from n1/);
   await tabTo(".story button:not(.quiet)");
+  await press(page, " ");
+  assert.match(await caption(), /the ACK from n2/, "the round has a second exchange");
   await press(page, " ");
   assert.match(await caption(), /the ACK2 from/);
   assert.match(page.url(), /\?preset=syn-ack&at=[\d.]+$/);
 
+  await tabTo("#more");
+  await press(page, "Enter");
   await tabTo("#seed");
   await page.keyboard.type("7");
   await press(page, "Tab");
   assert.ok(await isFocused("#latency"), "a change moved the focus");
-  assert.match(page.url(), /\?setup=syn-ack&nodes=4&seed=7/);
+  assert.match(page.url(), /\?setup=syn-ack%3Around%3Dcassandra&nodes=5&seed=7/);
   assert.match(await page.locator("#explanation").textContent(), /^Custom settings/);
   await waitForRuns(page);
   await tabTo("#transport input");

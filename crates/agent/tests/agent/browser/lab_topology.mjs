@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import { assertNoErrors, open, shot, until, violations } from "./browser.mjs";
 import { jsonLines, lab } from "./bruit.mjs";
-import { readPanes, seek, waitForRuns } from "./lab_helpers.mjs";
+import { openSettings, readPanes, seek, waitForRuns } from "./lab_helpers.mjs";
 
 let server, browser;
 before(async () => {
@@ -27,6 +27,7 @@ async function waitForBanner(page, pattern) {
 
 test("each model has its layout, and the run and the traffic of its links match the command line", async () => {
   const page = await browser.visit(`${server.page}/?setup=rumor:exchange=push-pull&nodes=64&at=0`);
+  await openSettings(page);
   for (const [model, layout] of Object.entries({
     ring: "circle",
     grid: "grid",
@@ -51,6 +52,7 @@ test("each model has its layout, and the run and the traffic of its links match 
 
 test("an edge list sets the nodes, and a disconnected one is reported and still runs", async () => {
   const page = await browser.visit(`${server.page}/?setup=antientropy&at=0`);
+  await openSettings(page);
   await page.selectOption("#topology", "file");
   await waitForBanner(page, /^choose an edge list/);
   await upload(page, "\uFEFFsource;target\r\nOslo;Bonn\r\nBonn;Bern\r\nBern;Oslo\r\nLima;Quito\r\n");

@@ -20,7 +20,7 @@ import { percent } from "./views.js";
 /** The number of powers of ten below 100% that the error axis covers. */
 const ERROR_DECADES = 4;
 /** The minimum distance between two labels of the time axis, in pixels. */
-const MIN_TICK_SPACING = 60;
+const MIN_TICK_SPACING = 45;
 
 /**
  * Returns the smallest step of 1, 2 or 5 times a power of ten that covers `max` in `count` steps.
@@ -64,7 +64,7 @@ const CHARTS = {
       { name: "s", series: s },
       ...(theory ? [{ name: "logistic", series: theory.curve }] : []),
     ];
-    return { title: `Nodes by cycle${theory ? " (dashed: logistic growth)" : ""}`, curves, most: nodes };
+    return { title: `Nodes by cycle${theory ? " (dashed: logistic)" : ""}`, curves, most: nodes };
   },
   messages(trace, { messages }) {
     const [step, series] = [roundStep(messages, 4), byCycle(trace, (cycle) => cycle.messages)];

@@ -3,6 +3,7 @@
 import { byId, h, say } from "../page/dom.js";
 import { selectProtocol, selectTopology, setCrash, setParameter } from "./edits.js";
 import { Form } from "./form.js";
+import { hasTopology, nodeCounts } from "./limits.js";
 import { formatSetup, parseSetup, PROTOCOL_OPTIONS, protocolOf } from "./protocols.js";
 import { defaultUntil, PANES, parseCrash, parseCut, parseRootCrash, setups } from "./settings.js";
 
@@ -13,7 +14,6 @@ import { defaultUntil, PANES, parseCrash, parseCut, parseRootCrash, setups } fro
 /** @typedef {(edit: Edit) => void} Change */
 
 const LATENCIES = ["1ms", "50ms", "20ms..80ms", "300ms..500ms", "exponential:1ms+50ms", "log-normal:1ms+50ms", "regions"];
-const NODE_COUNTS = ["4", "10", "30", "100", "300", "1000", "3000", "10000", "30000", "100000"];
 const MODELS = ["ring", "grid", "small-world", "scale-free"];
 /** The length of a partition of which only one end has been entered. */
 const PARTITION_CYCLES = 5;
@@ -23,6 +23,7 @@ export class Controls {
   #change;
   #onFile;
   #protocols = PANES.map(() => new Form());
+  #basics = new Form();
   #cluster = new Form();
   #display = new Form();
   #second = h("button", { type: "button", id: "beside" });
@@ -34,6 +35,11 @@ export class Controls {
     this.#change = change;
     const protocols = this.#protocols.map((form) => form.element);
     byId("controls").append(...protocols, this.#second, this.#third, this.#cluster.element, this.#display.element);
+    byId("basics").append(this.#basics.element);
+    byId("more").addEventListener("click", () => {
+      const isHidden = byId("controls").toggleAttribute("hidden");
+      byId("more").setAttribute("aria-expanded", String(!isHidden));
+    });
   }
 
   /** @param {Settings} settings */
@@ -54,9 +60,11 @@ export class Controls {
     const isScripted = setups(settings).some((setup) => protocolOf(setup).scenario);
     const hasFaults = settings.crash || settings.cut || settings.until || parseFloat(settings.churn) > 0;
     const faults = isScripted && !hasFaults ? [] : faultFields(settings, change);
+    this.#basics.show("Size and loss", basicFields(settings, change));
     this.#cluster.show("Cluster and faults", [
       ...topologyFields(settings, change, this.#onFile),
-      ...clusterFields(settings, change),
+      { ...bound("seed", settings, change), label: "Seed", input: { type: "number", min: 0, max: Number.MAX_SAFE_INTEGER } },
+      { ...bound("latency", settings, change), label: "Latency", options: LATENCIES, size: "wide" },
       ...faults,
       { ...bound("horizon", settings, change), label: "Stop at cycle (horizon)", input: CYCLE_INPUT, size: "full" },
     ]);
@@ -80,12 +88,12 @@ function protocolFields(pane, settings, change) {
   const unlisted = [...values].filter(([key]) => parameters.every((parameter) => parameter.key !== key));
   return [
     { id: `${pane}-protocol`, label: "Protocol", value: name, options: PROTOCOL_OPTIONS, size: "wide", apply: select },
-    ...parameters.map(({ key, label, initial, options, max, wide }) => ({
+    ...parameters.map(({ key, label, initial, options, min = 1, max, wide }) => ({
       id: `${pane}-${key}`,
       label,
       value: values.get(key) ?? initial,
       options,
-      input: { type: "number", min: 1, max },
+      input: { type: "number", min, max },
       size: wide ? /** @type {const} */ ("wide") : undefined,
       apply: (/** @type {string} */ value) => change(setParameter(settings, pane, { key, value })),
     })),
@@ -160,13 +168,11 @@ function topologyFields(settings, change, onFile) {
 }
 
 /** @param {Settings} settings @param {Change} change @returns {Field[]} */
-function clusterFields(settings, change) {
+function basicFields(settings, change) {
   /** @type {Field} */
-  const nodes = { ...bound("nodes", settings, change), label: "Nodes", options: NODE_COUNTS, size: "half" };
+  const nodes = { ...bound("nodes", settings, change), label: "Nodes", options: nodeCounts(settings) };
   return [
     ...(settings.topology === "file" ? [] : [nodes]),
-    { ...bound("seed", settings, change), label: "Seed", input: { type: "number", min: 0 }, size: "half" },
-    { ...bound("latency", settings, change), label: "Latency", options: LATENCIES, size: "full" },
     slider("loss", "Loss", settings.loss, 90, (value) => change({ changes: { loss: `${value}%` } })),
   ];
 }
@@ -181,12 +187,15 @@ function faultFields(settings, change) {
   const valueOf = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id)).value;
   const applyCrash = () => {
     const share = valueOf("crash-share");
-    if (Number(share) > 0) change(setCrash(settings, `${share}%@${valueOf("crash-after")}`));
+    if (Number(share) > 0) change(setCrash(settings, `${share}%@${valueOf("crash-after") || after}`));
     else if (!root && settings.crash) change({ changes: { crash: "" } });
   };
   const applyCut = () => {
     const [from, to] = [valueOf("cut-from"), valueOf("cut-to")];
-    if (from && to) change({ changes: { cut: `${from}..${to}` } });
+    if (from && to && Number(from) >= Number(to)) {
+      const end = Number(from) + PARTITION_CYCLES;
+      change({ changes: { cut: `${from}..${end}` }, notes: [`The partition now heals after it begins, at cycle ${end}.`] });
+    } else if (from && to) change({ changes: { cut: `${from}..${to}` } });
     else if (settings.cut) change({ changes: { cut: "" } });
     else if (from) change({ changes: { cut: `${from}..${Number(from) + PARTITION_CYCLES}` } });
     else if (to) change({ changes: { cut: `${Math.max(1, Number(to) - PARTITION_CYCLES)}..${to}` } });
@@ -206,13 +215,14 @@ function faultFields(settings, change) {
     size: "full",
     apply: (value) => change(setCrash(settings, value && `root@${value}%`)),
   };
+  const churn = slider("churn", "Churn per cycle", settings.churn, 10, (value) => change({ changes: { churn: `${value}%` } }));
   return [
-    slider("churn", "Churn per cycle", settings.churn, 10, (value) => change({ changes: { churn: `${value}%` } })),
+    ...(hasTopology(settings) && !parseFloat(settings.churn) ? [] : [churn]),
     { ...slider("crash-share", "Crash", share, 90, applyCrash), size: "wide" },
     { id: "crash-after", label: "after cycle", value: after, input: { ...CYCLE_INPUT, min: 0 }, apply: applyCrash },
     ...(root || setups(settings).every((setup) => protocolOf(setup).view !== "average") ? [rootCrash] : []),
     { id: "cut-from", label: "Partition at cycle", value: from, input: CYCLE_INPUT, size: "half", apply: applyCut },
-    { id: "cut-to", label: "Heal at cycle", value: to, input: CYCLE_INPUT, size: "half", apply: applyCut },
+    { id: "cut-to", label: "Heal at cycle", value: to, input: { ...CYCLE_INPUT, min: 2 }, size: "half", apply: applyCut },
     {
       ...bound("until", settings, change),
       label: "Keep running until cycle",
@@ -234,6 +244,11 @@ function displayFields(settings, change) {
       ],
       size: "half",
     },
-    { ...bound("chart", settings, change), label: "Chart", options: [["", "default"], "states", "messages"], size: "half" },
+    {
+      ...bound("chart", settings, change),
+      label: "Chart",
+      options: [["", "default"], "states", "messages", ["rates", "update rates"]],
+      size: "half",
+    },
   ];
 }

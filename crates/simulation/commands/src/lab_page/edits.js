@@ -1,6 +1,7 @@
 // Changes of the settings that affect other settings. The page reports whatever it changes, keeps or ignores on its own.
 
 import { MAX_INFECTION_NODES } from "./layout.js";
+import { maxNodes, nodeCounts } from "./limits.js";
 import { formatSetup, parseSetup, protocolOf, sharedValues } from "./protocols.js";
 import { DEFAULTS, describe, nonDefault, PANES, parseRootCrash, setups } from "./settings.js";
 import { VIEWS } from "./views.js";
@@ -13,8 +14,8 @@ import { VIEWS } from "./views.js";
  * @property {string[]} [notes] Sentences about the effects that the user did not ask for.
  */
 
-/** The most nodes that the server accepts with a topology. */
-const MAX_GRAPH_NODES = 2_000;
+/** Returns a smaller cluster size if a pane would refuse the current one. @param {Settings} settings */
+const fitNodes = (settings) => (Number(settings.nodes) > maxNodes(settings) ? { nodes: nodeCounts(settings).at(-1) } : {});
 
 /** Returns a sentence that lists `items`, or none if there are no items. @param {string} lead @param {string[]} items */
 const listing = (lead, items) => (items.length > 0 ? [`${lead}: ${items.join(", ")}.`] : []);
@@ -44,6 +45,7 @@ export function selectProtocol(settings, pane, name) {
   const required = { ...scenario };
   if (!onGraph) required.topology = "";
   if (view === "average" && parseRootCrash(settings.crash)) required.crash = "";
+  Object.assign(required, fitNodes({ ...settings, ...required, [pane]: setup }));
   const kept = nonDefault(settings)
     .filter((key) => !(key in required))
     .map((key) => describe(settings, key));
@@ -65,7 +67,12 @@ export function setParameter(settings, pane, { key, value }) {
   if (value === "") values.delete(key);
   else values.set(key, value);
   const setup = formatSetup(name, values);
-  return { changes: { [pane]: setup }, notes: listing("No longer set", removedParameters(settings[pane], setup)) };
+  const required = fitNodes({ ...settings, [pane]: setup });
+  const notes = [
+    ...listing("No longer set", removedParameters(settings[pane], setup)),
+    ...listing(`Changed for ${key} ${value}`, describeChanges(settings, required)),
+  ];
+  return { changes: { ...required, [pane]: setup }, notes };
 }
 
 /** Selects one topology for all panes. @param {Settings} settings @param {string} topology @returns {Edit} */
@@ -77,7 +84,7 @@ export function selectTopology(settings, topology) {
     if (values.delete("topology")) required[pane] = formatSetup(name, values);
   }
   if (topology && parseFloat(settings.churn) > 0) required.churn = DEFAULTS.churn;
-  if (topology && Number(settings.nodes) > MAX_GRAPH_NODES) required.nodes = DEFAULTS.nodes;
+  Object.assign(required, fitNodes({ ...settings, ...required, topology }));
   return { changes: { ...required, topology }, notes: listing("Changed for this topology", describeChanges(settings, required)) };
 }
 

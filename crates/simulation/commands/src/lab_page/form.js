@@ -48,7 +48,12 @@ function createRow(field) {
     : h("input", { id, ...input });
   const text = h("span", {});
   const row = { field, text, control, label: h("label", { for: id }, text, control) };
-  control.addEventListener("change", () => row.field.apply(control.value, /** @type {HTMLInputElement} */ (control)));
+  control.addEventListener("change", () => {
+    if (!control.reportValidity()) return;
+    // A browser also accepts numbers such as 1e2, which the server does not.
+    if (control.type === "number" && control.value) control.value = String(Number(control.value));
+    row.field.apply(control.value, /** @type {HTMLInputElement} */ (control));
+  });
   return row;
 }
 

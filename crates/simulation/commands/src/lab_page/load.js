@@ -43,6 +43,7 @@ export async function load(url, request, meter, onStart) {
 function applyLine(trace, line) {
   if (!trace) return new Trace(line);
   if (line.caveat) trace.caveat = line.caveat;
+  if (line.rates) trace.rates = line.rates;
   if (line.outcome) trace.outcome = line.outcome;
   else trace.add(line);
   return trace;

@@ -8,6 +8,7 @@ import { ineffectiveSettings } from "./edits.js";
 import { Pane } from "./pane.js";
 import { Playhead } from "./playhead.js";
 import { PRESETS } from "./presets.js";
+import { drawRates } from "./rates.js";
 import { describeConditions, faultTimes, findPreset, formatQuery, parseQuery, runUrl, setups, withChanges } from "./settings.js";
 import { CYCLE } from "./snapshot.js";
 import { EdgeFile } from "./topology.js";
@@ -70,6 +71,8 @@ function showSettings(notes) {
   say(byId("notice"), [...notes, ...ineffectiveSettings(settings)].join(" "));
   const preset = findPreset(settings.preset);
   presetLinks.forEach((link, i) => set(link, "aria-current", PRESETS[i] === preset && "page"));
+  // On a phone, the presets are one row that scrolls.
+  if (preset) byId("presets").scrollLeft = presetLinks[PRESETS.indexOf(preset)].offsetLeft - innerWidth / 3;
   say(byId("explanation"), preset?.explanation ?? "Custom settings. Choose a preset above for a run with an explanation.");
   document.title = preset ? `${preset.title} · bruit lab` : "bruit lab";
   controls.show(settings);
@@ -96,6 +99,7 @@ function draw(frame) {
     const loading = panes.filter(({ trace, error }) => !trace?.outcome && !error);
     playhead.tick(frame, Math.min(end, ...loading.map(({ trace }) => trace?.end ?? 0)));
     const messages = Math.max(0, ...traces.flatMap(({ cycles }) => cycles.map((cycle) => cycle.messages)));
+    drawRates(byId("rates"), setups(settings).map((setup, i) => ({ setup, rates: panes[i].trace?.rates ?? [] })));
     for (const pane of panes) pane.draw(playhead.at, { end, messages }, settings);
     // A message counts as delivered one microsecond after its arrival.
     transport.draw(end, panes[0].trace?.deliveries.map(({ at }) => at + 1) ?? [], faultTimes(settings));

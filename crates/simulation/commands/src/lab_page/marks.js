@@ -1,25 +1,21 @@
-// Paints everything on the stage other than the nodes: edges, arrows, packets, labels and the partition.
+// Paints everything on the stage other than nodes and packets: edges, arrows, labels and the partition.
 
 import { ink } from "../page/ink.js";
 import { LABEL_MARGIN, MAX_VALUE } from "./layout.js";
-import { CYCLE, STRIDE } from "./snapshot.js";
 
 /** @import {Ink} from "../page/ink.js" */
 /** @import {Pairs} from "./graph.js" */
 /** @import {Positions} from "./layout.js" */
-/** @import {Trace} from "./trace.js" */
 
 /** @typedef {{color: Ink, width: number, alpha?: number, dash?: number[]}} Pen */
 
-/** The maximum number of packets painted in a frame. */
-const MAX_PACKETS = 4_000;
 const FONT = "12px system-ui, sans-serif";
 
 /**
  * Strokes the path that `build` adds to the context.
  * @param {CanvasRenderingContext2D} context @param {Pen} pen @param {() => void} build
  */
-function stroke(context, { color, width, alpha = 1, dash = [] }, build) {
+export function stroke(context, { color, width, alpha = 1, dash = [] }, build) {
   context.save();
   [context.strokeStyle, context.lineWidth, context.globalAlpha] = [ink(color), width, alpha];
   context.setLineDash(dash);
@@ -91,43 +87,18 @@ export function paintEstimateAxis(context, y, average, width) {
   stroke(context, { color: "ink", width: 1, dash: [5, 4] }, () => rule(average));
   [context.font, context.fillStyle, context.textAlign, context.textBaseline] = [FONT, ink("soft"), "right", "middle"];
   for (const tick of ticks) context.fillText(String(tick), LABEL_MARGIN - 2, y(tick));
+  paintLabel(context, "each node's estimate of the average", { x: width / 2, y: y(MAX_VALUE), color: "soft" });
 }
 
 /**
- * Paints the packets in flight. One that is lost disappears halfway.
- * @param {CanvasRenderingContext2D} context @param {Trace} trace @param {number} now @param {Positions} positions
+ * Paints a centred text on a background that hides the lines behind it.
+ * @param {CanvasRenderingContext2D} context @param {string} text @param {{x: number, y: number, color: Ink}} style
  */
-export function paintPackets(context, { cycles, maxLatency }, now, { x, y, radius }) {
-  const side = Math.min(5, Math.max(1.5, radius * 0.7));
-  let painted = 0;
-  context.beginPath();
-  for (let cycle = Math.max(0, Math.floor((now - maxLatency) / CYCLE)); cycle < cycles.length; cycle++) {
-    const { packets } = cycles[cycle];
-    if (packets.length > 0 && packets[0] > now) break;
-    for (let i = firstSentAt(packets, now - maxLatency); i < packets.length && packets[i] <= now; i += STRIDE) {
-      const [sent, arrives, from, to] = [packets[i], packets[i + 1], packets[i + 2], packets[i + 3]];
-      const progress = (now - sent) / (arrives < 0 ? maxLatency : arrives - sent);
-      if (progress === 0 || progress > (arrives < 0 ? 0.5 : 1) || painted === MAX_PACKETS) continue;
-      painted += 1;
-      context.rect(
-        x[from] + (x[to] - x[from]) * progress - side / 2,
-        y[from] + (y[to] - y[from]) * progress - side / 2,
-        side,
-        side,
-      );
-    }
-  }
-  context.fillStyle = ink("suspect");
-  context.fill();
-}
-
-/** Returns the offset of the first packet that was sent at `at` or later. @param {number[]} packets @param {number} at */
-function firstSentAt(packets, at) {
-  let [low, high] = [0, packets.length / STRIDE];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if (packets[middle * STRIDE] < at) low = middle + 1;
-    else high = middle;
-  }
-  return low * STRIDE;
+export function paintLabel(context, text, { x, y, color }) {
+  Object.assign(context, { font: FONT, fillStyle: ink("paper"), textAlign: "center", textBaseline: "middle" });
+  const half = context.measureText(text).width / 2 + 3;
+  const centre = Math.max(half, Math.min(context.canvas.clientWidth - half, x));
+  context.fillRect(centre - half, y - 8, 2 * half, 16);
+  context.fillStyle = ink(color);
+  context.fillText(text, centre, y);
 }

@@ -19,6 +19,8 @@ import { summarize, VIEWS } from "./views.js";
 /** @import {EdgeFile} from "./topology.js" */
 /** @import {Transport} from "./transport.js" */
 
+const NO_RATES = "few and many updates are compared only for rumors that stop soon, without a topology or anti-entropy";
+
 export class Pane {
   /** The run, or `null` until it has started. @type {Trace | null} */
   trace = null;
@@ -38,6 +40,8 @@ export class Pane {
   #picture = h("div", { class: "picture" });
   #title = h("h2", {});
   #hash = h("code", { class: "hash", title: "Hash of all nodes' states at the end of each cycle" });
+  #results = h("div", { class: "results" });
+  #label = h("h3", {});
   #result = h("strong", {});
   #details = h("span", {});
   #outcome = h("p", { class: "outcome" }, this.#result, this.#details);
@@ -60,8 +64,10 @@ export class Pane {
     this.#sizes = new ResizeObserver(onResize);
     for (const { element } of [this.#stage, this.#chart]) this.#sizes.observe(element);
     const header = h("header", { class: "head" }, this.#title, this.#hash);
-    const parts = [header, this.#legend.element, this.#picture, this.#outcome, this.#caveat, this.#chart.element, this.#command];
-    this.element = h("section", { class: "pane" }, ...parts);
+    const scene = h("div", { class: "run" }, header, this.#legend.element, this.#picture);
+    const verdict = h("div", { class: "final" }, this.#label, this.#outcome);
+    this.#results.append(verdict, this.#chart.element, this.#caveat, this.#command);
+    this.element = h("section", { class: "pane" }, scene, this.#results);
   }
 
   /**
@@ -98,8 +104,9 @@ export class Pane {
     set(this.element, "data-view", view.name);
     for (const part of [this.element, this.#stage.element]) set(part, "aria-label", setupTitle(setup));
     say(this.#title, setupTitle(setup));
+    set(this.#results, "data-title", setupTitle(setup));
     set(this.#title, "title", setup);
-    for (const part of [this.#hash, this.#result, this.#details, this.#caveat, this.#command]) say(part, "");
+    for (const part of [this.#hash, this.#label, this.#result, this.#details, this.#caveat, this.#command]) say(part, "");
     this.#command.hidden = this.#chart.element.hidden = true;
     this.#stage.clear();
     this.#legend.clear();
@@ -130,13 +137,17 @@ export class Pane {
     say(this.#hash, hex(trace.hashAt(snapshot)));
     set(this.#hash, "data-cycle", snapshot.cycle);
     const [result, ...details] = summarize(view, trace, view.name === "average" || isEndless(this.#setup));
+    say(this.#label, trace.outcome ? "Final result" : "");
     say(this.#result, result);
     say(this.#details, details.map((phrase) => ` · ${phrase}`).join(""));
-    set(this.element, "data-topology", trace.topology?.name);
-    say(this.#caveat, trace.caveat && `Note: ${trace.caveat.replaceAll("`", "")}.`);
+    const lacksRates = settings.chart === "rates" && trace.outcome !== null && trace.rates.length === 0;
+    const caveat = trace.caveat || (lacksRates ? NO_RATES : "");
+    say(this.#caveat, caveat && `Note: ${caveat.replaceAll("`", "")}.`);
     say(this.#command, trace.command);
     set(this.#command, "hidden", trace.command === "");
-    set(this.#chart.element, "hidden", false);
+    // The bars of the rates and the tables of an exchange take the place of the chart.
+    const hasRates = settings.chart === "rates" && !lacksRates;
+    set(this.#chart.element, "hidden", hasRates || (view.name === "exchange" && !settings.chart));
     this.#legend.draw(trace, view, snapshot);
     this.#story?.draw(trace, at);
     this.#stage.draw({ trace, view, snapshot, byInfection: settings.layout === "infection", cut: faultTimes(settings).cut });

@@ -45,39 +45,47 @@ export const PRESETS = [
     title: "Tree",
     explanation:
       "An inner node has crashed, so its whole subtree misses the update, and at cycle 3 the tree is rebuilt around it. " +
-      "Without repair those nodes never get the update, while ACK and NAK detect the gap and fill it with extra messages.",
+      "Only repair fills the gap: a parent resends what a child's ACK lacks, or a digest reveals it and the child sends a NAK.",
     settings: {
       setup: "tree-repair:fan-out=3,repair=none",
       beside: "tree-repair:fan-out=3,repair=ack,every=2",
       third: "tree-repair:fan-out=3,repair=nak,session=2,sessions=1",
       nodes: "40",
       latency: SLOW,
+      speed: "0.5",
     },
   },
   {
     name: "push-pull",
     title: "Push and pull",
     explanation:
-      "Push sends the fewest messages, but its nodes lose interest before the last few are reached. " +
-      "Pull reaches them because they ask for themselves, and push-pull is the fastest because it does both.",
+      "With push, only nodes that have the update send; with pull, every node sends a request in every cycle, even if nothing " +
+      "is new. So few updates favour push, while many favour pull: they share the requests, and pull can stop sooner " +
+      "(a smaller k) without missing more nodes.",
+    // With these counters, push and pull miss about as few nodes (Demers et al. 1987, tables 1 and 3).
     settings: {
-      setup: "rumor:exchange=push,k=2",
+      setup: "rumor:exchange=push,k=5",
       beside: "rumor:exchange=pull,k=2",
       third: "rumor:exchange=push-pull,k=2",
-      nodes: "100",
+      nodes: "30",
+      seed: "2",
+      latency: "200ms..300ms",
       layout: "infection",
+      chart: "rates",
+      speed: "0.5",
     },
   },
   {
     name: "anti-entropy",
     title: "Rumor and anti-entropy",
     explanation:
-      "Rumor mongering stops by itself and then sends nothing, but it misses a few nodes. " +
-      "Anti-entropy reaches every node, and keeps sending about one message per node and cycle after all have the update.",
+      "Rumor mongering (the SIR model) stops by itself and then sends nothing, but it misses a few nodes. " +
+      "Anti-entropy (the SI model) reaches every node, and then keeps sending about one digest per node and cycle.",
     settings: {
       setup: "rumor:exchange=push,k=2",
       beside: "antientropy",
       nodes: "100",
+      latency: "100ms..200ms",
       until: "30",
       layout: "infection",
       chart: "messages",
@@ -101,9 +109,9 @@ export const PRESETS = [
     name: "syn-ack",
     title: "SYN, ACK, ACK2",
     explanation:
-      "A SYN lists digests as node:generation:version, the ACK requests what its sender lacks and carries what it has newer, " +
-      "and the ACK2 carries what was requested. Step through the messages to follow the value load=5.2 from n1 to all nodes.",
-    settings: { setup: "syn-ack", nodes: "4", seed: "2", latency: "20ms", speed: "0.05", at: "0.25" },
+      "In each round, a node sends its versions in a SYN to a live peer, and sometimes to the seed and to an unreachable peer. " +
+      "The ACK carries newer rows and asks for older ones, which the ACK2 brings: step through to follow load=5.2 from n1.",
+    settings: { setup: "syn-ack:round=cassandra", nodes: "5", seed: "29", latency: "10ms..40ms", speed: "0.05", at: "0.21" },
   },
   {
     name: "swim",
@@ -119,7 +127,7 @@ export const PRESETS = [
     explanation:
       "Each node has about five neighbours, so when 70% of the nodes crash at cycle 2, the overlay falls into pieces. " +
       "HyParView replaces crashed neighbours from each node's passive view until the survivors are connected again.",
-    settings: { setup: "overlay-healing:fail=70%", nodes: "150", speed: "0.5" },
+    settings: { setup: "overlay-healing:fail=70%", nodes: "80", speed: "0.5" },
   },
   {
     name: "average",

@@ -9,7 +9,8 @@
  * @property {string} key
  * @property {string} label
  * @property {string} initial The server's default.
- * @property {string[]} [options] The choices. Without them, the parameter is a number from 1 to `max`.
+ * @property {string[]} [options] The choices. Without them, the parameter is a number from `min` to `max`.
+ * @property {number} [min] The default is 1.
  * @property {number} [max]
  * @property {boolean} [wide]
  * @property {(values: Values) => boolean} [when] Whether the parameter applies, given the other values.
@@ -21,6 +22,7 @@
  * @property {boolean} [sendLoop] Whether the origin sends to a fixed list of recipients, instead of random peers.
  * @property {boolean} [fullStack] Whether it runs in complete nodes.
  * @property {boolean} [onGraph] Whether it can run on a topology.
+ * @property {number} [maxNodes] The largest cluster of a scenario.
  * @property {Partial<Settings>} [scenario] For a scripted run, which injects its own faults: the settings that suit it.
  */
 
@@ -30,6 +32,10 @@ const usesCounter = (values) => values.get("stop") !== "linked" && !values.has("
 const hasBackup = (values) => (values.get("sync-every") ?? "none") !== "none";
 /** @param {Values} values */
 const pushesFirst = (values) => values.get("exchange") === "push-then-pull";
+/** Push-then-pull always stops by a counter with feedback. @param {Values} values */
+const choosesStop = (values) => !pushesFirst(values);
+/** @param {Values} values */
+const choosesFeedback = (values) => choosesStop(values) && usesCounter(values);
 /** @param {string} repair */
 const repairsBy = (repair) => (/** @type {Values} */ values) => values.get("repair") === repair;
 
@@ -43,11 +49,11 @@ const BACKUP = {
   wide: true,
 };
 const TREE = [
-  { key: "fan-out", label: "Fan-out", initial: "8", max: 1024 },
+  { key: "fan-out", label: "Fan-out", initial: "8", min: 2, max: 1024 },
   { key: "repair", label: "Repair", initial: "none", options: ["none", "ack", "nak"] },
   BURST,
   { key: "every", label: "ACK every", initial: "4", max: 1000, when: repairsBy("ack") },
-  { key: "session", label: "Session at", initial: "8", max: 1000, when: repairsBy("nak") },
+  { key: "session", label: "Session at", initial: "8", max: 60, when: repairsBy("nak") },
   { key: "sessions", label: "Sessions", initial: "5", max: 10, when: repairsBy("nak") },
 ];
 /** @type {Protocol} */
@@ -88,8 +94,8 @@ export const PROTOCOLS = {
       },
       { key: "contacts", label: "Fan-out", initial: "1", max: 20 },
       { key: "k", label: "k", initial: "3", max: 1000, when: usesCounter },
-      { key: "stop", label: "Stop", initial: "counter", options: ["counter", "coin", "linked"] },
-      { key: "feedback", label: "Feedback", initial: "true", options: BOOLEAN, when: usesCounter },
+      { key: "stop", label: "Stop", initial: "counter", options: ["counter", "coin", "linked"], when: choosesStop },
+      { key: "feedback", label: "Feedback", initial: "true", options: BOOLEAN, when: choosesFeedback },
       { key: "rumor-every", label: "Interval", initial: "1", max: 1000 },
       BACKUP,
       { key: "redistribute", label: "Redistribute", initial: "true", options: BOOLEAN, when: hasBackup },
@@ -145,12 +151,18 @@ export const PROTOCOLS = {
       { key: "live", label: "Peers/round", initial: "1", max: 3 },
     ],
   },
-  "tree-repair": { view: "tree", parameters: TREE, scenario: { ...SCRIPTED, nodes: "40" } },
-  "syn-ack": { view: "exchange", parameters: [], scenario: { ...SCRIPTED, nodes: "4" } },
-  "swim-crash": { view: "detection", parameters: [], scenario: { ...SCRIPTED, nodes: "16" } },
+  "tree-repair": { view: "tree", parameters: TREE, maxNodes: 1_000, scenario: { ...SCRIPTED, nodes: "40" } },
+  "syn-ack": {
+    view: "exchange",
+    parameters: [{ key: "round", label: "Round", initial: "dynamo", options: ["dynamo", "cassandra"], wide: true }],
+    maxNodes: 16,
+    scenario: { ...SCRIPTED, nodes: "4" },
+  },
+  "swim-crash": { view: "detection", parameters: [], maxNodes: 64, scenario: { ...SCRIPTED, nodes: "16" } },
   "overlay-healing": {
     view: "overlay",
     parameters: [{ key: "fail", label: "Crashes", initial: "70%", options: ["30%", "50%", "70%", "80%", "90%", "95%"] }],
+    maxNodes: 1_000,
     scenario: { ...SCRIPTED, nodes: "150" },
   },
 };

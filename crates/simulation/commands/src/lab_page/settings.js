@@ -21,7 +21,7 @@ import { CYCLE } from "./snapshot.js";
  * @property {string} horizon
  * @property {string} until The cycle up to which a finished run continues, or empty for the default.
  * @property {string} layout `infection` arranges the nodes by who infected whom. Empty selects the protocol's layout.
- * @property {string} chart `states` or `messages`. Empty selects the protocol's chart.
+ * @property {string} chart `states`, `messages` or `rates`. Empty selects the protocol's chart.
  * @property {string} at The cycle at which playback is paused, or empty while it plays.
  * @property {string} speed In cycles per second.
  */
@@ -75,7 +75,7 @@ const NAMES = /** @type {(keyof Settings)[]} */ (Object.keys(DEFAULTS));
  */
 const IS_VALID = {
   layout: (value) => ["", "infection"].includes(value),
-  chart: (value) => ["", "states", "messages"].includes(value),
+  chart: (value) => ["", "states", "messages", "rates"].includes(value),
   at: (value) => Number.isFinite(Number(value)) && Number(value) >= 0,
   speed: (value) => Number.isFinite(Number(value)) && Number(value) > 0,
 };
@@ -159,6 +159,7 @@ export const setups = (settings) => PANES.filter((pane) => pane === "setup" || s
 export function runUrl(settings, setup) {
   const all = { ...settings, until: settings.until || defaultUntil(settings) };
   const shared = SHARED.filter((name) => all[name] !== "").map((name) => [name, all[name]]);
+  if (settings.chart === "rates") shared.push(["rates", "true"]);
   return `v1/lab/run?${new URLSearchParams([["setup", setup], ...shared])}`;
 }
 

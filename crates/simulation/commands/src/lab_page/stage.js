@@ -5,10 +5,12 @@ import { h, set } from "../page/dom.js";
 import { sharpen } from "../page/ink.js";
 import { paintNodes, repaintNodes } from "./glyphs.js";
 import { chooseLayout, MAX_NAMED_NODES } from "./layout.js";
-import { paintEstimateAxis, paintLines, paintNames, paintPackets, paintPartition } from "./marks.js";
+import { paintEstimateAxis, paintLines, paintNames, paintPartition } from "./marks.js";
+import { inFlight, paintPackets } from "./packets.js";
+import { currentRound, paintRound } from "./rounds.js";
 import { CRASHED, CYCLE } from "./snapshot.js";
-import { nodeName } from "./story.js";
 import { paintLinks } from "./topology.js";
+import { nodeName } from "./trace.js";
 
 /** @import {Pairs} from "./graph.js" */
 /** @import {Layout, Positions} from "./layout.js" */
@@ -68,7 +70,10 @@ export class Stage {
     this.#paintNodes(snapshot, layout, positions);
     const context = sharpen(this.#packets, width, height);
     if (cut && divider && snapshot.at >= cut[0] && snapshot.at < cut[1]) paintPartition(context, divider, height);
-    paintPackets(context, trace, snapshot.at, positions);
+    // A run that has ended would show its last packets frozen.
+    if (snapshot.at < trace.end) paintPackets(context, inFlight(trace, snapshot.at), positions);
+    const round = currentRound(trace, snapshot.at);
+    if (round) paintRound(context, round, positions);
   }
 
   /** @param {Frame} frame */
@@ -106,16 +111,16 @@ export class Stage {
     const isBroken = (/** @type {number[]} */ edge) => edge.some((node) => snapshot.states[node] === CRASHED);
     const [broken, intact] = [edges.filter(isBroken), edges.filter((edge) => !isBroken(edge))];
     paintLines(context, broken, positions, { color: "dead", width: 1, alpha: 0.5, dash: [3, 3] });
+    const added = intact.filter((edge) => trace.isNewEdge(edge));
+    paintLines(context, added, positions, { color: "swim", width: 5, alpha: 0.35 });
     paintLines(context, intact, positions, { color: "soft", width: 1.2, alpha: 0.75 });
     const arrows = view.arrows ? infectionArrows(trace, snapshot.at, layout) : [];
     paintLines(context, arrows, positions, {
       color: "event",
       width: radius > 3 ? 1.4 : 0.8,
-      alpha: 0.6,
+      alpha: 0.45,
       head: Math.min(7, 1.2 * radius),
     });
-    const message = trace.deliveries.findLast(({ at }) => at < snapshot.at);
-    if (message) paintLines(context, [[message.from, message.to]], positions, { color: "state", width: 2, head: 9 });
     if (trace.nodes <= MAX_NAMED_NODES && (trace.topology ? layout.name === "graph" : layout.name === "circle")) {
       const names = trace.topology ? (trace.topology.names ?? []) : positions.x.map((_, node) => nodeName(node));
       paintNames(context, names, positions, width, height);

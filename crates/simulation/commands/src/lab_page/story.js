@@ -2,18 +2,19 @@
 
 import { h, say } from "../page/dom.js";
 import { exchangeCards } from "../page/exchange.js";
-import { CYCLE, STRIDE } from "./snapshot.js";
+import { KINDS, packetIcon } from "./packets.js";
+import { currentRound, describeRound } from "./rounds.js";
+import { CYCLE } from "./snapshot.js";
+import { stateTable } from "./tables.js";
+import { MESSAGE_KINDS, nodeName } from "./trace.js";
 
 /** @import {Delivery, Trace} from "./trace.js" */
 
-const MESSAGE_NAMES = ["SYN", "ACK", "ACK2"];
-
-/** Returns the name that notes and digests use for a node. @param {number} node */
-export const nodeName = (node) => `n${node + 1}`;
-
-/** The digests and deltas of the exchange whose message was delivered last. */
+/** The exchange whose message was delivered last: its round, the tables of both nodes, and its messages. */
 export class ExchangeStory {
   #caption = h("p", { class: "lead", role: "status" });
+  #round = h("p", { class: "round" });
+  #tables = h("div", { class: "tables" });
   #cards = h("div", { class: "exchange" });
   /** @type {Delivery | null | undefined} */
   #shown = null;
@@ -22,46 +23,41 @@ export class ExchangeStory {
   constructor(step) {
     const previous = h("button", { type: "button", class: "quiet", click: () => step(-1) }, "Previous message");
     const next = h("button", { type: "button", click: () => step(1) }, "Next message");
-    this.element = h("div", { class: "story" }, h("div", { class: "row" }, previous, next), this.#caption, this.#cards);
+    const bar = h("div", { class: "row" }, previous, next, this.#caption);
+    this.element = h("div", { class: "story" }, bar, this.#round, this.#tables, this.#cards);
   }
 
   /** @param {Trace} trace @param {number} now */
   draw(trace, now) {
-    const latest = trace.deliveries.findLast(({ at }) => at < now);
+    const messages = trace.exchangeAt(now);
+    const latest = messages.at(-1);
     if (latest === this.#shown) return;
     this.#shown = latest;
-    const caption = latest && `${nodeName(latest.to)} receives the ${MESSAGE_NAMES[latest.step]} from ${nodeName(latest.from)}`;
+    const caption = latest && `${nodeName(latest.to)} receives the ${messageName(latest)} from ${nodeName(latest.from)}`;
     say(this.#caption, caption ?? "No message has arrived yet");
-    this.#cards.replaceChildren(...(latest ? cardsUpTo(trace, latest) : []));
+    const round = currentRound(trace, now);
+    say(this.#round, round ? describeRound(round) : "");
+    this.#tables.replaceChildren(...(latest ? tables(trace, messages) : []));
+    this.#cards.replaceChildren(...(latest ? cards(messages) : []));
   }
 }
 
-/** Returns the cards of a message and of those before it in its exchange. @param {Trace} trace @param {Delivery} latest */
-function cardsUpTo(trace, latest) {
-  /** @type {(Delivery | undefined)[]} */
-  const steps = MESSAGE_NAMES.map(() => undefined);
-  for (let message = /** @type {Delivery | undefined} */ (latest); message; message = answeredBy(trace, message)) {
-    steps[message.step] = message;
-  }
-  const [initiator, peer] = (latest.step === 1 ? [latest.to, latest.from] : [latest.from, latest.to]).map(nodeName);
-  const [syn, ack, ack2] = steps.map((message) => message?.items ?? []);
-  const bytes = steps.map((message) => message?.bytes ?? 0);
-  return exchangeCards({ at_ms: NaN, at: initiator, with: peer, syn, ack, ack2, bytes }).filter((_, step) => steps[step]);
+/** @param {Delivery} message */
+const messageName = ({ step }) => KINDS[MESSAGE_KINDS[step]].label;
+
+/** Returns both tables, with an arrow for each message between them. @param {Trace} trace @param {Delivery[]} messages */
+function tables(trace, messages) {
+  const [{ from, to }] = messages;
+  const arrows = messages.map((message) => h("li", {}, packetIcon(MESSAGE_KINDS[message.step]), messageName(message)));
+  return [stateTable(trace, from, messages), h("ol", { class: "hops" }, ...arrows), stateTable(trace, to, messages)];
 }
 
-/**
- * Returns the message that `reply` answers: the one that arrived when the reply was sent.
- * @param {Trace} trace
- * @param {Delivery} reply
- */
-function answeredBy({ cycles, deliveries }, reply) {
-  for (const { packets } of cycles) {
-    for (let i = 0; i < packets.length; i += STRIDE) {
-      if (packets[i + 1] !== reply.at || packets[i + 2] !== reply.from || packets[i + 3] !== reply.to) continue;
-      return deliveries.find(({ at, to, step }) => at === packets[i] && to === reply.from && step === reply.step - 1);
-    }
-  }
-  return undefined;
+/** @param {Delivery[]} messages */
+function cards(messages) {
+  const [{ from, to }] = messages;
+  const [syn, ack = [], ack2 = []] = messages.map(({ items }) => items);
+  const bytes = MESSAGE_KINDS.map((_, step) => messages[step]?.bytes ?? 0);
+  return exchangeCards({ at_ms: NaN, at: nodeName(from), with: nodeName(to), syn, ack, ack2, bytes }).slice(0, messages.length);
 }
 
 /** The notes of a run, which scroll to the latest. */

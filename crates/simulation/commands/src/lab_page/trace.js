@@ -4,7 +4,10 @@ import { BASIS } from "./fnv.js";
 import { CRASHED, CYCLE, Snapshot, STRIDE } from "./snapshot.js";
 
 /** @import {Series} from "../page/series.js" */
+/** @import {Kind} from "./packets.js" */
 
+/** The kind of packet of each step of an exchange. */
+export const MESSAGE_KINDS = /** @type {const} */ (["syn", "ack", "ack2"]);
 /** The number of cycles between two key frames. */
 const KEY_FRAME_INTERVAL = 8;
 /** The number of chart points per cycle. */
@@ -14,12 +17,18 @@ const POINTS_PER_CYCLE = 20;
 /** @typedef {{nodes: number, command: string, topology?: Topology}} Head */
 /** @typedef {{name: string, links: [number, number][], components: number, grid_width?: number, names?: string[]}} Topology */
 /** @typedef {{at: number, from: number, to: number, step: number, items: string[], bytes: number}} Delivery */
+/** @typedef {{node: number, generation: number, version: number, value: string | null}} TableRow */
+/** @typedef {{at: number, node: number, from: number | null, rows: TableRow[]}} Table */
+/** @typedef {{at: number, node: number, live: number | null, seed: number | null, unreachable: number | null}} PeerChoice */
+/** @typedef {Partial<Record<Kind, number>>} KindCounts */
+/** @typedef {{interval: number, messages: KindCounts, residue: number}} UpdateCost */
 /**
  * @typedef {object} Cycle
  * @property {number} cycle
  * @property {number[]} changes
  * @property {number} one_in
  * @property {number[]} packets
+ * @property {Kind[]} kinds
  * @property {number} messages
  * @property {number[]} [edges]
  * @property {number[]} [estimates]
@@ -28,6 +37,8 @@ const POINTS_PER_CYCLE = 20;
  * @property {number} [error]
  * @property {number} [largest_component]
  * @property {Delivery[]} [exchange]
+ * @property {Table[]} [tables]
+ * @property {PeerChoice[]} [rounds]
  * @property {[at: number, text: string][]} [notes]
  */
 /**
@@ -48,6 +59,9 @@ const POINTS_PER_CYCLE = 20;
 
 /** @typedef {{at: number, from: number, to: number}} Infection `from` is -1 if no message caused it. */
 
+/** Returns the name that notes and digests use for a node. @param {number} node */
+export const nodeName = (node) => `n${node + 1}`;
+
 export class Trace {
   /** @type {Cycle[]} */
   cycles = [];
@@ -61,11 +75,21 @@ export class Trace {
   infections = [];
   /** @type {Delivery[]} */
   deliveries = [];
+  /** @type {Table[]} */
+  tables = [];
+  /** @type {PeerChoice[]} */
+  rounds = [];
+  /** The cost with few and with many updates, if it was measured. @type {UpdateCost[]} */
+  rates = [];
+  /** The number of times that a node crashed or left. */
+  crashes = 0;
+  /** The recorded packets that were sent before each cycle. @type {KindCounts[]} */
+  #sent = [{}];
   /** @type {[at: number, text: string][]} */
   notes = [];
   /** The longest latency of any packet. */
   maxLatency = 0;
-  /** @type {Snapshot[]} */
+  /** The first precedes the run, and the second is at time zero. @type {Snapshot[]} */
   #keyFrames = [];
   /** The snapshot at the end of the last cycle. */
   #latest;
@@ -91,12 +115,17 @@ export class Trace {
   /** @param {Cycle} cycle */
   add(cycle) {
     this.cycles.push(cycle);
-    const { changes, packets, exchange = [], notes = [] } = cycle;
-    this.deliveries.push(...exchange);
+    const { changes, packets, exchange = [], notes = [], tables = [], rounds = [] } = cycle;
+    this.#sent.push(this.sentBefore(Infinity));
+    this.tables.push(...tables);
+    this.rounds.push(...rounds);
+    // An exchange whose SYN arrived before the run cannot be shown.
+    for (const message of exchange) if (this.#exchangeUpTo(message)[0].step === 0) this.deliveries.push(message);
     this.notes.push(...notes);
     for (let i = 0; i < packets.length; i += STRIDE) this.maxLatency = Math.max(this.maxLatency, packets[i + 1] - packets[i]);
     for (let i = 0; i < changes.length; i += STRIDE) {
       const to = changes[i + 1];
+      if (changes[i + 2] === CRASHED) this.crashes += 1;
       if (changes[i + 2] === CRASHED || this.#infected[to]) continue;
       this.#infected[to] = 1;
       this.infections.push({ at: changes[i], from: changes[i + 3], to });
@@ -118,6 +147,46 @@ export class Trace {
   hashAt(snapshot) {
     if (!this.outcome || snapshot.cycle <= this.outcome.cycles) return snapshot.hash;
     return (this.#final ??= this.snapshotAt(this.outcome.cycles * CYCLE)).hash;
+  }
+
+  /** Returns whether two nodes had no edge at the start. @param {[number, number]} edge */
+  isNewEdge([node, peer]) {
+    const { edges } = this.#keyFrames[1];
+    return !edges.has(node * this.nodes + peer) && !edges.has(peer * this.nodes + node);
+  }
+
+  /** Counts the recorded packets that were sent before a time. @param {number} at @returns {KindCounts} */
+  sentBefore(at) {
+    const cycle = Math.min(Math.ceil(at / CYCLE), this.cycles.length - 1);
+    const { packets, kinds } = this.cycles[cycle];
+    const sent = { ...this.#sent[cycle] };
+    for (let i = 0; packets[i * STRIDE] < at; i++) sent[kinds[i]] = (sent[kinds[i]] ?? 0) + 1;
+    return sent;
+  }
+
+  /** Returns the time at which a message was sent, unless that precedes the run. @param {Delivery} message */
+  sentAt({ at, from, to }) {
+    for (const { packets } of this.cycles) {
+      for (let i = 0; i < packets.length; i += STRIDE) {
+        if (packets[i + 1] === at && packets[i + 2] === from && packets[i + 3] === to) return packets[i];
+      }
+    }
+    return undefined;
+  }
+
+  /** Returns the last message delivered before `now`, preceded by the others of its exchange. @param {number} now */
+  exchangeAt(now) {
+    const latest = this.deliveries.findLast(({ at }) => at < now);
+    return latest ? this.#exchangeUpTo(latest) : [];
+  }
+
+  /** A reply is sent when the previous message arrives. @param {Delivery} reply @returns {Delivery[]} */
+  #exchangeUpTo(reply) {
+    const sent = this.sentAt(reply);
+    const previous = this.deliveries.find(
+      ({ at, from, to, step }) => at === sent && from === reply.to && to === reply.from && step === reply.step - 1,
+    );
+    return [...(previous ? this.#exchangeUpTo(previous) : []), reply];
   }
 
   /** Returns a new snapshot at a time. @param {number} at */

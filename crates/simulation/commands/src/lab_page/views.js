@@ -40,7 +40,7 @@ export const VIEWS = {
   },
   detection: {
     name: "detection",
-    states: ["lists it as alive", "suspects it", "lists it as dead"],
+    states: ["lists the crashed node as alive", "suspects it", "lists it as dead"],
     arrows: "passed the suspicion",
     chart: "states",
     summary: ({ messages, cycles }, { counts: [, , removed] }) => [
@@ -50,8 +50,8 @@ export const VIEWS = {
   },
   overlay: {
     name: "overlay",
-    states: ["no live neighbour", "some crashed", "all are live"],
-    edges: "neighbours",
+    states: ["no live neighbour", "some neighbours crashed", "all neighbours live"],
+    edges: "link",
     chart: "component",
     summary: (_, { cycles }) => {
       const sizes = cycles.map((cycle) => cycle.largest_component ?? 0);

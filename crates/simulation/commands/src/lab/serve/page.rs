@@ -9,7 +9,8 @@ const FILES: Files = files![
     "chart.js" "controls.js" "edits.js" "fnv.js" "form.js" "glyphs.js" "graph.js" "index.html"
     "lab.css" "layout.js" "legend.js" "load.js" "main.js" "marks.js" "pane.js" "playhead.js"
     "presets.js" "protocols.js" "settings.js" "snapshot.js" "stage.js" "story.js" "topology.js"
-    "trace.js" "transport.js" "views.js"
+    "trace.js" "transport.js" "views.js" "limits.js" "packets.js" "rates.js" "rounds.js"
+    "tables.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {
