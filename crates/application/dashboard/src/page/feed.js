@@ -44,6 +44,12 @@ const KINDS = [
  * @property {(connection: Connection) => void} onConnection
  */
 
+/**
+ * Returns whether a running node was too busy to report its view. The stream has only changes, and cannot fill that gap.
+ * @param {Picture} picture
+ */
+const lacksView = ({ nodes, views }) => nodes.some(({ name, watched, runs }) => watched && ["runs", "cut"].includes(runs) && !views[name]);
+
 export class Feed {
   /** When the data was last known to be current, in Unix milliseconds on the browser's clock. */
   lastContact = 0;
@@ -51,6 +57,7 @@ export class Feed {
   #stream = null;
   #listener;
   #retryTimer = 0;
+  #refreshTimer = 0;
   #silenceTimer = 0;
   /** The items received while a snapshot is being fetched. @type {Item[] | null} */
   #pending = null;
@@ -80,6 +87,7 @@ export class Feed {
 
   /** Fetches a snapshot, then delivers the items that arrived meanwhile. A call during a fetch schedules one more. */
   async refresh() {
+    window.clearTimeout(this.#refreshTimer);
     this.#refreshAgain = this.#pending !== null;
     if (this.#pending) return;
     const pending = (this.#pending = /** @type {Item[]} */ ([]));
@@ -93,6 +101,9 @@ export class Feed {
     if (isOpen) this.#listener.onConnection("live");
     pending.forEach((item) => this.#listener.onItem(item));
     if (this.#refreshAgain) this.refresh();
+    else if (lacksView(picture) || pending.length === MAX_PENDING) {
+      this.#refreshTimer = window.setTimeout(() => this.refresh(), RETRY_MS);
+    }
   }
 
   /** @param {string} kind @param {MessageEvent<string>} message */
