@@ -15,7 +15,7 @@ const LINE_HEIGHT = 20;
 
 /** @param {World} world @param {Layout} layout */
 export function drawSides(world, { groups }) {
-  const gaps = groups.slice(1).map((group, i) => gap(groups[i], group, world.moment.partition.isHealed));
+  const gaps = groups.length === 2 ? [gap(groups[0], groups[1], world.moment.partition.isHealed)] : [];
   return [...groups.map((group, i) => side(world, group, i)), ...gaps];
 }
 
@@ -43,10 +43,9 @@ function describe({ moment, names: all }, names) {
   return [running, `${views.length === 1 ? "sees" : "see"} ${dead.length || "none"} as dead`];
 }
 
-/** Returns a crack between two adjacent sides or, once it has healed, links across it. @param {Group} a @param {Group} b @param {boolean} isHealed */
+/** Returns a crack between two sides or, once it has healed, links across it. @param {Group} a @param {Group} b @param {boolean} isHealed */
 function gap(a, b, isHealed) {
   const isStacked = a.x === b.x;
-  if (!isStacked && a.y !== b.y) return s("g");
   const reach = Math.hypot(b.x - a.x, b.y - a.y) / 2 - a.radius - RIM;
   const crack = `M${Array.from({ length: 17 }, (_, i) => `${i % 2 ? 6 : -6} ${((i - 8) * a.radius) / 6}`).join("L")}`;
   const links = [-0.26, 0.26].map((share) => `M${-reach} ${share * a.radius}H${reach}m-7-5l7 5l-7 5M${7 - reach} ${share * a.radius - 5}l-7 5l7 5`);
