@@ -135,6 +135,12 @@ fn demo_scenes_are_explained() {
 
 #[test]
 #[ignore = "needs a browser"]
+fn demo_pictures_need_no_caption() {
+    run_js_tests("pictures.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
 fn demo_controls_have_visible_results() {
     run_js_tests("controls.mjs");
 }
@@ -203,6 +209,12 @@ fn lab_page_matches_command_line() {
 #[ignore = "needs a browser"]
 fn lab_presets_show_what_they_explain() {
     run_js_tests("lab_presets.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
+fn lab_controls_offer_only_accepted_values() {
+    run_js_tests("lab_controls.mjs");
 }
 
 #[test]

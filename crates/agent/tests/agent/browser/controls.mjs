@@ -31,7 +31,7 @@ async function use(name, node, notice) {
 test("a write is drawn on every node that has it", async () => {
   await use("Write", "n1", "n1 wrote the key version");
   await untilText(page, "#write", /version\s*v2\s+written by n1\s+on 6 of 6 running nodes/);
-  await untilCount(".halo.written", 6);
+  await untilCount(".node .halo.written", 6);
   assert.deepEqual(await violations(page), []);
 });
 
@@ -78,11 +78,11 @@ for (const { fault, node, state, inject } of [
     await use("Send", "n2", "n2 sent the event deploy");
     await untilText(page, "#caption", /from n2/);
     await use("Send", node, `cannot send the event: ${node} is ${state}`);
-    await untilCount("#caption > *, .halo.origin", 0);
+    await untilCount("#caption > *, .node .halo.origin", 0);
     await use("Write", "n2", "n2 wrote the key version");
     await untilText(page, "#write", /written by n2/);
     await use("Write", node, `cannot write the key: ${node} is ${state}`);
-    await untilCount("#write > *, .halo.written", 0);
+    await untilCount("#write > *, .node .halo.written", 0);
     await use("Apply", node, `traffic to and from ${node} is blocked, which takes effect after a restart or resume`);
   });
 }
@@ -107,9 +107,11 @@ test("clicking a scene removes the faults and plays it on the cluster", async ()
   await untilText(page, ".scene-caption", /n_val=2 and n_val=3/);
   await untilCount(".node.cut", 3);
   await untilCount(".node.runs", 3);
-  await nodes(page, 6, "dead");
+  await untilCount("[data-side] >> text=see 3 as dead", 2);
+  await nodes(page, 6, "alive");
   assert.equal(await page.inputValue("#control-loss"), "0");
   await page.click('button.scene[data-scene="heal"]');
+  await untilCount("[data-side] >> text=see none as dead", 2);
   await nodes(page, 6, "alive");
 });
 

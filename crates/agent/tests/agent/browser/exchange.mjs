@@ -119,3 +119,34 @@ test("the demo's cards match /v1/trace, differences are highlighted, and the nex
     await running.stop();
   }
 });
+
+/** Runs in the page before its own script. Lets the test inject exchanges in place of the server. */
+function interceptExchanges() {
+  window.EventSource = class extends window.EventSource {
+    addEventListener(kind, listener) {
+      if (kind !== "exchange") return super.addEventListener(kind, listener);
+      window.inject = (exchange) => listener({ data: JSON.stringify({ ...exchange, at: "n1", at_ms: Date.now() }), lastEventId: "" });
+    }
+  };
+}
+
+test("an old exchange that the stream repeats does not get the current time", async () => {
+  const running = await demo("--play", "--nodes", "3");
+  try {
+    const old = { with: "n2", syn: ["n1:1:1"], ack: [], ack2: [], bytes: [9, 1, 1] };
+    const prepare = async (page) => {
+      await page.addInitScript(interceptExchanges);
+      await page.route("**/v1/trace*", (route) => route.fulfill({ json: old }));
+    };
+    const page = await browser.visit(`${running.page}/#exchange`, { prepare });
+    await page.getByText("n1 with n2: ").waitFor();
+    for (const exchange of [old, { ...old, with: "n3" }]) {
+      await page.evaluate((exchange) => window.inject(exchange), exchange);
+      await page.evaluate(() => new Promise(requestAnimationFrame));
+    }
+    // The view keeps the first exchange that it captures.
+    await page.getByText("n1 with n3, captured at ").waitFor();
+  } finally {
+    await running.stop();
+  }
+});

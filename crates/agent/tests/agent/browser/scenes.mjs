@@ -1,10 +1,10 @@
-// The demo's scenes: full captions, labelled times, and the README's screenshot. The tests follow one run of the demo, in order.
+// The demo's scenes: their captions, their layers, and the README's screenshot. The tests follow one run of the demo, in order.
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { demo } from "./bruit.mjs";
 import { PHONE, assertNoErrors, illustrate, nodes, open, shot, until, violations } from "./browser.mjs";
-import { untilEqual } from "./dashboard.mjs";
+import { untilEqual, untilText } from "./dashboard.mjs";
 
 /** High enough for all controls, and wide enough that the event box and the legend cover no node. */
 const README_SCREEN = { width: 1480, height: 980 };
@@ -12,6 +12,8 @@ const README_SCREEN = { width: 1480, height: 980 };
 const README_SCALE = 0.8;
 
 let running, browser, page;
+/** The story of each scene that the page has seen end. */
+const stories = new Map();
 const get = async (path) => (await fetch(`${running.page}${path}`)).json();
 const result = async (step) => (await get("/v1/scenes")).find((scene) => scene.step === step);
 
@@ -21,6 +23,10 @@ before(async () => {
   // Loading the page during the join would compete for the processor, and could make that scene late.
   await until(() => result("join"), "the result of join");
   page = await browser.visit(running.page, { viewport: README_SCREEN, scale: README_SCALE });
+  page.on("response", async (response) => {
+    const { story } = response.url().endsWith("/story.json") ? await response.json().catch(() => ({})) : {};
+    if (story?.result) stories.set(story.step, story);
+  });
 });
 after(async () => {
   await browser?.close();
@@ -30,8 +36,8 @@ after(async () => {
 /** Returns the scene's name and the lines of the caption. */
 const caption = (page) =>
   page.locator(".scene-caption").evaluate((box) => {
-    const [claim, timing, seen] = [...box.children].map((line) => line.textContent);
-    return { step: box.dataset.scene, claim, timing, seen };
+    const [title, text] = [...box.children].map((line) => line.textContent);
+    return { step: box.dataset.scene, title, text };
   });
 
 /** Waits until the caption satisfies `predicate`, and returns it. */
@@ -45,19 +51,21 @@ async function waitForCaption(page, predicate) {
 async function replay(page, step) {
   await Promise.all([page.waitForResponse("**/v1/demo/play"), page.press(`button.scene[data-scene="${step}"]`, "Enter")]);
   await until(() => result(step), `the result of ${step}`);
-  const { seen } = await result(step);
-  return waitForCaption(page, (shown) => shown.step === step && shown.seen === seen);
+  const { story } = await get("/story.json");
+  return waitForCaption(page, (shown) => shown.step === step && shown.text === story.result);
 }
 
-/** Opens a page whose stream is ignored. Its `show` method makes a finished scene the current one, without playing it. */
+/** Waits until the replay of an event has ended. Its label is the last line of the event box. */
+const untilReplayed = () => untilText(page, "#caption", /forwarding ended after .+$/);
+
+/** Opens a page whose `show` method makes a finished scene the current one, without playing it. */
 async function visitSnapshot(options) {
-  const picture = { ...(await get("/v1/picture")), entry: "0.0" };
-  const prepare = (page) => page.route("**/v1/picture", (route) => route.fulfill({ json: picture }));
+  const json = { story: {}, sides: [] };
+  const prepare = (page) => page.route("**/story.json", (route) => route.fulfill({ json }));
   const late = await browser.visit(running.page, { ...options, prepare });
-  async function show({ step, claim, goal, bound }) {
-    picture.caption = { step, claim, goal, bound };
-    await late.reload();
-    return waitForCaption(late, (shown) => shown.step === step);
+  function show(story) {
+    json.story = story;
+    return waitForCaption(late, (shown) => shown.step === story.step);
   }
   return Object.assign(late, { show });
 }
@@ -73,24 +81,24 @@ const clippedLines = (page) =>
   });
 
 test("a running scene shows its full caption and what it is waiting for", async () => {
-  const { step, claim, timing } = await waitForCaption(page, (shown) => shown.timing?.startsWith("Waiting"));
+  const { step, title, text } = await waitForCaption(page, (shown) => shown.text?.startsWith("Waiting"));
   await until(() => result(step), `the result of ${step}`);
-  const scene = await result(step);
-  assert.deepEqual([claim, timing], [scene.claim, `Waiting until ${scene.goal} (limit ${scene.bound / 1_000} s)`]);
+  assert.match(title, /^[A-Z]\w* \w+/);
+  assert.equal(text, `Waiting until ${(await result(step)).goal}…`);
 });
 
 test("the caption follows the scenes until the demo becomes interactive", async () => {
-  // Each wait has its own timeout, and all scenes together take a minute.
-  await until(() => result("cut"), "the result of cut");
+  // Each wait has its own timeout, and all scenes together take three minutes.
+  for (const step of (await get("/v1/picture")).steps) await until(() => result(step), `the result of ${step}`);
   await waitForCaption(page, ({ step }) => step === undefined);
-  assert.match((await caption(page)).claim, /under your control/);
+  assert.match((await caption(page)).title, /under your control/);
   const steps = await page.locator("button.scene").evaluateAll((all) => all.map((button) => button.dataset.scene));
   assert.deepEqual(steps, (await get("/v1/scenes")).map(({ step }) => step));
 });
 
 test("only the event scene draws the event, and only the average scene draws the loads", async () => {
   const layers = async () => ({
-    event: (await page.locator(".halo.removed, #caption > *").count()) > 0,
+    event: (await page.locator(".node .halo.removed, #caption > *").count()) > 0,
     average: (await page.textContent(".numbers")) !== "" || (await page.isVisible("#average")),
   });
   await untilEqual(layers, { event: false, average: false });
@@ -101,37 +109,46 @@ test("only the event scene draws the event, and only the average scene draws the
 });
 
 test("the event box names the origin once, and gives the same times as the scene", async () => {
-  const { timing, seen } = await replay(page, "event");
+  const { text } = await replay(page, "event");
+  await untilReplayed();
+  const timing = await page.getAttribute('button[data-scene="event"]', "title");
   const box = await page.locator("#caption").innerText();
   assert.equal(box.match(/from n1/g).length, 1, box);
   const [, delivery] = /last delivery after (.+)/.exec(box);
   const [, forwarding, unit] = /forwarding ended after ([\d.]+) (.+)/.exec(box);
-  assert.match(timing, / ms until every node has stopped forwarding the event /);
-  const { ms } = await result("event");
+  assert.match(timing, /\d m?s until every node has stopped forwarding the event$/);
+  const { ms, seen } = await result("event");
   // The box rounds long times to tenths of seconds or to seconds.
   if (unit === "ms") assert.ok(Math.abs(forwarding - ms) <= 0.5, `${box}\n${timing}`);
   if (/[mµ]s$/.test(delivery)) assert.ok(seen.includes(`the last after ${delivery}`), `${box}\n${seen}`);
+  if (/[mµ]s$/.test(delivery)) assert.ok(text.includes(`24 nodes in ${delivery}`), `${box}\n${text}`);
   assert.ok((await page.locator("#events").textContent()).includes(`reached 24 of 24 in ${delivery}`));
 });
 
 test("a write survives its writer's crash", async () => {
-  const { claim, seen } = await replay(page, "write");
+  assert.match((await replay(page, "write")).text, /^n17 was killed .+ all 23 survivors/);
+  const { claim, seen } = await result("write");
   assert.match(claim, /key-value write survives its writer's crash/);
   assert.match(seen, /^n17 wrote .+ was killed; 23 of 23 survivors read it; n17 restarted empty and has it again$/);
   assert.equal((await result("write")).done, true);
 });
 
-test("a page that opens later shows every caption in full, with a labelled time", async () => {
+test("a page that opens later shows every caption in full, without test limits", async () => {
+  for (const { step } of await get("/v1/scenes")) {
+    if (!stories.has(step)) await page.press(`button.scene[data-scene="${step}"]`, "Enter");
+    await until(() => stories.has(step), `the story of ${step}`);
+  }
   for (const [name, options] of [
     ["scenes-phone", { viewport: PHONE }],
     ["scenes-dark", { colorScheme: "dark" }],
   ]) {
     const late = await visitSnapshot(options);
     for (const scene of await get("/v1/scenes")) {
-      const { claim, timing, seen } = await late.show(scene);
+      const story = stories.get(scene.step);
+      const { title, text } = await late.show(story);
       assert.ok(scene.done, JSON.stringify(scene));
-      assert.deepEqual([claim, seen], [scene.claim, scene.seen]);
-      assert.ok(timing.includes(`${scene.ms.toLocaleString("en")} ms until ${scene.goal}`), timing);
+      assert.deepEqual([title, text], [story.title, story.result]);
+      assert.doesNotMatch(`${title} ${text}`, /limit|late:|entries|\d+ of \d+/i);
       assert.deepEqual(await clippedLines(late), []);
     }
     assert.ok(await late.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "the page is too wide");
@@ -145,10 +162,11 @@ test("the scenes have no accessibility violations", async () => assert.deepEqual
 
 test("the README screenshot is captured", async () => {
   await replay(page, "event");
+  await untilReplayed();
   await nodes(page, 24, "alive");
-  await untilEqual(() => page.locator(".halo.removed").count(), 24);
+  await untilEqual(() => page.locator(".node .halo.removed").count(), 24);
   await page.evaluate(() => document.activeElement.blur());
-  const missed = await page.locator(".scene.missed").allTextContents();
+  const missed = (await get("/v1/scenes")).filter(({ ok }) => !ok);
   if (process.env.UPDATE_PAGE) assert.deepEqual(missed, [], "a scene was late: take the screenshot on an idle machine");
   await illustrate(page, "page");
 });
