@@ -297,7 +297,7 @@ for (const colorScheme of ["light", "dark"]) {
 }
 
 test("the manual's screenshot explains the states, and its fields line up", async () => {
-  const page = await browser.visit(address({ preset: "why-gossip", at: "30" }), { viewport: { width: 1500, height: 900 } });
+  const page = await browser.visit(address({ preset: "why-gossip", at: "30" }), { viewport: { width: 1366, height: 768 } });
   await waitForRuns(page, 3);
   await page.locator("#terms", { hasText: "removed one has the update" }).waitFor();
   await illustrate(page, "lab-page");
