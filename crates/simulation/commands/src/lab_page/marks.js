@@ -87,7 +87,7 @@ export function paintEstimateAxis(context, y, average, width) {
   stroke(context, { color: "ink", width: 1, dash: [5, 4] }, () => rule(average));
   [context.font, context.fillStyle, context.textAlign, context.textBaseline] = [FONT, ink("soft"), "right", "middle"];
   for (const tick of ticks) context.fillText(String(tick), LABEL_MARGIN - 2, y(tick));
-  paintLabel(context, "each node's estimate of the average", { x: width / 2, y: y(MAX_VALUE), color: "soft" });
+  paintLabel(context, "one dot per node, at its estimate", { x: width / 2, y: y(MAX_VALUE), color: "soft" });
 }
 
 /**

@@ -45,7 +45,7 @@ export const PRESETS = [
     title: "Tree",
     explanation:
       "An inner node has crashed, so its whole subtree misses the update, and at cycle 3 the tree is rebuilt around it. " +
-      "Only repair fills the gap: a parent resends what a child's ACK lacks, or a digest reveals it and the child sends a NAK.",
+      "Only a resend fills the gap: a parent resends what a child's ACK lacks, or a digest reveals it and the child sends a NAK.",
     settings: {
       setup: "tree-repair:fan-out=3,repair=none",
       beside: "tree-repair:fan-out=3,repair=ack,every=2",
@@ -61,7 +61,7 @@ export const PRESETS = [
     explanation:
       "With push, only nodes that have the update send; with pull, every node sends a request in every cycle, even if nothing " +
       "is new. So few updates favour push, while many favour pull: they share the requests, and pull can stop sooner " +
-      "(a smaller k) without missing more nodes.",
+      "(after k useless contacts) without missing more nodes.",
     // With these counters, push and pull miss about as few nodes (Demers et al. 1987, tables 1 and 3).
     settings: {
       setup: "rumor:exchange=push,k=5",

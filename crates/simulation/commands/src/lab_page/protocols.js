@@ -76,6 +76,7 @@ const TITLES = new Map([
   ["rumor", "gossip (rumor)"],
   ["antientropy", "anti-entropy"],
   ["mail", "direct mail"],
+  ["tree-repair", "rebuilt tree"],
 ]);
 /** The settings that all scenarios start with. Their scripts and timeouts assume a short latency. */
 const SCRIPTED = { crash: "", churn: "0%", cut: "", until: "", latency: "20ms..80ms" };
@@ -227,7 +228,7 @@ export function formatSetup(name, values) {
 export function setupTitle(setup) {
   const { name, values } = parseSetup(setup);
   const [exchange, repair] = [values.get("exchange"), values.get("repair")];
-  const variant = exchange ?? (repair === "none" ? "no repair" : repair?.toUpperCase());
+  const variant = exchange ?? (repair === "none" ? "no resend" : repair?.toUpperCase());
   const others = [...values].filter(([key]) => !["exchange", "repair", "topology"].includes(key));
   const labels = others.map(([key, value]) => (value === "true" ? key : `${key} ${value}`));
   return [TITLES.get(name) ?? name, values.get("topology"), variant, ...labels].filter(Boolean).join(", ");

@@ -26,9 +26,9 @@ export const VIEWS = {
   tree: { name: "tree", states: SIR, arrows: "infection", edges: "tree edge", chart: "states", summary: disseminationSummary },
   average: {
     name: "average",
-    states: ["not yet accurate", "accurate", ""],
+    states: ["off by more than 1%", "within 1%", ""],
     chart: "error",
-    summary: ({ t50, t99, error }) => [...milestones(t50, t99, "accurate"), `error ${percent(error ?? 0)}`],
+    summary: ({ t50, t99, error }) => [...milestones(t50, t99, "of the nodes within 1%"), `error ${percent(error ?? 0)}`],
   },
   exchange: {
     name: "exchange",
@@ -93,5 +93,7 @@ export function summarize(view, trace, isEndless) {
   const { outcome, end } = trace;
   if (!outcome) return [`running: cycle ${Math.max(0, end / CYCLE)}`];
   const ending = !outcome.over ? "stopped" : isEndless && outcome.residue === 0 ? "converged" : "finished";
-  return [...view.summary(outcome, trace), ...topologySummary(trace), `${ending} after ${count(outcome.cycles, "cycle")}`];
+  const scope = ending === "converged" && end / CYCLE > outcome.cycles + 1 ? " (later ones are not counted)" : "";
+  const duration = `${ending} after ${count(outcome.cycles, "cycle")}${scope}`;
+  return [...view.summary(outcome, trace), ...topologySummary(trace), duration];
 }
