@@ -11,7 +11,7 @@ import { copyAt } from "./write.js";
 const MIN_LABELLED_RADIUS = 70;
 /** How far the nodes extend beyond their ring, in pixels. */
 const RIM = 18;
-const LINE_HEIGHT = 20;
+const LINE_HEIGHT = 22;
 
 /** @param {World} world @param {Layout} layout */
 export function drawSides(world, { groups }) {

@@ -10,6 +10,7 @@ export function summed(world) {
   if (!world.known) return world.connection === "lost" ? "no server" : "connecting";
   const counts = { alive: 0, suspect: 0, dead: 0, left: 0, unknown: 0 };
   for (const name of world.moment.nodes.keys()) counts[world.drawnAs(name).shown] += 1;
+  if (world.demo && counts.unknown === world.moment.nodes.size) return `${count(counts.unknown, "node")} · not joined yet`;
   const others = /** @type {const} */ (["suspect", "dead", "left", "unknown"]).filter((status) => counts[status] > 0);
   const rest = others.map((status) => `${counts[status]} ${status}`);
   const { sides, isHealed } = world.moment.partition;

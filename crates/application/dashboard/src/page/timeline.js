@@ -9,19 +9,18 @@ import { clockTime, duration } from "./words.js";
 
 const HEIGHT = 34;
 const STEP_MS = 50;
-const SPEEDS = /** @type {[string, number][]} */ ([
-  ["1×", 1],
-  ["1/4", 1 / 4],
-  ["1/40", 1 / 40],
-  ["1/400", 1 / 400],
-  ["1/4000", 1 / 4_000],
-]);
+const SPEEDS = [1, 1 / 4, 1 / 40, 1 / 400, 1 / 4_000];
+
+/** @param {number} speed */
+const speedLabel = (speed) => (speed === 1 ? "real time" : `${Math.round(1 / speed)}× slower`);
 
 export class Timeline {
   #world;
   #live = h("button", { type: "button", class: "live" }, "● Live");
   #play = h("button", { type: "button", class: "quiet play" }, "▶");
-  #speed = h("select", { "aria-label": "Speed" }, ...SPEEDS.map(([label, speed]) => h("option", { value: speed }, label)));
+  #speed = h("select", { "aria-label": "Speed" }, ...SPEEDS.map((speed) => h("option", { value: speed }, speedLabel(speed))));
+  /** The speed that the replay of an event has chosen for itself. */
+  #otherSpeed = this.#speed.appendChild(h("option", { hidden: true }));
   #time = h("output", { class: "time" });
   #canvas = h("canvas", { "aria-hidden": "true" });
   #range = h("input", {
@@ -72,8 +71,11 @@ export class Timeline {
     set(this.#live, "aria-pressed", String(clock.live));
     say(this.#play, playing ? "❚❚" : "▶");
     set(this.#play, "aria-label", playing ? "Pause playback" : clock.live ? "Play the last ten seconds" : "Play from here");
-    const nearest = SPEEDS.findLast(([, speed]) => speed >= clock.speed);
-    if (playing && nearest) this.#speed.value = String(nearest[1]);
+    if (playing) {
+      this.#otherSpeed.value = String(clock.speed);
+      say(this.#otherSpeed, speedLabel(clock.speed));
+      this.#speed.value = String(clock.speed);
+    } else if (clock.live && this.#otherSpeed.selected) this.#speed.selectedIndex = 0;
     const back = clock.now - clock.shown;
     if (document.activeElement !== this.#range || playing || clock.live) this.#range.value = String(-back);
     const text = clock.live ? clockTime(clock.shown) : `${clockTime(clock.shown)}, ${duration(back)} ago`;
