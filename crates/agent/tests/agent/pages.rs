@@ -7,9 +7,13 @@
 //! * `sh no_run` blocks are skipped, because they install or build something or need another
 //!   machine.
 //!
+//! [`pasted`] also types the README and the quick start into interactive shells.
+//!
 //! Each page has its own directory and loopback address, so that its agents are isolated from those
 //! of other tests.
 #![cfg(target_os = "linux")]
+
+mod pasted;
 
 use crate::debian::{require, require_root};
 use crate::share::low_priority;
@@ -91,27 +95,33 @@ impl Sandbox {
             command.args(ISOLATED);
         }
         command.args(["bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
+        self.confine(&mut command);
+        command.env("PATH", format!("{}:{path}", binary.display())).stdin(Stdio::null());
+        command
+    }
+
+    /// Makes a command work in the sandbox's directory, without the settings of the environment.
+    fn confine(&self, command: &mut Command) {
         command.current_dir(&self.folder);
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("BRUIT_"))
         {
             command.env_remove(name);
         }
-        command
-            .env("PATH", format!("{}:{path}", binary.display()))
-            .env("XDG_RUNTIME_DIR", &self.folder);
-        command.env("TMPDIR", &self.folder).stdin(Stdio::null());
-        command
+        command.env("XDG_RUNTIME_DIR", &self.folder).env("TMPDIR", &self.folder);
     }
 
-    /// Runs a script and kills any processes that it leaves behind. Returns whether it succeeded,
-    /// and its output.
+    /// Runs a script. Returns whether it succeeded, and its output.
     fn run(&self, script: &str) -> (bool, String) {
+        self.run_group(self.bash(script).process_group(0))
+    }
+
+    /// Runs a command that leads a process group, and kills any processes that it leaves behind.
+    fn run_group(&self, command: &mut Command) -> (bool, String) {
         let log = self.folder.join("log");
         let file = std::fs::File::create(&log).expect("a file");
-        let mut command = self.bash(script);
-        command.stdout(file.try_clone().expect("a file")).stderr(file).process_group(0);
-        let mut child = command.spawn().expect("bash");
+        command.stdout(file.try_clone().expect("a file")).stderr(file);
+        let mut child = command.spawn().expect("a shell");
         let succeeded = child.wait().expect("the process exits").success();
         crate::machine::kill("-KILL", -i64::from(child.id()));
         (succeeded, std::fs::read_to_string(log).expect("UTF-8 text"))
