@@ -94,3 +94,11 @@ fn exit_code(error: &anyhow::Error) -> ExitCode {
         ExitCode::FAILURE
     }
 }
+
+/// Shows in the test report that `tests/agent` is left out on this platform.
+#[cfg(not(target_os = "linux"))]
+#[test]
+#[ignore = "needs Linux"]
+fn end_to_end_tests() {
+    panic!("the end-to-end tests need Linux");
+}

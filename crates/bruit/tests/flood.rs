@@ -16,6 +16,7 @@ fn resident() -> u64 {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_flood_of_garbage_changes_nothing() {
     // The cases run sequentially, because memory is measured per process.
     for keys in [None, Some(KeyRing::generate([7; 32]))] {

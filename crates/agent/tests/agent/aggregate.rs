@@ -79,7 +79,6 @@ fn gauges_are_listed_and_removed() {
         all.iter().find(|one| one["name"] == name).map(|one| one["nodes"].clone())
     };
     assert_eq!(nodes("x"), Some(json!(3)));
-    #[cfg(target_os = "linux")]
     for name in ["load1", "memory_used"] {
         assert_eq!(nodes(name), Some(json!(3)), "{name}");
         assert!(

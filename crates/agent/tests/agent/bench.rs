@@ -93,7 +93,6 @@ fn scale_bench_converges_after_every_phase() {
 
 /// Without a network namespace, the traffic of the other tests would keep the counters from ever
 /// being idle.
-#[cfg(target_os = "linux")]
 fn require_serf_and_isolation() {
     require(&[("serf", "serf"), ("iproute2", "ip")]);
     run(Command::new("unshare").args(["--map-root-user", "--net", "true"]))
@@ -101,7 +100,6 @@ fn require_serf_and_isolation() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 #[ignore = "a benchmark"]
 fn serf_bench_measures_both_systems() {
     require_serf_and_isolation();
@@ -124,7 +122,6 @@ fn serf_bench_measures_both_systems() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 #[ignore = "a benchmark"]
 fn query_bench_measures_both_systems() {
     require_serf_and_isolation();
@@ -135,7 +132,6 @@ fn query_bench_measures_both_systems() {
 
 /// Consul is not a Debian package, so it is measured only where it is already installed.
 #[test]
-#[cfg(target_os = "linux")]
 #[ignore = "a benchmark"]
 fn services_bench_completes_every_step() {
     let report =
@@ -160,7 +156,6 @@ fn services_bench_completes_every_step() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 #[ignore = "a benchmark"]
 fn requests_bench_measures_all_systems() {
     require(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]);

@@ -155,7 +155,6 @@ fn events_bench_counts_sent_and_delivered_events() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn agent_bench_reports_members_and_missed_bounds() {
     let out = bruit(&["bench", "agent", "--members", "20", "--idle", "100ms", "--asked", "100ms"]);
     let output = text(&out.stdout);

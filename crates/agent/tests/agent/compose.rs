@@ -1,6 +1,5 @@
 //! The Compose example in `contrib/container`. Its commands run as local processes, and its volumes
 //! are directories.
-#![cfg(target_os = "linux")]
 
 use crate::debian::run;
 use crate::house::repository::root;

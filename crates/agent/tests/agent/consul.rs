@@ -1,5 +1,4 @@
 //! Consul's HTTP API, and the DNS names that bruit shares with Consul.
-#![cfg(target_os = "linux")]
 
 mod agent;
 mod blocking;

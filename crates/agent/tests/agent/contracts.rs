@@ -283,7 +283,6 @@ fn every_command_prints_json_on_request() {
     });
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn every_command_reports_a_failed_write_to_standard_output() {
     let check = |name: &str, out: Output| {

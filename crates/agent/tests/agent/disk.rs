@@ -97,7 +97,6 @@ fn data_directory_of_later_version_is_rejected_and_left_unchanged() {
 /// On some file systems, such as VirtualBox's shared folders, fsync(2) on a directory fails with
 /// EINVAL.
 #[test]
-#[cfg(target_os = "linux")]
 fn first_start_works_without_directory_fsync() {
     let machine = Machine::new();
     let (source, shim) = (machine.path("fsync.c"), machine.path("fsync.so"));

@@ -1,5 +1,4 @@
 //! The agent's DNS server, with real clients: dig, dnsmasq and HAProxy.
-#![cfg(target_os = "linux")]
 
 mod instances;
 

@@ -1,7 +1,6 @@
 //! `bruit handle`, and the cursor of `bruit monitor`.
 
 mod commands;
-#[cfg(target_os = "linux")]
 mod descendants;
 mod file;
 mod isolation;

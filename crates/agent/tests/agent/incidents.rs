@@ -1,5 +1,4 @@
 //! During an incident, `bruit why`, `bruit health` and the logs name the cause.
-#![cfg(target_os = "linux")]
 
 use crate::kv_faults::{faketime, start_with_clock_offset};
 use crate::machine::{Machine, start_three, text};

@@ -1,6 +1,5 @@
 //! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the
 //! cluster's DNS by a mock.
-#![cfg(target_os = "linux")]
 
 use crate::house::repository::root;
 use crate::machine::{Agent, Machine, assert_exit, text};

@@ -154,7 +154,6 @@ fn every_parameter_is_honoured_or_refused() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn oversized_json_is_refused_in_bounded_memory() {
     let (machine, a) = start();

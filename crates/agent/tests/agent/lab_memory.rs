@@ -1,5 +1,4 @@
 //! Simulations that do not fit in memory are refused.
-#![cfg(target_os = "linux")]
 
 use crate::share::low_priority;
 use std::process::Output;

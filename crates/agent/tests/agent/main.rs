@@ -2,7 +2,9 @@
 //!
 //! All tests run at the same time. [`wait`] has the deadlines, [`share`] the ports, and [`debian`]
 //! the external programs.
-#![cfg(unix)]
+//!
+//! They need Linux: they read `/proc`, use all of 127.0.0.0/8, and run programs of util-linux.
+#![cfg(target_os = "linux")]
 
 mod access;
 mod aggregate;

@@ -1,6 +1,5 @@
 //! A mock name server for the zone `cluster.local`, whose upstream resolver fails, and commands
 //! that use only this server.
-#![cfg(target_os = "linux")]
 
 use crate::debian::require_root;
 use crate::machine::{Machine, text};

@@ -3,7 +3,6 @@
 //!
 //! These tests need Linux, root and namespaces. The processes run the library's example `member`.
 //! The tests are in this binary because they wait for over a minute, as others here do.
-#![cfg(target_os = "linux")]
 
 use crate::machine::Agent;
 use crate::wait::TIMEOUT;

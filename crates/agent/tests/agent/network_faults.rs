@@ -1,5 +1,4 @@
 //! An agent that cannot exchange data with its cluster reports the cause and the remedy.
-#![cfg(target_os = "linux")]
 
 use crate::debian::require;
 use crate::incidents::until_shown;

@@ -1,5 +1,4 @@
 //! The Debian package that `contrib/debian/build` makes of the binary under test.
-#![cfg(target_os = "linux")]
 
 use crate::debian::{require, require_root, run};
 use crate::machine::{Machine, assert_exit, assert_stderr};

@@ -11,7 +11,6 @@
 //!
 //! Each page has its own directory and loopback address, so that its agents are isolated from those
 //! of other tests.
-#![cfg(target_os = "linux")]
 
 mod pasted;
 

@@ -1,6 +1,5 @@
 //! Network partitions and address changes between two hosts, which are network namespaces joined by
 //! a veth pair.
-#![cfg(target_os = "linux")]
 
 use crate::debian::{require, require_root, run};
 use crate::machine::{Agent, Machine, count_alive, user_values};

@@ -1,5 +1,4 @@
 //! What many readers, and slow ones, cost an agent.
-#![cfg(target_os = "linux")]
 
 use crate::http::{connect, get, post, read_response, request};
 use crate::machine::{Agent, Machine, assert_exit, start_one};

@@ -1,6 +1,5 @@
 //! The key-value store's log file: corruption, a full disk, and the cost of a restart.
 
-#![cfg(target_os = "linux")]
 
 use crate::debian::require_root;
 use crate::http::get;

@@ -50,7 +50,6 @@ fn service_manager_is_notified() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn the_notification_socket_may_be_abstract() {
     use std::os::linux::net::SocketAddrExt;
     let machine = Machine::new();

@@ -251,7 +251,6 @@ fn a_run_that_hangs_or_fails_is_retried_and_a_signal_ends_the_watch() {
     assert!(machine.0.join("ended").exists());
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_watch_under_nohup_survives_a_hangup() {
     let (machine, _agent) = start_one(&[]);

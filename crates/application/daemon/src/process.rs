@@ -185,13 +185,14 @@ pub fn proportional_mib(process: u32) -> Result<f64> {
     Ok(field(&text, "Pss:")? as f64 / 1024.0)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
     use std::process::{Command, Stdio};
 
     /// The sizes that the kernel reports in kB and in pages must agree, whatever the page size.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn resident_size_uses_the_system_page_size() {
         // Other tests allocate in this process between the two readings. A child that has echoed a
         // byte is idle.

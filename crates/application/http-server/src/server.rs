@@ -400,7 +400,7 @@ impl hyper::body::Body for GuardedBody {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
@@ -415,6 +415,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn a_proxy_does_not_cap_its_send_buffer() {
         assert!(
             capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await

@@ -99,7 +99,6 @@ async fn requests_end_when_their_silent_owner_is_declared_dead() {
 
 /// Returns whether a connection to `port` is still being opened, and has sent its SYN more than
 /// once.
-#[cfg(target_os = "linux")]
 fn has_retransmitted_syn(port: u16) -> bool {
     const SYN_SENT: &str = "02";
     let port = format!(":{port:04X}");
@@ -113,8 +112,8 @@ fn has_retransmitted_syn(port: u16) -> bool {
     })
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_lost_syn_does_not_move_a_request() {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

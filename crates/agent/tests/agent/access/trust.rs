@@ -40,7 +40,6 @@ fn the_lists_are_reloaded_and_open_only_consuls_api() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn both_ends_of_an_api_connection_use_keepalive() {
     let machine = Machine::new();
     let port = share::port();

@@ -132,7 +132,6 @@ fn a_silent_seed_is_overridden_for_a_new_cluster() {
     watches.until_serving("a");
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 #[ignore = "needs root"]
 fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {

@@ -96,7 +96,6 @@ fn command_may_read_or_ignore_input_that_exceeds_a_pipe() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn commands_still_run_after_the_binary_is_removed() {
     let (machine, _a) = start_one(&[]);

@@ -1,7 +1,6 @@
 //! `bruit observe` against real Cassandra nodes, each in a network namespace.
 //!
 //! `BRUIT_TEST_CASSANDRA=4.1.10` selects another release. The test with TLS needs 5.0 or later.
-#![cfg(target_os = "linux")]
 
 mod node;
 

@@ -308,7 +308,6 @@ fn failed_join_to_serf_names_the_observe_command() {
 }
 
 /// The observer has its own host, which reaches both sides.
-#[cfg(target_os = "linux")]
 #[test]
 #[ignore = "needs root and serf"]
 fn partition_is_reported_as_a_disagreement() {

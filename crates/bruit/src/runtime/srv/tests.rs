@@ -289,8 +289,8 @@ fn each_record_comes_first_in_proportion_to_its_weight() {
     assert!(first[0] < 200 && (800..1_200).contains(&first[1]) && first[2] > 2_700, "{first:?}");
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_reachable_priority_excludes_the_later_ones() {
     // Connections to 127.0.0.2 come from 127.0.0.1, so it looks like another host.
     for (last, count) in [(2, 1), (1, 2)] {
