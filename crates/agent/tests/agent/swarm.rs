@@ -4,7 +4,7 @@
 //! The seeds are fixed, so a failure is caused by the change under test. To explore further, run
 //! `bruit lab check --seeds 500 --seed random`. A failing run prints the command that replays it.
 //!
-//! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/run` runs it
+//! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/full` runs it
 //! with `--ignored`.
 
 use crate::share::low_priority;

@@ -36,5 +36,7 @@ fn shell_scripts_pass_shellcheck() {
     require(&[("shellcheck", "shellcheck")]);
     let scripts = scripts(&root());
     assert!(scripts.contains(&root().join(".ci/run")), "{scripts:?}");
-    assert_exit(&Command::new("shellcheck").args(scripts).output().expect("shellcheck runs"), 0);
+    let mut shellcheck = Command::new("shellcheck");
+    shellcheck.arg("--external-sources").args(scripts).current_dir(root());
+    assert_exit(&shellcheck.output().expect("shellcheck runs"), 0);
 }
