@@ -1,9 +1,9 @@
 //! Tests of the web pages in Debian's Chromium, driven by Playwright, and the type check and lints
 //! of their scripts.
 //!
-//! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium and Node with apt, and the locked
-//! npm packages into `target/page`, which also receives the screenshots. `UPDATE_PAGE=1` updates
-//! the pictures in `docs/`.
+//! With `BRUIT_TEST_INSTALL=1` the first run installs Chromium with apt, Node from conda-forge if
+//! the system's is too old, and the locked npm packages into `target/page`, which also receives the
+//! screenshots. `UPDATE_PAGE=1` updates the pictures in `docs/`.
 
 mod tools;
 
@@ -61,7 +61,7 @@ fn assert_succeeds(command: &mut Command) {
 fn run_js_tests(file: &str) {
     let _slot = Slot::take();
     let installed = tools::installed();
-    let mut node = Command::new("node");
+    let mut node = tools::with_node("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
     assert_succeeds(
@@ -77,7 +77,7 @@ fn page_scripts_pass_type_check() {
     let installed = tools::installed();
     let compiler = installed.join("node_modules/.bin/tsc");
     assert_succeeds(
-        Command::new(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]),
+        tools::with_node(compiler).args(["--project", &format!("{TEST_DIR}/tsconfig.json")]),
     );
 }
 
@@ -88,7 +88,7 @@ fn page_scripts_and_their_tests_pass_eslint() {
     let config = installed.join("eslint.config.mjs");
     std::fs::copy(Path::new(TEST_DIR).join("eslint.config.mjs"), &config)
         .expect("the configuration");
-    let mut eslint = Command::new(installed.join("node_modules/.bin/eslint"));
+    let mut eslint = tools::with_node(installed.join("node_modules/.bin/eslint"));
     eslint.arg("--config").arg(config).args([
         "application/dashboard/src/page",
         "simulation/commands/src/lab_page",

@@ -12,11 +12,11 @@ pub(crate) fn program(name: &str) -> PathBuf {
     std::env::split_paths(&path)
         .map(|folder| folder.join(name))
         .find(|program| program.is_file())
-        .unwrap_or_else(|| install(name))
+        .unwrap_or_else(|| install(name, name))
 }
 
-/// Returns the path of the program in the package of the same name, or fails the test.
-pub(crate) fn install(name: &str) -> PathBuf {
+/// Returns the path of the program `name` in `package`, or fails the test.
+pub(crate) fn install(package: &str, name: &str) -> PathBuf {
     static INSTALLING: Mutex<()> = Mutex::new(());
     assert_test_is_ignored();
     let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -34,7 +34,7 @@ pub(crate) fn install(name: &str) -> PathBuf {
             "conda-forge",
             "--prefix",
         ]);
-        if let Err(why) = run(install.arg(&prefix).arg(name)) {
+        if let Err(why) = run(install.arg(&prefix).arg(package)) {
             panic!("cannot install {name}; put micromamba on PATH: {why}");
         }
     }

@@ -1,7 +1,6 @@
 //! The key-value store under process, disk, network and clock faults. For each key, all nodes must
 //! converge on the latest acknowledged write or a later one, and deleted keys must stay deleted.
 
-
 use crate::debian::{require, require_root, run};
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};

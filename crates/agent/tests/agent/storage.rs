@@ -1,6 +1,5 @@
 //! The key-value store's log file: corruption, a full disk, and the cost of a restart.
 
-
 use crate::debian::require_root;
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};

@@ -39,6 +39,8 @@ impl Programs {
             assert_may_install("consul-template");
             run(Command::new(conda::program("go"))
                 .args(["install", CONSUL_TEMPLATE])
+                // The Go of conda-forge names a C compiler that exists only once it is activated.
+                .env("CGO_ENABLED", "0")
                 .env("GOBIN", folder))
             .unwrap();
         }
@@ -52,7 +54,7 @@ impl Programs {
             .unwrap();
         }
         // Debian's Prometheus lacks the discovery through Consul.
-        let prometheus = conda::install("prometheus");
+        let prometheus = conda::install("prometheus", "prometheus");
         Programs {
             consul: conda::program("consul"),
             traefik: conda::program("traefik"),
