@@ -21,6 +21,7 @@ use crate::runtime::watch;
 use crate::types::error::StartError;
 use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
+use bruit_stacks::parts::Parts;
 use bruit_stacks::swim::Status;
 use bruit_stacks::{CoreConfig, Full, Membership, history, lifecycle};
 use bruit_store::Options;
@@ -159,12 +160,14 @@ impl Builder {
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
-                let listener = Box::new(move |status| _ = status_sender.send_replace(status));
-                let full = base_stack(config, max_event_rate, membership, local)
-                    .with_lifecycle(lifecycle, listener);
-                let full = full.with_pause_tolerance(pause_tolerance);
-                let full = if marks_events { full.with_event_marks() } else { full };
-                features.install(full, local, &mut extensions)
+                let base = base_stack(config, max_event_rate, membership, local)
+                    .with_pause_tolerance(pause_tolerance);
+                let mut parts = Parts::default();
+                parts.lifecycle = lifecycle;
+                parts.status_listener =
+                    Some(Box::new(move |status| _ = status_sender.send_replace(status)));
+                parts.marks_events = marks_events;
+                features.install(base, parts, local, &mut extensions)
             };
             let mut missed = report_missed();
             let mut disruptions = DisruptionLog::default();

@@ -28,11 +28,12 @@ use crate::runtime::driver::{Bound, Local};
 use crate::types::error::StartError;
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Restored, Tags};
+use bruit_stacks::parts::Parts;
 use bruit_stacks::{Full, FullEvent, Membership};
 use std::future::ready;
 use std::pin::Pin;
 
-/// Every feature, in the order in which they are added to the stack.
+/// Every feature, in the order in which they start.
 const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     inbox::prepare,
     query::prepare,
@@ -79,9 +80,9 @@ trait Feature: Send {
     /// can block.
     fn restore(&mut self, _me: PeerId, _restored: &mut Restored) {}
 
-    /// Adds the feature's protocol to the stack, and the state that its handle needs to
+    /// Adds the feature's protocol to `parts`, and the state that its handle needs to
     /// `extensions`.
-    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full;
+    fn install(&mut self, parts: &mut Parts, local: &Local, extensions: &mut Extensions);
 
     /// Completes the state that needs the node's handle, before the program sees the node. The
     /// simulator does not call this.
@@ -119,11 +120,15 @@ impl Features {
 
     pub(crate) fn install(
         &mut self,
-        full: Full,
+        base: Full,
+        mut parts: Parts,
         local: &Local,
         extensions: &mut Extensions,
     ) -> Full {
-        self.0.iter_mut().fold(full, |full, feature| feature.install(full, local, extensions))
+        for feature in &mut self.0 {
+            feature.install(&mut parts, local, extensions);
+        }
+        base.with_parts(parts, &local.restored)
     }
 
     pub(crate) fn attach(&mut self, node: &Node) {

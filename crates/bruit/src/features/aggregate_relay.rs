@@ -6,8 +6,9 @@
 use super::{Feature, Plan, Prepared};
 use crate::node::extension::Extensions;
 use crate::runtime::driver::Local;
-use bruit_stacks::aggregate::{Aggregate, Config};
-use bruit_stacks::{Full, Membership};
+use bruit_stacks::Membership;
+use bruit_stacks::aggregate::Config;
+use bruit_stacks::parts::{AggregatePart, Parts};
 use std::sync::Arc;
 
 struct Relay;
@@ -21,8 +22,7 @@ pub(super) fn prepare(plan: &Plan<'_>) -> Prepared {
 }
 
 impl Feature for Relay {
-    fn install(&mut self, full: Full, _: &Local, _: &mut Extensions) -> Full {
-        let protocol = Aggregate::new(full.swim().me().record.clone(), Arc::default());
-        full.with_aggregate(protocol.expect("the default configuration is valid"), Box::new(drop))
+    fn install(&mut self, parts: &mut Parts, local: &Local, _: &mut Extensions) {
+        parts.aggregate = Some(AggregatePart::new(&local.record, Arc::default()));
     }
 }

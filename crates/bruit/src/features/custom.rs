@@ -12,6 +12,7 @@ use crate::types::event::Event;
 use bruit_proto::Context;
 use bruit_proto::custom;
 use bruit_stacks::Full;
+use bruit_stacks::parts::Parts;
 use std::any::Any;
 use std::fmt;
 use std::marker::PhantomData;
@@ -94,10 +95,10 @@ pub(super) fn prepare(plan: &Plan<'_>) -> Prepared {
 }
 
 impl Feature for Factory {
-    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, parts: &mut Parts, local: &Local, extensions: &mut Extensions) {
         let (protocol, listeners) = (self.0)(local);
         extensions.add(listeners);
-        full.with_custom(protocol)
+        parts.custom = Some(protocol);
     }
 }
 

@@ -33,6 +33,7 @@ use bruit_proto::reserved::KEY_ROTATION_PORT;
 use bruit_proto::{PeerId, StreamId};
 use bruit_stacks::Full;
 use bruit_stacks::composite::Mailbox;
+use bruit_stacks::parts::Parts;
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use futures_core::Stream;
 use slots::{Slot, Slots};
@@ -181,11 +182,11 @@ pub(super) fn prepare(_: &Plan<'_>) -> Prepared {
 }
 
 impl Feature for Setup {
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, parts: &mut Parts, _: &Local, extensions: &mut Extensions) {
         let inboxes =
             Arc::new(Inboxes { queues: Mutex::new(Some(Queues::default())), slots: Slots::new() });
         extensions.add(Arc::clone(&inboxes));
-        full.with_mailbox(Box::new(Delivery(inboxes)))
+        parts.mailbox = Some(Box::new(Delivery(inboxes)));
     }
 }
 

@@ -57,8 +57,9 @@ use crate::runtime::driver::Local;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
 use crate::types::error::{CallError, Stopped};
-use bruit_stacks::Full;
+use bruit_stacks::parts::Parts;
 use bruit_stacks::query::Started;
+use bruit_stacks::{Full, Membership};
 use futures_core::Stream;
 use router::Router;
 use std::fmt;
@@ -275,16 +276,18 @@ impl Node {
 
 impl Extension for Arc<Router> {}
 
-struct Setup;
+struct Setup {
+    is_partial: bool,
+}
 
-pub(super) fn prepare(_: &Plan<'_>) -> Prepared {
-    Ok(Some(Box::new(Setup)))
+pub(super) fn prepare(plan: &Plan<'_>) -> Prepared {
+    Ok(Some(Box::new(Setup { is_partial: plan.membership == Membership::Partial })))
 }
 
 impl Feature for Setup {
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
-        let (router, listener) = Router::new(full.swim().is_partial());
+    fn install(&mut self, parts: &mut Parts, _: &Local, extensions: &mut Extensions) {
+        let (router, listener) = Router::new(self.is_partial);
         extensions.add(router);
-        full.with_queries(listener)
+        parts.queries = Some(listener);
     }
 }

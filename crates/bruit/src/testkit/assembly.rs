@@ -5,7 +5,8 @@ use crate::features::{Features, Plan};
 use crate::node::extension::{Extensions, FeatureSettings};
 use crate::runtime::driver::Local;
 use bruit_proto::PeerId;
-use bruit_stacks::{Full, lifecycle};
+use bruit_stacks::Full;
+use bruit_stacks::parts::Parts;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -46,11 +47,10 @@ impl Assembly {
         let mut features = Features::prepare(&plan)
             .unwrap_or_else(|error| panic!("cannot start a simulated node: {error}"));
         features.restore(local.record.id(), &mut local.restored);
-        let mut lifecycle = lifecycle::Config::default();
-        lifecycle.has_seeds = !self.seeds.is_empty();
-        let full = full.with_lifecycle(lifecycle, Box::new(drop));
+        let mut parts = Parts::default();
+        parts.lifecycle.has_seeds = !self.seeds.is_empty();
         let mut process = Process::default();
-        let full = features.install(full, local, &mut process.extensions);
+        let full = features.install(full, parts, local, &mut process.extensions);
         self.processes.insert(local.record.id(), Rc::new(process));
         full
     }

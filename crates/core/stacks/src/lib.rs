@@ -17,6 +17,7 @@ mod internal_keys;
 pub mod lifecycle;
 mod never;
 mod participants;
+pub mod parts;
 pub mod progress;
 pub mod query;
 mod removal;

@@ -1,12 +1,11 @@
 //! Constructors for simulated clusters whose nodes run the same protocol stack as the library.
 
-use bruit_aggregate::Aggregate;
 use bruit_kv::Kv;
 use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
 use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
-use bruit_stacks::composite::{Listener, Watcher};
 use bruit_stacks::lifecycle::Seed;
+use bruit_stacks::parts::AggregatePart;
 use bruit_stacks::{CoreConfig, Full, history, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,26 +39,17 @@ pub fn full_with(
     Node::new(settings, add(full), Box::new(NoPeers))
 }
 
-/// Enables aggregation with one gauge, given as name and value. `listener` receives the aggregation
-/// events.
-pub(crate) fn with_gauge(full: Full, gauge: (&str, f64), listener: Listener) -> Full {
-    let record = full.swim().me().record.clone();
-    let mut aggregate =
-        Aggregate::new(record, Arc::default()).expect("the default settings are valid");
-    aggregate.set(Time::ZERO, gauge.0, gauge.1).expect("the gauge is valid");
-    full.with_aggregate(aggregate, listener)
+/// Returns the aggregation of the node `full`, with one gauge.
+pub(crate) fn gauge(full: &Full, name: &str, value: f64) -> AggregatePart {
+    let mut part = AggregatePart::new(&full.swim().me().record, Arc::default());
+    part.protocol.set(Time::ZERO, name, value).expect("the gauge is valid");
+    part
 }
 
 /// Returns the key-value replica that node `me` would restore from `disk`.
 pub(crate) fn restore_replica(me: PeerId, disk: &Disk) -> Kv {
     Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored()))
         .expect("the default settings are valid")
-}
-
-/// Enables the key-value store, restored from `disk`. `watcher` receives its events.
-pub(crate) fn with_replica(full: Full, disk: &Disk, watcher: Watcher) -> Full {
-    let kv = restore_replica(full.swim().me().id(), disk);
-    full.with_kv(kv, watcher)
 }
 
 /// Returns the encryption settings of a simulated process: a fixed cluster key, and entropy derived
@@ -113,12 +103,13 @@ pub fn with_state(
     )
 }
 
-/// Creates a world of `n` hosts that run the protocols of a default agent: endpoint state,
-/// aggregates and the key-value store.
+/// Creates a world of `n` hosts that run the protocols of a default agent.
 pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
-        let full = full.with_state(Arc::default(), &start.disk.restored());
-        with_replica(with_gauge(full, ("load", 1.0), Box::new(drop)), start.disk, Box::new(drop))
+        let load = gauge(&full, "load", 1.0);
+        full.into_agent(Default::default(), &start.disk.restored(), |parts| {
+            parts.aggregate = Some(load)
+        })
     });
     World::new(n, seed, links, make)
 }

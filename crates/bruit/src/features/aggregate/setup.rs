@@ -9,8 +9,8 @@ use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::runtime::subscribers::Notification;
 use crate::types::error::StartError;
-use bruit_stacks::Full;
-use bruit_stacks::aggregate::{Aggregate, Config};
+use bruit_stacks::aggregate::Config;
+use bruit_stacks::parts::{AggregatePart, Parts};
 use std::sync::Arc;
 
 impl FeatureSettings {
@@ -53,16 +53,14 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 }
 
 impl Feature for Setup {
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
-        let protocol = Aggregate::new(full.swim().me().record.clone(), Arc::clone(&self.config));
-        let protocol = protocol.expect("the configuration was validated at startup");
+    fn install(&mut self, parts: &mut Parts, local: &Local, extensions: &mut Extensions) {
         let sender = EventSender(Listeners::default());
         extensions.add(Arc::clone(&sender.0));
-        let full = full.with_aggregate(
-            protocol,
-            Box::new(move |event| sender.0.publish(&Notification::Event(event))),
-        );
-        if self.queries_all_members { full.aggregating_over_all_members() } else { full }
+        parts.aggregate = Some(AggregatePart {
+            queries_all_members: self.queries_all_members,
+            listener: Box::new(move |event| sender.0.publish(&Notification::Event(event))),
+            ..AggregatePart::new(&local.record, Arc::clone(&self.config))
+        });
     }
 }
 

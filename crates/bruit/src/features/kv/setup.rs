@@ -12,8 +12,8 @@ use bruit_proto::{PeerId, Restored};
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
 use bruit_stacks::kv::Kv;
+use bruit_stacks::parts::{KvPart, Parts};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The memory that the node may use, in bytes.
 #[derive(Debug)]
@@ -54,7 +54,8 @@ impl Node {
 impl Extension for Arc<Waiters> {}
 
 struct Setup {
-    config: Arc<Config>,
+    config: Config,
+    has_seeds: bool,
     memory_limit: u64,
     /// The replica, from when it is restored until it is installed.
     replica: Option<Kv>,
@@ -66,10 +67,9 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
         return Err(StartError::Partial("the key-value store"));
     }
     config.check().map_err(|error| StartError::Kv(error.to_string()))?;
-    // A node without seeds creates the database as soon as it has started a new cluster.
-    let alone = if plan.seeds.is_empty() { Duration::ZERO } else { config.alone };
     Ok(Some(Box::new(Setup {
-        config: Arc::new(Config { disk: plan.has_disk, alone, ..Config::clone(config) }),
+        config: Config { disk: plan.has_disk, ..Config::clone(config) },
+        has_seeds: !plan.seeds.is_empty(),
         memory_limit: plan.settings.get::<MemoryLimit>().map_or(u64::MAX, |limit| limit.0),
         replica: None,
     })))
@@ -78,19 +78,19 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 impl Feature for Setup {
     /// Builds the database from its rows, which takes seconds for millions of keys.
     fn restore(&mut self, me: PeerId, restored: &mut Restored) {
-        let replica = Kv::new(me, Arc::clone(&self.config), Full::take_kv(restored));
-        let mut replica = replica.expect("the configuration was validated at startup");
+        let rows = Full::take_kv(restored);
+        let mut replica = KvPart::restore(me, self.config.clone(), self.has_seeds, rows).replica;
         replica.limit_memory(memory::cap(self.memory_limit));
         self.replica = Some(replica);
     }
 
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, parts: &mut Parts, _: &Local, extensions: &mut Extensions) {
         let sender = ChangeSender(Arc::default());
         extensions.add(Arc::clone(&sender.0));
-        full.with_kv(
-            self.replica.take().expect("the replica was restored"),
-            Box::new(move |event| sender.dispatch(&event)),
-        )
+        parts.kv = Some(KvPart {
+            replica: self.replica.take().expect("the replica was restored"),
+            watcher: Box::new(move |event| sender.dispatch(&event)),
+        });
     }
 
     fn start(self: Box<Self>, node: &Node) {

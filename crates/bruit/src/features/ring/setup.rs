@@ -13,6 +13,7 @@ use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
+use bruit_stacks::parts::{Parts, RingPart};
 use std::sync::Arc;
 
 impl FeatureSettings {
@@ -89,9 +90,8 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 struct NonMember;
 
 impl Feature for NonMember {
-    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, _: &mut Parts, _: &Local, extensions: &mut Extensions) {
         extensions.add(ReleaseSlots);
-        full.without_ring(&local.restored)
     }
 }
 
@@ -103,14 +103,15 @@ struct Member {
 }
 
 impl Feature for Member {
-    fn install(&mut self, full: Full, local: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, parts: &mut Parts, local: &Local, extensions: &mut Extensions) {
         let (role_sender, role) = watch::channel(Role::default());
         let (tasks, state) = Tasks::new(local.record.id(), Arc::clone(&self.config), role);
         self.tasks = Some(tasks);
         extensions.add(state);
         extensions.add(ReleaseSlots);
         let listener = Box::new(move |role: &Role| _ = role_sender.send_replace(role.clone()));
-        full.with_ring(Arc::clone(&self.config), self.status, &local.restored, listener)
+        parts.ring =
+            Some(RingPart { config: Arc::clone(&self.config), status: self.status, listener });
     }
 
     fn start(self: Box<Self>, node: &Node) {

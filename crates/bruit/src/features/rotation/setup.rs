@@ -9,7 +9,8 @@ use crate::runtime::driver::{Bound, Local};
 use crate::runtime::encrypt::Encrypt;
 use crate::types::error::StartError;
 use bruit_node::Mode;
-use bruit_stacks::{Full, Membership};
+use bruit_stacks::Membership;
+use bruit_stacks::parts::Parts;
 
 /// The setting with which a node takes part in rotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,9 +67,8 @@ impl Feature for Setup {
         Box::pin(self.restore_keys(bound))
     }
 
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, _: &mut Parts, _: &Local, extensions: &mut Extensions) {
         extensions.add(Slot::default());
-        full
     }
 
     fn attach(&mut self, node: &Node) {

@@ -9,8 +9,9 @@ use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::runtime::watch;
 use crate::types::error::StartError;
+use bruit_stacks::parts::{Parts, ServicesPart};
 use bruit_stacks::service::check_initial;
-use bruit_stacks::{Full, Membership, state};
+use bruit_stacks::{Membership, state};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -103,9 +104,8 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 struct Partial;
 
 impl Feature for Partial {
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, _: &mut Parts, _: &Local, extensions: &mut Extensions) {
         extensions.add(Source(Err(ServiceError::PartialMembership)));
-        full
     }
 }
 
@@ -115,10 +115,11 @@ struct Setup {
 }
 
 impl Feature for Setup {
-    fn install(&mut self, full: Full, _: &Local, extensions: &mut Extensions) -> Full {
+    fn install(&mut self, parts: &mut Parts, _: &Local, extensions: &mut Extensions) {
         let (sender, receiver) = watch::channel(None);
         extensions.add(Source(Ok(receiver)));
         let listener = Box::new(move |catalog| _ = sender.send_replace(catalog));
-        full.with_services(std::mem::take(&mut self.services), self.stale_for, listener)
+        let instances = std::mem::take(&mut self.services);
+        parts.services = Some(ServicesPart { instances, stale_for: self.stale_for, listener });
     }
 }

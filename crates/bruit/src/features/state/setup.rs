@@ -10,6 +10,7 @@ use crate::types::error::StartError;
 use crate::types::event::Event;
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
+use bruit_stacks::parts::Parts;
 use bruit_stacks::state::Config;
 use std::sync::Arc;
 
@@ -74,8 +75,8 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 }
 
 impl Feature for Setup {
-    fn install(&mut self, full: Full, local: &Local, _: &mut Extensions) -> Full {
-        full.with_state(Arc::clone(&self.0), &local.restored).announcing_revision()
+    fn install(&mut self, parts: &mut Parts, _: &Local, _: &mut Extensions) {
+        parts.state = Some(Arc::clone(&self.0));
     }
 }
 

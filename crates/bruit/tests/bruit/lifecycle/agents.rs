@@ -2,7 +2,6 @@
 
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::Full;
-use bruit::stacks::kv::Kv;
 use bruit::stacks::lifecycle::{Config, Seed};
 use bruit::testkit::Cluster;
 use bruit::{CoreConfig, Local, Profile};
@@ -39,12 +38,6 @@ impl Agents {
                 has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
             config.may_be_seed = true;
             config.bootstrap_expect = bootstrap_expect;
-            let kv = Kv::new(
-                local.record.id(),
-                Arc::default(),
-                Full::take_kv(&mut local.restored.clone()),
-            )
-            .unwrap();
             Full::full(
                 local.seed,
                 CoreConfig::of(profile),
@@ -52,9 +45,7 @@ impl Agents {
                 Arc::clone(&local.record),
                 &local.restored,
             )
-            .with_lifecycle(config, Box::new(drop))
-            .with_state(Arc::default(), &local.restored)
-            .with_kv(kv, Box::new(drop))
+            .into_agent(config, &local.restored, |_| {})
         };
         let mut agents = Agents {
             cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed),

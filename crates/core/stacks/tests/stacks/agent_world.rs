@@ -7,7 +7,7 @@ use crate::service_world::start;
 use bruit_proto::Duration;
 use bruit_sim::World;
 use bruit_stacks::events::Filter;
-use bruit_stacks::kv::{self, Mutation};
+use bruit_stacks::kv::Mutation;
 use bruit_stacks::{Event, Full, FullEvent, lifecycle};
 
 /// The size of the event window, which a test can overflow quickly.
@@ -20,10 +20,7 @@ pub(crate) fn hosts(n: u32, seed: u64) -> World<Full> {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
         config.may_be_seed = true;
-        process
-            .stateful()
-            .with_lifecycle(config, Box::new(drop))
-            .with_kv(process.kv(kv::Config::default()), Box::new(drop))
+        process.agent(config, |_| {})
     })
 }
 

@@ -93,6 +93,16 @@ impl Process {
         self.full().with_state(Arc::default(), &self.restored)
     }
 
+    /// Builds the stack of an agent. `adjust` may replace or omit parts.
+    #[cfg(feature = "state")]
+    pub(crate) fn agent(
+        &self,
+        lifecycle: bruit_stacks::lifecycle::Config,
+        adjust: impl FnOnce(&mut bruit_stacks::parts::Parts),
+    ) -> Full {
+        self.full().into_agent(lifecycle, &self.restored, adjust)
+    }
+
     pub(crate) fn kv(&self, config: kv::Config) -> Kv {
         Kv::new(self.record().id(), Arc::new(config), Full::take_kv(&mut self.restored.clone()))
             .unwrap()

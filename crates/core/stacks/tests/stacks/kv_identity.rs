@@ -11,6 +11,7 @@ use bruit_stacks::kv::{self, Ack, Awaiting, Kv, Mutation, Refused, SyncState};
 use bruit_stacks::lifecycle::{
     self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed, SeedAddress,
 };
+use bruit_stacks::parts::KvPart;
 use std::cell::Cell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -61,11 +62,9 @@ impl Fleet {
             config.may_be_seed = true;
             let log = Full::take_kv(&mut process.restored);
             let log = if next_has_old_log.get() { as_old_log(log) } else { log };
-            let replica = Kv::new(bruit_sim::id(process.index), Arc::default(), log).unwrap();
-            process
-                .stateful()
-                .with_lifecycle(config, Box::new(drop))
-                .with_kv(replica, Box::new(drop))
+            let me = bruit_sim::id(process.index);
+            let kv = KvPart::restore(me, Default::default(), config.has_seeds, log);
+            process.agent(config, |parts| parts.kv = Some(kv))
         });
         let mut fleet = Fleet { world, has_seeds, has_old_log };
         fleet.form(0..size);

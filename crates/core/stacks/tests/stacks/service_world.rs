@@ -6,8 +6,8 @@ use crate::cluster::world::Hosts;
 use bruit_sim::{World, name};
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::{self, Seed};
-use bruit_stacks::service::{DEFAULT_STALE_FOR, Service};
-use std::sync::Arc;
+use bruit_stacks::parts::ServicesPart;
+use bruit_stacks::service::Service;
 
 pub(crate) fn web() -> Service {
     Service::new("web", 80).unwrap()
@@ -31,13 +31,14 @@ pub(crate) fn hosts(
     Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
-        let full = process.full().with_lifecycle(config, Box::new(drop));
-        let Some(services) = offered(process.index) else { return full };
-        full.with_state(Arc::default(), &process.restored).with_services(
-            services,
-            DEFAULT_STALE_FOR,
-            Box::new(|_| {}),
-        )
+        process.agent(config, |parts| {
+            parts.services = offered(process.index).map(ServicesPart::new);
+            parts.kv = None;
+            if parts.services.is_none() {
+                parts.state = None;
+                parts.aggregate = None;
+            }
+        })
     })
 }
 

@@ -6,7 +6,6 @@ use crate::cluster::world::{self, Hosts};
 use bruit_sim::{World, id};
 use bruit_stacks::Full;
 use bruit_stacks::state::State;
-use std::sync::Arc;
 
 /// Returns `n` hosts without processes. The host `older` announces no wire revision, so its peers
 /// treat it like an earlier release.
@@ -15,7 +14,10 @@ pub(crate) fn hosts(n: u32, seed: u64, older: Option<u32>) -> World<Full> {
         if older == Some(process.index) {
             return process.stateful();
         }
-        process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop))
+        process.agent(Default::default(), |parts| {
+            parts.services = None;
+            parts.kv = None;
+        })
     })
 }
 

@@ -1,14 +1,13 @@
 //! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state,
 //! services, aggregates and the key-value store.
 
-use crate::cluster::{id, nodes, report_seeds, with_gauge, with_replica};
+use crate::cluster::{gauge, id, nodes, report_seeds};
 use bruit_kv::{Kv, SyncState};
 use bruit_node::Mode;
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history;
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
-use bruit_stacks::service::DEFAULT_STALE_FOR;
 use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -118,15 +117,8 @@ impl Agents {
             lifecycle.has_seeds = (start.node, start.life) != (0, 0);
             lifecycle.may_be_seed = true;
             lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
-            let full = full
-                .with_lifecycle(lifecycle, Box::new(drop))
-                .with_state(Default::default(), &restored);
-            let full = full.with_services(Vec::new(), DEFAULT_STALE_FOR, Box::new(drop));
-            with_replica(
-                with_gauge(full, ("load1", 1.0), Box::new(drop)),
-                start.disk,
-                Box::new(drop),
-            )
+            let load = gauge(&full, "load1", 1.0);
+            full.into_agent(lifecycle, &restored, |parts| parts.aggregate = Some(load))
         });
         Agents {
             world: World::new(hosts, seed, links, make),

@@ -5,7 +5,7 @@
 
 use super::trial::milliseconds;
 use super::{Spread, run_trials};
-use crate::cluster::{join, nodes, with_gauge};
+use crate::cluster::{gauge, join, nodes};
 use bruit_aggregate::{Aggregate, Answer, Event, Query};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
 use bruit_sim::cycles::Complete;
@@ -169,7 +169,8 @@ impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
         let make = nodes(CoreConfig::default(), None, |full, start| {
-            with_gauge(full, (LOAD, load(start.node.into())), Box::new(drop))
+            let part = gauge(&full, LOAD, load(start.node.into()));
+            full.with_aggregate(part.protocol, part.listener)
         });
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120))

@@ -18,14 +18,13 @@ use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{
-    encryption_config, full_with, id, join, name, report_seeds, with_gauge, with_replica,
-};
+use crate::cluster::{encryption_config, full_with, gauge, id, join, name, report_seeds};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
 use bruit_sim::{Disk, Links, Traffic, World};
 use bruit_stacks::history::Operation;
+use bruit_stacks::parts::AggregatePart;
 use bruit_stacks::{CoreConfig, Full, Membership, lifecycle};
 use bruit_swim as swim;
 use clients::KvClients;
@@ -110,7 +109,7 @@ impl<'a> Run<'a> {
         let sender = sums.sender();
         let kv_sender = clients.sender();
         let has_kv = case.kv;
-        let partial = case.partial;
+        let membership = if case.partial { Membership::Partial } else { Membership::Full };
         let host_names = names.clone();
         let sealed = case.sealed;
         let carry = case.carry;
@@ -128,24 +127,27 @@ impl<'a> Run<'a> {
             let host = start.node;
             // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = sender.send((host, event)));
-            let gauge = (sums::GAUGE, sums::gauge_value(id(name_of)));
             let encryption = sealed.then(|| encryption_config(start.seed, Mode::Require));
             full_with(&start, &config, &name(name_of), encryption, |full| {
                 let mut lifecycle = lifecycle::Config::default();
                 lifecycle.has_seeds = name_of == host;
                 lifecycle.may_be_seed = true;
-                let full = full.with_lifecycle(lifecycle, Box::new(drop));
-                if partial {
-                    return full.with_membership(Membership::Partial, Arc::default());
-                }
-                let full = match ring {
-                    Some(slots) => ring::add(full, slots, &start.disk.restored()),
-                    None if has_state => full.with_state(Arc::default(), &start.disk.restored()),
-                    None => full,
-                };
-                let full = with_gauge(full, gauge, listener);
-                let watcher = Box::new(move |event| _ = kv_sender.send((host, event)));
-                if has_kv { with_replica(full, start.disk, watcher) } else { full }
+                let full = full.with_membership(membership, Arc::default());
+                let gauge = gauge(&full, sums::GAUGE, sums::gauge_value(id(name_of)));
+                full.into_agent(lifecycle, &start.disk.restored(), |parts| {
+                    parts.ring = ring.map(ring::part);
+                    parts.aggregate = Some(AggregatePart { listener, ..gauge });
+                    if !has_state {
+                        parts.state = None;
+                        parts.services = None;
+                    }
+                    match &mut parts.kv {
+                        Some(kv) if has_kv => {
+                            kv.watcher = Box::new(move |event| _ = kv_sender.send((host, event)))
+                        }
+                        _ => parts.kv = None,
+                    }
+                })
             })
         });
         world.set_segments(case.segments);

@@ -4,16 +4,17 @@
 use super::scenario::SeedList;
 use super::truth::{Dns, Truth};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
-use crate::cluster::{encryption_config, full_with, id, name, restore_replica, with_gauge};
+use crate::cluster::{encryption_config, full_with, gauge, id, name, restore_replica};
 use bruit_kv::{self as kv, Kv, PurgeOptions, Version};
 use bruit_node::{Mode, Node};
 use bruit_proto::{Context, PeerId, Time};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::lifecycle::{self, Seed, SeedAddress};
+use bruit_stacks::parts::{KvPart, RingPart, ServicesPart};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
 use bruit_stacks::ring_membership::{self, RingStatus};
-use bruit_stacks::service::{Catalog, DEFAULT_STALE_FOR, Service};
+use bruit_stacks::service::{Catalog, Service};
 use bruit_stacks::{CoreConfig, Full, state};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,12 +132,9 @@ fn instances(port: u16) -> Vec<Service> {
 
 fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) -> Node<Full> {
     let mut restored = start.disk.restored();
-    let mut config = kv::Config { disk: settings.has_disk, ..kv::Config::default() };
-    if !settings.lifecycle.has_seeds {
-        config.alone = Duration::ZERO;
-    }
-    let replica = Kv::new(id(settings.node), Arc::new(config), Full::take_kv(&mut restored))
-        .expect("the settings are valid");
+    let config = kv::Config { disk: settings.has_disk, ..kv::Config::default() };
+    let rows = Full::take_kv(&mut restored);
+    let kv = KvPart::restore(id(settings.node), config, settings.lifecycle.has_seeds, rows);
     let encryption = Some(encryption_config(start.seed, Mode::Require));
     let mut core = CoreConfig::default();
     let mut state = state::Config::default();
@@ -145,14 +143,19 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
         state.expire = retention;
     }
     full_with(start, &core, &name(settings.node), encryption, |full| {
-        let full = full
-            .with_lifecycle(settings.lifecycle, Box::new(drop))
-            .with_state(Arc::new(state), &restored);
-        with_gauge(full, ("load1", 1.0), Box::new(drop))
-            .with_kv(replica, Box::new(drop))
-            .with_ring(Arc::default(), Some(RingStatus::Ready), &restored, Box::new(|_| {}))
-            .with_services(instances(settings.port), DEFAULT_STALE_FOR, Box::new(drop))
-            .with_queries(Box::new(handler))
+        let load = gauge(&full, "load1", 1.0);
+        full.into_agent(settings.lifecycle, &restored, |parts| {
+            parts.queries = Some(Box::new(handler));
+            parts.state = Some(Arc::new(state));
+            parts.ring = Some(RingPart {
+                config: Arc::default(),
+                status: Some(RingStatus::Ready),
+                listener: Box::new(|_| {}),
+            });
+            parts.services = Some(ServicesPart::new(instances(settings.port)));
+            parts.aggregate = Some(load);
+            parts.kv = Some(kv);
+        })
     })
 }
 

@@ -4,10 +4,10 @@ use super::Run;
 use crate::case::CrashPolicy;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use bruit_proto::{PeerId, Restored};
+use bruit_proto::PeerId;
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::OnCrash;
-use bruit_stacks::Full;
+use bruit_stacks::parts::RingPart;
 use bruit_stacks::ring_membership::{Config, Hop, RingMember, RingSnapshot, RingStatus, Route};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,10 +33,13 @@ fn config(slots: CrashPolicy) -> Config {
     Config { zone: "value".into(), on_crash, serves: None }
 }
 
-/// Makes a node a member of the ring, as an agent with `ring = "joining"`.
-pub(super) fn add(full: Full, slots: CrashPolicy, restored: &Restored) -> Full {
-    let full = full.with_state(Arc::default(), restored);
-    full.with_ring(Arc::new(config(slots)), Some(RingStatus::Joining), restored, Box::new(|_| {}))
+/// Returns the ring of an agent with `ring = "joining"`.
+pub(super) fn part(slots: CrashPolicy) -> RingPart {
+    RingPart {
+        config: Arc::new(config(slots)),
+        status: Some(RingStatus::Joining),
+        listener: Box::new(|_| {}),
+    }
 }
 
 impl Rings {
