@@ -128,6 +128,21 @@ impl Full {
         restored.take::<at::Kv<Full>>()
     }
 
+    /// Panics if the state of a protocol is inconsistent. It reads all their data, so only the
+    /// simulator calls it, between turns.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.swim().check_invariants();
+        self.lifecycle().check_invariants(self.swim());
+        #[cfg(feature = "state")]
+        if let Some(state) = self.state() {
+            state.check_invariants();
+        }
+        if let Some(kv) = self.kv() {
+            kv.check_invariants();
+        }
+    }
+
     /// Returns the membership protocol.
     pub fn swim(&self) -> &swim::Swim {
         self.core().swim()

@@ -32,6 +32,7 @@ mod decision;
 mod departure;
 mod hook;
 mod inputs;
+mod invariants;
 mod link;
 mod listening;
 mod marker;

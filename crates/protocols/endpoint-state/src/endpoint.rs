@@ -3,7 +3,7 @@ mod hidden;
 use crate::digest::Digest;
 use crate::heart_beat::HeartBeat;
 use crate::value::{Key, Value};
-use bruit_proto::PeerId;
+use bruit_proto::{PeerId, mutant};
 
 /// The lifecycle status of a node in its current generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -150,7 +150,7 @@ impl Endpoint {
         }
         self.drop_deferred(&key);
         let values = self.values.get_or_insert_default();
-        values.bytes = bytes;
+        values.bytes = bytes + usize::from(mutant("endpoint miscounts its size"));
         values.latest = values.latest.max(value.version);
         values.by_key.reserve_exact(len - had);
         values.insert(key, value);
@@ -189,6 +189,15 @@ impl Endpoint {
             status: Status::Running,
             values,
         };
+    }
+
+    pub(crate) fn check_invariants(&self) {
+        let Some(values) = &self.values else { return };
+        let bytes: usize = self.values().map(|(key, value)| value.size(key)).sum();
+        assert_eq!(values.bytes, bytes, "the size of an endpoint is that of its values");
+        assert!(values.by_key.is_sorted_by(|a, b| a.0 < b.0), "the keys are sorted and distinct");
+        let has_old_value = self.values().any(|(_, value)| value.version == 0);
+        assert!(values.has_carried_over || !has_old_value, "old values are marked as carried over");
     }
 
     pub(crate) fn has_carried_over(&self) -> bool {

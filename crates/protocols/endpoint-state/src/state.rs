@@ -196,6 +196,16 @@ impl<S: Spread> State<S> {
         self.validator.refused()
     }
 
+    /// Panics if the state is inconsistent. Only the simulator calls this, between turns.
+    #[doc(hidden)]
+    pub fn check_invariants(&self) {
+        self.table.check_invariants();
+        assert!(
+            self.table.get(self.me).is_none_or(|own| !own.is_retired()),
+            "a node never retires itself"
+        );
+    }
+
     /// Returns the checksum of all digests. Nodes with equal state have equal checksums.
     pub fn checksum(&self) -> u64 {
         self.table.checksum()

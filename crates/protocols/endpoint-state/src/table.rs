@@ -132,6 +132,20 @@ impl Table {
         self.checksum
     }
 
+    /// Recomputes the checksum and the counts from the entries.
+    pub(crate) fn check_invariants(&self) {
+        let checksum =
+            self.iter().map(|(node, entry)| hash(node, entry)).fold(0, u64::wrapping_add);
+        assert_eq!(self.checksum, checksum, "the checksum is that of the endpoints");
+        let retired = self.iter().filter(|(_, entry)| entry.is_retired).count();
+        assert_eq!(self.retired, retired, "the retired endpoints are counted");
+        let older = self.iter().filter(|(_, entry)| entry.is_older).count();
+        assert_eq!(self.older, older, "the older peers are counted");
+        for (_, entry) in self.iter() {
+            entry.endpoint.check_invariants();
+        }
+    }
+
     /// Returns the digests of the nodes in an id range, sorted by id.
     pub(crate) fn digests(&self, from: PeerId, to: PeerId) -> impl Iterator<Item = Digest> {
         self.known(from, to).map(|(node, entry)| entry.endpoint.digest(node))

@@ -15,6 +15,7 @@ mod follow;
 mod generations;
 mod handover;
 mod identity;
+mod invariants;
 mod merge;
 mod progress;
 mod purge;

@@ -4,6 +4,7 @@ mod displaced;
 mod downtime;
 mod entry;
 mod horizon;
+mod invariants;
 
 pub(crate) use displaced::RowId;
 pub use displaced::{LossCause, LostWrite};
@@ -371,7 +372,7 @@ impl Table {
             self.provisionally_expired.remove(&hash);
         }
         if let Some(old) = &old {
-            self.bytes -= old.cost();
+            self.bytes -= if mutant("replaced entry keeps its size") { 0 } else { old.cost() };
             self.sketch.remove(Table::symbol(&key_version(hash, old.version())));
             if let Some(until) = old.until() {
                 self.deadlines.remove(&(until, hash));

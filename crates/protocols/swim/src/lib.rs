@@ -58,6 +58,7 @@ mod dialect;
 mod disruptions;
 mod duplicate_name;
 mod health;
+mod invariants;
 mod join;
 mod leave;
 mod maintenance;

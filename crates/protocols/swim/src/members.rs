@@ -344,6 +344,25 @@ impl Members {
             .min_by_key(|p| id.0.wrapping_sub(p.0).wrapping_sub(1))
     }
 
+    /// Recomputes the digest and the indexes from the members.
+    pub(crate) fn check_invariants(&self) {
+        let Some(overrides) = &self.overrides else { return };
+        let digest = self.iter().map(Member::hash).fold(0, u64::wrapping_add);
+        assert_eq!(overrides.digest, digest, "the digest is that of the members");
+        for (slot, member) in (0..).zip(&overrides.slots) {
+            let Some(member) = member else { continue };
+            let is_listed = if member.is_live() {
+                overrides.live.get(member.live_index as usize) == Some(&member.id)
+            } else {
+                overrides.tombstones.get(&member.id) == Some(&slot)
+            };
+            assert!(is_listed, "a member is listed as live or as a tombstone");
+        }
+        let listed = overrides.live.len() + overrides.tombstones.len();
+        let occupied = overrides.slots.len() - overrides.free.len();
+        assert_eq!([listed, overrides.slot_by_id.len()], [occupied; 2], "no index has a leftover");
+    }
+
     fn is_hidden(&self, index: u32) -> bool {
         match &self.overrides {
             Some(overrides) => overrides.hidden.binary_search(&index).is_ok(),

@@ -140,6 +140,15 @@ pub(crate) fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Du
     world.command(i, |full, cx| full.report_seeds(cx, &seeds))
 }
 
+/// Makes one node check its own state, which panics if it is inconsistent. The time selects the
+/// node, because checking all of them at every step would dominate a campaign.
+pub(crate) fn check_one_node(world: &World<Full>) {
+    let start = (mix(world.now().as_micros() as u64) % u64::from(world.len())) as u32;
+    if let Some(i) = (start..world.len()).chain(0..start).find(|i| world.is_up(*i)) {
+        world.protocol(i).check_invariants();
+    }
+}
+
 /// Makes node `i` join the cluster through the given hosts.
 pub fn join(world: &mut World<Full>, i: u32, through: &[u32]) {
     let contacts: Vec<_> = through.iter().map(|host| world.contact(i, *host)).collect();

@@ -8,8 +8,8 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1,
-    T1, T2,
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, P1, R2, R3,
+    S1, T1, T2,
 };
 use bruit_sim::{Links, runner};
 
@@ -24,11 +24,14 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 42] = [
+pub const ALL: [Mutant; 45] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
+    Mutant { name: "replaced entry keeps its size", expected_invariants: &[P1] },
+    Mutant { name: "endpoint miscounts its size", expected_invariants: &[P1] },
+    Mutant { name: "returned member stays lost", expected_invariants: &[P1] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
-    Mutant { name: "suspicion fires although refuted", expected_invariants: &[M2, M9] },
+    Mutant { name: "suspicion fires although refuted", expected_invariants: &[P1, M2, M9] },
     Mutant { name: "dead overrides a higher incarnation", expected_invariants: &[M2] },
     Mutant { name: "left turned into dead by a late accusation", expected_invariants: &[M6] },
     Mutant { name: "tombstone dropped at once", expected_invariants: &[M6] },

@@ -132,7 +132,7 @@ impl Search {
 impl Absence {
     fn after(mut self, input: Input) -> Absence {
         match input {
-            Input::Up(peer) => {
+            Input::Up(peer) if !mutant("returned member stays lost") => {
                 let peers =
                     if self.lost.remove(&peer) { &mut self.returned } else { &mut self.newcomers };
                 peers.insert(peer);

@@ -18,7 +18,7 @@ use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::sync::Input;
-use crate::table::SCAN_STEP;
+use crate::table::{SCAN_STEP, Table};
 use bruit_kit::Span;
 use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time};
 use std::collections::BTreeSet;
@@ -53,6 +53,15 @@ impl Follower {
     /// Creates the state of a starting replica, whose log may have an unfinished sweep.
     pub(super) fn new(is_sweeping: bool) -> Follower {
         Follower { phase: is_sweeping.then_some(Phase::Sweep(Span::ALL)), ..Follower::default() }
+    }
+
+    pub(super) fn check_invariants(&self, table: &Table) {
+        let is_sweeping = matches!(self.phase, Some(Phase::Sweep(_) | Phase::EndSweep));
+        let is_uncommitted =
+            matches!(self.phase, Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }));
+        assert_eq!(table.is_in_transition(), self.phase.is_some(), "a follower has a transition");
+        assert_eq!(table.is_sweeping(), is_sweeping, "the table records an unfinished sweep");
+        assert!(is_uncommitted || !self.is_joining(), "the commit joins the other database");
     }
 
     pub(super) fn request_review(&mut self) {

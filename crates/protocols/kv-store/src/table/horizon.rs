@@ -70,6 +70,10 @@ impl Table {
         self.horizon.is_partial = is_partial;
     }
 
+    pub(crate) fn is_in_transition(&self) -> bool {
+        self.horizon.transition.is_some()
+    }
+
     pub(crate) fn is_sweeping(&self) -> bool {
         self.horizon.is_sweeping
     }

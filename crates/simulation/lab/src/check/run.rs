@@ -18,7 +18,9 @@ use super::sums::{self, QueryResults};
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
-use crate::cluster::{encryption_config, full_with, gauge, id, join, name, report_seeds};
+use crate::cluster::{
+    check_one_node, encryption_config, full_with, gauge, id, join, name, report_seeds,
+};
 use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
@@ -254,6 +256,7 @@ impl<'a> Run<'a> {
         self.check_purges()?;
         self.collect_events()?;
         self.run_periodic_checks(now)?;
+        check_one_node(&self.world);
         Ok(true)
     }
 

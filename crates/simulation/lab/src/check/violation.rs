@@ -76,7 +76,7 @@ invariants! {
     R3: "during planned ring joins and leaves, an owner serves each request after at most two \
          forwards",
     R4: "after the faults, each node has the ring status that it was last commanded to take",
-    P1: "nothing panics",
+    P1: "nothing panics, and the sizes, checksums and states inside each protocol are consistent",
     T1: "a replica that a wrong MTU has kept for two minutes from a value that its peers have \
          reports stalled repair",
     T2: "no node reports stalled repair unless a fault has hindered repair within the last two \

@@ -9,6 +9,7 @@ use super::scenario::Stop;
 use super::truth::{Dns, Host, Origin, Process, Setup, Truth};
 use super::writes::Write;
 use crate::check::{Invariant, Violation};
+use crate::cluster::check_one_node;
 use bruit_proto::Rng;
 use bruit_sim::Disk;
 use std::collections::BTreeSet;
@@ -258,6 +259,7 @@ impl Run {
         self.hosts.world.run_until(interval, |_| std::mem::replace(&mut has_run, true));
         self.hosts.world.take_events();
         self.probe_all()?;
+        check_one_node(&self.hosts.world);
         self.finish_leaves()
     }
 

@@ -64,6 +64,20 @@ fn faults_across_restarts_are_caught() {
 }
 
 #[test]
+fn protocols_notice_their_own_inconsistencies() {
+    use bruit_lab::mutants::{purges, quick_restarts};
+    for (case, mutant, expected) in [
+        (purges(1), "replaced entry keeps its size", "the size of the store"),
+        (purges(1), "suspicion fires although refuted", "every suspicion has a suspect"),
+        (quick_restarts(1), "endpoint miscounts its size", "the size of an endpoint"),
+        (quick_restarts(1), "returned member stays lost", "a lost member is not live"),
+    ] {
+        let violation = verify(&Case { mutant: mutant.into(), ..case }).violation.expect(mutant);
+        assert!(violation.message.contains(expected), "{mutant}: {violation}");
+    }
+}
+
+#[test]
 fn wrong_reports_of_stalled_repair_are_caught() {
     use bruit_lab::check::Invariant::{T1, T2};
     let violated = |mutant: &str| {
