@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use bruit::text::Text;
 use bruit_lab::case::Case;
 use bruit_lab::check::{self, Failure, Report, Verdict};
+use bruit_lab::lifecycle::fleet::Plan;
 use bruit_lab::replay;
 use serde_json::json;
 use std::io::{ErrorKind, Write, stdout};
@@ -23,7 +24,7 @@ const SHRINK_ATTEMPTS: u32 = 300;
 pub(crate) fn run(options: &CheckOptions, format: Format) -> Result<ExitCode> {
     match (&options.lifecycle, options.mutants) {
         (Some(Campaign::Fleets), false) => {
-            return Ok(lifecycle::run_fleets(options.seed, options.seed_count(), format));
+            return lifecycle::run_fleets(options.seed, options.seed_count(), format);
         }
         (Some(Campaign::Scenarios(_)), _) if options.seeds.is_some() => {
             output::usage_error("scenarios run with one seed: use --seed, or --lifecycle fleet")
@@ -197,7 +198,11 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         return sweep::replay(options, format);
     }
     let case = match read(&options.file) {
-        Ok(case) => case,
+        Ok(Stored::Case(case)) => case,
+        Ok(Stored::Fleet(_)) if options.packets => {
+            output::usage_error("a fleet records no packets: remove --packets")
+        }
+        Ok(Stored::Fleet(plan)) => return Ok(lifecycle::replay_fleet(&plan, format)),
         Err(error) => return Ok(sweep::bad_file(&error)),
     };
     let mut trace: Box<dyn Write> =
@@ -215,8 +220,19 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
     Ok(output::exit_code(violation.is_none()))
 }
 
-fn read(file: &Path) -> Result<Case> {
+/// The contents of a file that `lab check` has written.
+enum Stored {
+    Case(Box<Case>),
+    Fleet(Plan),
+}
+
+fn read(file: &Path) -> Result<Stored> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    Case::parse(&Text::read(&bytes).text)
-        .map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
+    let text = &Text::read(&bytes).text;
+    let stored = if Plan::is_plan(text) {
+        Plan::parse(text).map(Stored::Fleet)
+    } else {
+        Case::parse(text).map(Box::new).map(Stored::Case)
+    };
+    stored.map_err(|why| anyhow::anyhow!("{} is not a valid case file: {why}", file.display()))
 }

@@ -206,7 +206,8 @@ impl Run {
             let excuse = self.truth.excuse_second_database(node, self.now());
             self.truth.process_mut(node).has_second_database = true;
             // Some second databases stay empty, because those are merged differently.
-            let writes_key = !has_shared_key && (excuse.is_none() || self.rng.below(4) > 0);
+            let stays_empty = bruit_proto::mix(self.now().as_micros() as u64).is_multiple_of(4);
+            let writes_key = !has_shared_key && (excuse.is_none() || !stays_empty);
             if writes_key && self.write(node, &[Write::Rival(node), Write::Unrivalled(node)]) {
                 return self.excuse(excuse, N1, node, || {
                     "accepts a create-only put of a key that its cluster has".into()

@@ -1,23 +1,29 @@
 //! The life of a fleet: what an autoscaler and its operator do to 3 to 30 nodes, until none of the
 //! first machines is left. The fleet then goes through further episodes with purges.
 //!
-//! A seed determines the size, the settings and every operation. The clients and the checker are
-//! those of the scenarios.
+//! A seed determines the size, the settings and every operation. These are recorded as a [`Plan`],
+//! which runs without the generator. The clients and the checker are those of the scenarios.
 
+mod actions;
 mod episodes;
 mod machines;
+mod plan;
+mod purge_actions;
 mod purging;
 
-use super::run::Run;
+use super::run::{Founding, Run, Step};
 use super::scenario::SeedList;
 use super::truth::Setup;
 use super::{Excuse, Verdict, finish};
 use crate::check::Violation;
+use actions::Fleet;
 use bruit_proto::{PeerId, Rng};
 use bruit_sim::runner;
-use machines::Fleet;
+use plan::Settings;
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+pub use plan::Plan;
 
 /// The word that selects fleets where the identifier of a scenario could stand.
 pub const NAME: &str = "fleet";
@@ -35,6 +41,8 @@ pub struct Failure {
     pub seed: u64,
     /// Its first violation.
     pub violation: Violation,
+    /// Its actions up to the violation.
+    pub plan: Plan,
 }
 
 /// The results of many fleets.
@@ -58,41 +66,87 @@ pub struct Report {
 /// What one fleet adds to a [`Report`].
 struct Outcome {
     verdict: Verdict,
+    /// The plan, if the fleet has failed.
+    plan: Option<Plan>,
     purges: u64,
     forks: u64,
 }
 
 /// Runs the fleet with this seed and checks its invariants.
 pub fn verify(seed: u64) -> Verdict {
-    let (mut run, size) = prepare(seed);
-    play(&mut run, size, seed)
+    let (mut run, mut plan) = prepare(seed);
+    plan.extend(&mut run, |fleet| live(fleet, seed))
 }
 
 /// Runs a fleet like [`verify`], but only until its first machines are replaced.
 #[cfg(feature = "mutants")]
 pub(super) fn verify_without_purges(seed: u64) -> Verdict {
-    let (mut run, size) = prepare(seed);
-    finish(&mut run, |run| Fleet::found(run, size)?.live())
+    let (mut run, mut plan) = prepare(seed);
+    plan.extend(&mut run, |fleet| fleet.live())
 }
 
 /// Runs a fleet like [`verify`], and records its timeline.
 pub fn replay(seed: u64) -> Verdict {
-    let (run, size) = prepare(seed);
-    play(&mut run.with_timeline(), size, seed)
+    record(seed).0
 }
 
-fn play(run: &mut Run, size: u32, seed: u64) -> Verdict {
-    finish(run, |run| {
-        let mut fleet = Fleet::found(run, size)?;
-        fleet.live()?;
-        fleet.run.rng = Rng::named(seed, PeerId(0), "purges");
-        fleet.live_with_purges()
-    })
+/// Runs a fleet like [`replay`], and also returns its plan.
+pub fn record(seed: u64) -> (Verdict, Plan) {
+    let (run, mut plan) = prepare(seed);
+    (plan.extend(&mut run.with_timeline(), |fleet| live(fleet, seed)), plan)
+}
+
+fn live(fleet: &mut Fleet<'_>, seed: u64) -> Step {
+    fleet.live()?;
+    fleet.run.rng = Rng::named(seed, PeerId(0), "purges");
+    fleet.live_with_purges()
+}
+
+impl Plan {
+    /// Runs the plan and checks its invariants. An action that is impossible, such as a write on a
+    /// stopped node, is reported as P1.
+    pub fn verify(&self) -> Verdict {
+        self.play(self.fleet.new_run(Rng::seeded(0)))
+    }
+
+    /// Runs the plan like [`verify`](Plan::verify), and records its timeline.
+    pub fn replay(&self) -> Verdict {
+        self.play(self.fleet.new_run(Rng::seeded(0)).with_timeline())
+    }
+
+    fn play(&self, mut run: Run) -> Verdict {
+        Plan { fleet: self.fleet, actions: Vec::new() }.extend(&mut run, |fleet| {
+            for action in &self.actions {
+                fleet.act(action.clone())?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Founds the fleet, and adds the actions that `life` takes.
+    fn extend(&mut self, run: &mut Run, life: impl FnOnce(&mut Fleet<'_>) -> Step) -> Verdict {
+        finish(run, |run| life(&mut Fleet::found(run, self.fleet, &mut self.actions)?))
+    }
+}
+
+impl Settings {
+    /// Prepares a run. Only the generator draws from `rng`.
+    fn new_run(self, rng: Rng) -> Run {
+        let setup = Setup {
+            seeds: self.seeds,
+            seed_count: MIN_SIZE,
+            bootstrap_expect: self.bootstrap_expect,
+            // Every machine may have a replacement beside it, and an episode adds fewer than ten.
+            addresses: 2 * self.size + 20,
+            retention: Some(RETENTION),
+        };
+        Run::new(setup, self.seed, rng)
+    }
 }
 
 /// Draws the settings and the size. Most fleets are small, because those are cheap and have the
 /// fewest witnesses and replicas.
-fn prepare(seed: u64) -> (Run, u32) {
+fn prepare(seed: u64) -> (Run, Plan) {
     let mut rng = Rng::named(seed, PeerId(0), NAME);
     let size = match rng.below(16) {
         0 => 13 + rng.below(18),
@@ -106,21 +160,15 @@ fn prepare(seed: u64) -> (Run, u32) {
         2 => (SeedList::Name, 2),
         _ => (SeedList::Name, MIN_SIZE),
     };
-    // Every machine may have a replacement beside it, and an episode adds fewer than ten more.
-    let addresses = 2 * size + 20;
-    (
-        Run::new(
-            Setup {
-                seeds,
-                seed_count: MIN_SIZE,
-                bootstrap_expect,
-                addresses,
-                retention: Some(RETENTION),
-            },
-            rng,
-        ),
+    let fleet = Settings {
         size,
-    )
+        seeds,
+        bootstrap_expect,
+        seed: rng.bits(),
+        founding: Founding::draw(&mut rng, size),
+        image_seed: rng.bits(),
+    };
+    (fleet.new_run(rng), Plan { fleet, actions: Vec::new() })
 }
 
 /// Verifies `count` fleets with the seeds from `first_seed` on, on `threads` threads. Calls
@@ -133,25 +181,26 @@ pub fn run(
 ) -> Report {
     let seed = |index| first_seed.wrapping_add(index);
     let verify = |index| {
-        let (mut run, size) = prepare(seed(index));
-        let verdict = play(&mut run, size, seed(index));
-        Outcome { verdict, purges: run.purges.committed(), forks: run.purges.forks }
+        let (mut run, mut plan) = prepare(seed(index));
+        let verdict = plan.extend(&mut run, |fleet| live(fleet, seed(index)));
+        let plan = verdict.violation.is_some().then_some(plan);
+        Outcome { verdict, plan, purges: run.purges.committed(), forks: run.purges.forks }
     };
     let outcomes = runner::each(0..count, threads, verify, |index, outcome| {
         progress(seed(index), &outcome.verdict);
         true
     });
     let mut report = Report { fleets: count, ..Report::default() };
-    for (index, Outcome { verdict, purges, forks }) in outcomes {
+    for (index, Outcome { verdict, plan, purges, forks }) in outcomes {
         report.purges += purges;
         report.forks += forks;
         report.virtual_time += verdict.virtual_time;
         for excuse in verdict.excuses {
             *report.excused.entry(excuse).or_default() += 1;
         }
-        report
-            .failures
-            .extend(verdict.violation.map(|violation| Failure { seed: seed(index), violation }));
+        if let Some((violation, plan)) = verdict.violation.zip(plan) {
+            report.failures.push(Failure { seed: seed(index), violation, plan });
+        }
     }
     report
 }

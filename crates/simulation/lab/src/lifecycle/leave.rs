@@ -14,10 +14,9 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(30);
 impl Run {
     /// Tells a node to leave, either by a signal or by a command, after which it stays if the
     /// handover fails.
-    pub(super) fn begin_leave(&mut self, node: u32) {
-        let stays_on_failure = self.rng.below(2) == 0;
+    pub(super) fn begin_leave(&mut self, node: u32, by_command: bool) {
         self.truth.process_mut(node).leaving_since = Some(self.now());
-        self.depart(node, stays_on_failure);
+        self.depart(node, by_command);
     }
 
     /// Tells a node to leave by a command, and accepts that it stays if the handover fails.

@@ -11,6 +11,7 @@ use super::writes::Write;
 use crate::check::{Invariant, Violation};
 use bruit_proto::Rng;
 use bruit_sim::Disk;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -42,6 +43,21 @@ pub(super) struct Backup {
     pub(super) host: Host,
 }
 
+/// The choices in a cluster's first minute.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Founding {
+    /// The nodes that write before and after the backup.
+    writers: [u32; 2],
+    /// Varies the phase of the nodes' periodic timers.
+    offset_ms: u32,
+}
+
+impl Founding {
+    pub(super) fn draw(rng: &mut Rng, founders: u32) -> Founding {
+        Founding { writers: [rng.below(founders), rng.below(founders)], offset_ms: rng.below(2000) }
+    }
+}
+
 /// One run of a scenario or a fleet.
 pub(super) struct Run {
     pub(super) hosts: Hosts,
@@ -56,9 +72,9 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn new(setup: Setup, mut rng: Rng) -> Run {
+    pub(super) fn new(setup: Setup, seed: u64, rng: Rng) -> Run {
         Run {
-            hosts: Hosts::new(setup.addresses, rng.bits()),
+            hosts: Hosts::new(setup.addresses, seed),
             truth: Truth::new(setup),
             purges: Purges::default(),
             clients: Vec::new(),
@@ -112,22 +128,22 @@ impl Run {
 
     /// Lets the running nodes form a cluster, write keys and age. Returns a backup of each from
     /// before the last writes.
-    pub(super) fn establish_cluster(&mut self) -> Result<Vec<Backup>, Violation> {
+    pub(super) fn establish_cluster(
+        &mut self,
+        founding: Founding,
+    ) -> Result<Vec<Backup>, Violation> {
         let founders: Vec<u32> = self.truth.running().collect();
         self.come_to_rest(Duration::ZERO)?;
-        self.write_everywhere(&[Write::Original, Write::Obsolete])?;
+        self.write_everywhere(founding.writers[0], &[Write::Original, Write::Obsolete])?;
         self.idle(AGEING_TIME / 2);
         let backups = founders.iter().map(|node| self.back_up(*node)).collect();
         self.log(|| "the disks are backed up".into());
-        self.write_everywhere(&[Write::Delete, Write::Recent])?;
-        // The offset varies the phase of the nodes' periodic timers.
-        let offset = Duration::from_millis(self.rng.below(2000).into());
-        self.idle(AGEING_TIME / 2 + offset);
+        self.write_everywhere(founding.writers[1], &[Write::Delete, Write::Recent])?;
+        self.idle(AGEING_TIME / 2 + Duration::from_millis(founding.offset_ms.into()));
         Ok(backups)
     }
 
-    fn write_everywhere(&mut self, writes: &[Write]) -> Step {
-        let writer = self.choose(&self.truth.running().collect::<Vec<_>>());
+    fn write_everywhere(&mut self, writer: u32, writes: &[Write]) -> Step {
         if !self.write(writer, writes) {
             return Err(self.violation(
                 Invariant::N4,

@@ -4,7 +4,7 @@
 //! What the factors leave open, such as the order of the stops and the length of the outage, is
 //! drawn from the seed.
 
-use super::run::{Backup, Run, Step};
+use super::run::{Backup, Founding, Run, Step};
 use super::scenario::{Block, Return, Scenario, SeedList, Stop, Storage};
 use super::truth::{Dns, Origin, Process, Setup};
 use super::writes::Write;
@@ -26,7 +26,8 @@ impl Run {
             addresses: scenario.hosts(),
             retention: None,
         };
-        let mut run = Run::new(setup, Rng::named(seed, PeerId(0), &scenario.to_string()));
+        let mut rng = Rng::named(seed, PeerId(0), &scenario.to_string());
+        let mut run = Run::new(setup, rng.bits(), rng);
         for address in 0..scenario.hosts() {
             run.add_node(address);
         }
@@ -38,7 +39,8 @@ impl Run {
             self.start(scenario, node, Origin::Empty);
             self.truth.process_mut(node).will_stop = founder.stop != Stop::Never;
         }
-        let backups = self.establish_cluster()?;
+        let founding = Founding::draw(&mut self.rng, scenario.size());
+        let backups = self.establish_cluster(founding)?;
         self.break_network(scenario)?;
         self.stop_founders(scenario)?;
         self.return_in_waves(scenario, &backups)?;
@@ -81,7 +83,10 @@ impl Run {
         for node in self.shuffled(stopping.collect()) {
             self.write(node, &[Write::Last(node)]);
             match scenario.founders[node as usize].stop {
-                Stop::Leave => self.begin_leave(node),
+                Stop::Leave => {
+                    let by_command = self.rng.below(2) == 0;
+                    self.begin_leave(node, by_command);
+                }
                 stop => self.stop(node, stop),
             }
             self.wait(gap)?;

@@ -267,6 +267,15 @@ fn a_fleet_is_replayed_exactly() {
 }
 
 #[test]
+fn a_saved_plan_reproduces_its_fleet() {
+    for seed in 1..=3 {
+        let (verdict, plan) = fleet::record(seed);
+        assert!(fleet::Plan::is_plan(&plan.text()));
+        assert_eq!(fleet::Plan::parse(&plan.text()).unwrap().replay(), verdict);
+    }
+}
+
+#[test]
 fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
     let mut unseen = vec![
         "disk: Image",

@@ -7,6 +7,7 @@ use bruit_lab::check::Violation;
 use bruit_lab::lifecycle::{self, Excuse, Failure, Report, Selection, Verdict, fleet};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::process::ExitCode;
 
 /// The number of failures that are printed as text. One bug can fail thousands of scenarios.
@@ -32,9 +33,14 @@ pub(super) fn run(selection: &Selection, seed: u64, format: Format) -> ExitCode 
     output::exit_code(report.failures.is_empty())
 }
 
-pub(super) fn run_fleets(first_seed: u64, count: u64, format: Format) -> ExitCode {
+pub(super) fn run_fleets(first_seed: u64, count: u64, format: Format) -> anyhow::Result<ExitCode> {
     if count == 1 {
-        return print_timeline(fleet::NAME, first_seed, &fleet::replay(first_seed), format);
+        let (verdict, plan) = fleet::record(first_seed);
+        let code = print_timeline(fleet::NAME, first_seed, &verdict, format);
+        if verdict.violation.is_some() {
+            save_fleet(first_seed, &plan)?;
+        }
+        return Ok(code);
     }
     if format == Format::Text {
         println!("{count} fleets from seed {first_seed}");
@@ -48,7 +54,22 @@ pub(super) fn run_fleets(first_seed: u64, count: u64, format: Format) -> ExitCod
     });
     bar.finish_and_clear();
     print_fleet_report(&report, first_seed, format);
-    output::exit_code(report.failures.is_empty())
+    for failure in report.failures.iter().take(MAX_PRINTED) {
+        save_fleet(failure.seed, &failure.plan)?;
+    }
+    Ok(output::exit_code(report.failures.is_empty()))
+}
+
+/// Writes a failing fleet to a file in the current directory.
+fn save_fleet(seed: u64, plan: &fleet::Plan) -> anyhow::Result<()> {
+    let file = format!("bruit-fleet-{seed}.json");
+    crate::files::overwrite(Path::new(&file), &plan.text())?;
+    eprintln!("seed {seed} is saved for `bruit lab replay {file}`");
+    Ok(())
+}
+
+pub(super) fn replay_fleet(plan: &fleet::Plan, format: Format) -> ExitCode {
+    print_timeline(fleet::NAME, plan.seed(), &plan.replay(), format)
 }
 
 fn by_name(excused: &BTreeMap<Excuse, u64>) -> BTreeMap<&'static str, u64> {

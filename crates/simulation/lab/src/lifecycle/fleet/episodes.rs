@@ -2,20 +2,11 @@
 //! on. The faults then end, and the fleet must recover without an operator. Finally, the first
 //! machines that remain are replaced.
 
-use super::machines::Fleet;
-use crate::check::Invariant::{N3, N6};
-use crate::lifecycle::run::{Run, Step};
+use super::actions::{Fleet, IDLE_INTERVAL};
+use super::plan::Action;
+use crate::lifecycle::run::Step;
 use crate::lifecycle::scenario::{SeedList, Stop};
-use crate::lifecycle::truth::{Dns, Origin};
-use std::time::Duration;
-
-/// More than [`RETENTION`](super::RETENTION), `services_stale_for`, and a session's TTL with the
-/// ten minutes of its tombstone.
-const LONG_TIME: Duration = Duration::from_secs(750);
-/// The interval between the probes of clients while that time passes.
-const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// The time in which survivors that reach each other must know of all failures.
-const DETECTION_TIME: Duration = Duration::from_secs(15);
+use crate::lifecycle::truth::Origin;
 
 impl Fleet<'_> {
     pub(super) fn live(&mut self) -> Step {
@@ -25,15 +16,15 @@ impl Fleet<'_> {
             self.recover()?;
         }
         self.replace_first_machines()?;
-        self.run.ask_all_members()
+        self.act(Action::ExpectAnswers)
     }
 
     fn episode(&mut self) -> Step {
-        let logout = self.open_session();
-        self.run.wait(Duration::from_secs(1))?;
+        let session = self.open_session()?;
+        self.act(Action::WaitMs(1_000))?;
         self.begin_fault()?;
         if self.one_in(2) {
-            self.write_anywhere(logout);
+            self.on_replica(|node| Action::LogOut { node, session })?;
         }
         for _ in 0..self.run.rng.below(4) {
             self.pause()?;
@@ -44,12 +35,11 @@ impl Fleet<'_> {
 
     pub(super) fn begin_fault(&mut self) -> Step {
         if self.run.truth.setup.seeds == SeedList::Name && self.one_in(3) {
-            self.run.truth.dns = Dns::Stale(self.run.truth.running_addresses());
-            self.run.record_change(|| "the seed name becomes stale".into());
+            self.act(Action::FreezeDns)?;
         }
         match self.run.rng.below(12) {
-            0..3 => self.partition(),
-            3..5 => self.suspend_some(),
+            0..3 => self.partition()?,
+            3..5 => self.suspend_some()?,
             5 => self.shut_down_some()?,
             6..8 => self.lose_most()?,
             8 => self.restart_all()?,
@@ -62,8 +52,8 @@ impl Fleet<'_> {
 
     /// Waits for a time in which a failure goes unnoticed, is suspected, or is detected.
     pub(super) fn pause(&mut self) -> Step {
-        let span = self.run.choose_time(&[100, 2_000, 12_000, 30_000]);
-        self.run.wait(span)
+        let span = self.run.choose(&[100, 2_000, 12_000, 30_000]);
+        self.act(Action::WaitMs(span))
     }
 
     /// Returns one node, or any number that leaves out a replica.
@@ -72,7 +62,7 @@ impl Fleet<'_> {
         self.victims(count)
     }
 
-    pub(super) fn partition(&mut self) {
+    pub(super) fn partition(&mut self) -> Step {
         let nodes = self.one_or_many();
         let mut addresses: Vec<u32> =
             nodes.iter().map(|node| self.run.hosts.address(*node)).collect();
@@ -80,20 +70,14 @@ impl Fleet<'_> {
             // New machines start on both sides.
             addresses.extend(self.free.iter().step_by(2));
         }
-        self.cut_off(addresses);
+        self.act(Action::Partition(addresses))
     }
 
-    fn cut_off(&mut self, mut addresses: Vec<u32>) {
-        addresses.sort_unstable();
-        self.run.truth.forget_witnesses();
-        self.run.partition(addresses.clone());
-        self.run.record_change(|| format!("a partition cuts off the addresses {addresses:?}"));
-    }
-
-    fn suspend_some(&mut self) {
+    fn suspend_some(&mut self) -> Step {
         for node in self.one_or_many() {
-            self.suspend(node);
+            self.act(Action::Suspend(node))?;
         }
+        Ok(())
     }
 
     fn shut_down_some(&mut self) -> Step {
@@ -107,39 +91,37 @@ impl Fleet<'_> {
     fn lose_most(&mut self) -> Step {
         let survivors = self.run.choose(&[1, 1, 2, 3]).min(self.size - 1);
         let victims = self.victims(self.size - survivors);
-        self.run.log(|| "most machines fail".into());
-        self.crash(&victims);
+        self.act(Action::Note("most machines fail".into()))?;
+        self.crash(&victims)?;
         if survivors > 1 {
-            self.run.within(DETECTION_TIME, Run::check_failures_are_known)?;
+            self.act(Action::ExpectDetection)?;
         }
         Ok(())
     }
 
     fn restart_all(&mut self) -> Step {
-        self.run.log(|| "all machines restart".into());
+        self.act(Action::Note("all machines restart".into()))?;
         let stop = self.run.choose(&[Stop::Leave, Stop::PowerCut]);
         for node in self.running() {
             self.shut_down(node, stop)?;
         }
-        self.bring_back();
-        Ok(())
+        self.bring_back()
     }
 
     /// Starts a machine that sends an event and leaves, without waiting until it is ready.
     fn run_job(&mut self) -> Step {
         let address = self.take_address();
         if self.one_in(2) {
-            self.cut_off(vec![address]);
+            self.act(Action::Partition(vec![address]))?;
         }
-        let node = self.launch_at(address, Origin::Empty);
-        let delay = self.run.choose_time(&[0, 20, 3_000]);
-        self.run.wait(delay)?;
-        self.run.truth.process_mut(node).has_job_event = self.run.hosts.send_job_event(node);
-        self.run.log(|| format!("a job sends an event on n{node}"));
+        let node = self.launch_at(address, Origin::Empty)?;
+        let delay = self.run.choose(&[0, 20, 3_000]);
+        self.act(Action::WaitMs(delay))?;
+        self.act(Action::SendEvent(node))?;
         self.retire(&[node])?;
         if self.run.truth.is_running(node) {
-            self.run.repair();
-            self.run.come_to_rest(Duration::ZERO)?;
+            self.act(Action::Repair)?;
+            self.act(Action::RestMs(0))?;
             self.retire(&[node])?;
         }
         Ok(())
@@ -149,21 +131,18 @@ impl Fleet<'_> {
     /// is given up.
     fn try_stray_image(&mut self) -> Step {
         // A database that is under a minute old would be merged.
-        self.run.idle(IDLE_INTERVAL);
+        self.act(Action::IdleMs(IDLE_INTERVAL.as_millis() as u64))?;
         let address = self.take_address();
-        let node = self.launch_at(address, Origin::Stray);
+        let node = self.launch_at(address, Origin::Stray)?;
         if !self.await_ready(&[node])? {
-            self.run.come_to_rest(Duration::ZERO)?;
+            self.act(Action::RestMs(0))?;
         }
-        self.crash(&[node]);
-        Ok(())
+        self.crash(&[node])
     }
 
     /// Does one of the things that go on regardless of faults.
     pub(super) fn operate(&mut self) -> Step {
-        if let Some(node) = self.replica() {
-            self.put(node);
-        }
+        self.on_replica(Action::Put)?;
         match self.run.rng.below(8) {
             0 => {
                 let count = self.run.choose(&[1, 2, 3]);
@@ -175,7 +154,7 @@ impl Fleet<'_> {
             }
             2 => {
                 let nodes = self.victims(1);
-                self.crash(&nodes);
+                self.crash(&nodes)?;
             }
             3 | 4 => {
                 let old = self.victims(1);
@@ -184,7 +163,7 @@ impl Fleet<'_> {
                 }
             }
             5 => self.drain_side()?,
-            _ => self.pass_long_time()?,
+            _ => self.act(Action::OutlastRetention)?,
         }
         Ok(())
     }
@@ -197,7 +176,7 @@ impl Fleet<'_> {
         let is_elsewhere =
             |member: &u32| !others.contains(member) && !truth.host(*member).is_destroyed;
         if truth.host(last).members.keys().any(is_elsewhere) {
-            self.run.log(|| format!("the side of n{last} is drained"));
+            self.act(Action::Note(format!("the side of n{last} is drained")))?;
             for node in others.into_iter().chain([last]) {
                 self.retire(&[node])?;
             }
@@ -205,24 +184,12 @@ impl Fleet<'_> {
         Ok(())
     }
 
-    fn pass_long_time(&mut self) -> Step {
-        self.run.come_to_rest(Duration::ZERO)?;
-        self.run.log(|| "more time passes than any retention period".into());
-        let end = self.run.now() + LONG_TIME;
-        while self.run.now() < end {
-            self.run.idle(IDLE_INTERVAL);
-            self.run.step()?;
-        }
-        Ok(())
-    }
-
     pub(super) fn end_faults(&mut self) -> Step {
-        self.bring_back();
+        self.bring_back()?;
         if self.one_in(2) {
-            self.run.come_to_rest(Duration::from_secs(6))?;
+            self.act(Action::RestMs(6_000))?;
         }
-        self.run.repair();
-        Ok(())
+        self.act(Action::Repair)
     }
 
     /// Restores the size of the fleet once the faults have ended.
@@ -235,40 +202,24 @@ impl Fleet<'_> {
             setup.seeds == SeedList::All && self.run.hosts.address(*node) >= setup.seed_count
         });
         self.retire(&surplus[self.size as usize..])?;
-        if self.one_in(4)
-            && let Some(node) = self.replica()
-        {
-            self.run.remove_dead(node);
+        if self.one_in(4) {
+            self.on_replica(Action::RemoveDead)?;
         }
-        self.run.come_to_rest(Duration::ZERO)
+        self.act(Action::RestMs(0))
     }
 
-    /// Checks that a fleet without faults serves on every node, and has lost no write.
+    /// Replaces the missing seeds of a fleet without faults, which must then recover.
     fn settle(&mut self) -> Step {
         while self.vacant_seed().is_some() {
             self.launch(1)?;
         }
-        self.run.come_to_rest(Duration::ZERO)?;
-        // Only an operator merges a database that was created in what looked like a first start.
-        if self.run.truth.running().any(|node| self.run.truth.process(node).has_second_database) {
-            self.run.end_all_waits()?;
-        }
-        self.run.eventually(|run| {
-            match run.truth.running().find(|node| !run.clients[*node as usize].answers.is_ready) {
-                Some(node) => Err(run.violation(
-                    N3,
-                    node,
-                    format!("is not ready after the faults: {}", run.hosts.cause(node)),
-                )),
-                None => run.check_no_write_is_lost(),
-            }
-        })
+        self.act(Action::ExpectRecovery)
     }
 
     /// Replaces the first machines in batches. Nothing but `bruit wait` and `bruit leave` paces
     /// that.
     fn replace_first_machines(&mut self) -> Step {
-        self.run.log(|| "the remaining first machines are replaced".into());
+        self.act(Action::Note("the remaining first machines are replaced".into()))?;
         let first: Vec<u32> = self.running().into_iter().filter(|node| *node < self.size).collect();
         let batches = self.run.choose(&[1, 3, 5]);
         for batch in first.chunks(self.size.div_ceil(batches) as usize) {
@@ -276,13 +227,7 @@ impl Fleet<'_> {
                 self.settle()?;
             }
             self.retire(batch)?;
-            if let Some(&node) = batch.iter().find(|node| self.run.truth.is_running(**node)) {
-                return Err(self.run.violation(
-                    N6,
-                    node,
-                    "cannot leave, although its replacement is ready".into(),
-                ));
-            }
+            self.act(Action::ExpectLeft(batch.to_vec()))?;
         }
         self.settle()
     }
