@@ -87,9 +87,13 @@ impl Evidence {
 
     fn wait_after_restart(&self, absence: &Absence) -> Option<Wait> {
         let has_lost_none = absence.lost.is_empty();
-        // A cloned or restored disk does not list every member that runs.
-        let may_lack_members =
-            self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
+        // A cloned or restored disk does not list every member that runs. A peer that it
+        // does not list proves that, so the node then listens for the full time.
+        let is_list_outdated =
+            !absence.newcomers.is_empty() && !mutant("clones confirm each other at once");
+        let may_lack_members = is_list_outdated
+            || self.listening.has(Reason::HiddenMembers)
+            || self.listening.has(Reason::MemberList);
         let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
         match self.confirmation {
             Some(ClusterStatus::Member)
@@ -199,6 +203,8 @@ mod tests {
         let new = Link::default();
         let crashed = Link::returning([PeerId(1)].into());
         let stopped_last = Link::returning([].into());
+        let met_stranger = after(stopped_last.clone(), Input::Up(PeerId(2)));
+        let met_all = after(crashed.clone(), Input::Up(PeerId(1)));
         let gave_up = after(stopped_last.clone(), Input::GaveUp);
         let stranded = after(stopped_last.clone(), Input::Waits(Wait::Members));
         let member = Link::Member { is_isolation_outdated: false };
@@ -221,6 +227,10 @@ mod tests {
             (&crashed, "member-agrees listens still-calling", Some(Wait::Listening)),
             (&crashed, "witness-agrees listens", Some(Wait::Listening)),
             (&crashed, "witness-agrees silent-seeds expects-3", None),
+            (&met_all, "witness-agrees listens", None),
+            (&met_stranger, "witness-agrees listens", Some(Wait::Listening)),
+            (&met_stranger, "witness-agrees", None),
+            (&met_stranger, "member-agrees listens", None),
             (&stopped_last, "witness-agrees listens", None),
             (&stopped_last, "witness-agrees called member-answered", Some(Wait::Confirmation)),
             (&stopped_last, "witness-agrees listens still-calling", Some(Wait::Listening)),

@@ -76,7 +76,7 @@ pub(super) struct Absence {
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
     /// The live peers that this node had not known.
-    newcomers: BTreeSet<PeerId>,
+    pub(super) newcomers: BTreeSet<PeerId>,
     /// Whether the operator has removed members on this node, and so does not expect them behind
     /// its seeds.
     pub(super) has_given_up: bool,
