@@ -24,8 +24,9 @@ impl Truth {
         let expected = self.process(node).bootstrap_expect as usize;
         let has_company =
             side.iter().any(|other| members.contains_key(other)) || side.len() >= expected.max(2);
-        let misses_nobody = members.is_empty()
-            && (self.is_in_service(node) || expected <= 1 || self.has_all_seeds_among(node, &side));
+        let may_resume = self.host(node).inherited.is_empty()
+            && (expected <= 1 || self.has_all_seeds_among(node, &side));
+        let misses_nobody = members.is_empty() && (self.is_in_service(node) || may_resume);
         let has_lost_only_peer = self.hosts.len() == 2 && self.process(node).is_blank();
         has_database && (has_company || misses_nobody || has_lost_only_peer)
     }

@@ -111,6 +111,9 @@ pub(super) struct Host {
     /// The nodes that it has shared a cluster with, except those whose leave or removal could reach
     /// it, and the address that each had then.
     pub(super) members: BTreeMap<u32, u32>,
+    /// The missing members of peers that have left. It has received them in their lists, even if it
+    /// has never met them.
+    pub(super) inherited: BTreeSet<u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Those that were on its disk when a purge began.
@@ -375,8 +378,21 @@ impl Truth {
 
     /// Records that `member` has left or was removed, as `source` announces to its contacts.
     pub(super) fn remove_member(&mut self, source: u32, member: u32) {
-        for node in self.side(source).collect::<Vec<_>>() {
-            self.host_mut(node).members.remove(&member);
+        let side: Vec<u32> = self.side(source).collect();
+        let Host { members, inherited, .. } = self.host(source);
+        let missing: Vec<u32> = members
+            .keys()
+            .chain(inherited)
+            .copied()
+            .filter(|other| !side.contains(other))
+            .collect();
+        for node in side {
+            let host = self.host_mut(node);
+            if source == member {
+                host.inherited.extend(&missing);
+            }
+            host.inherited.remove(&member);
+            host.members.remove(&member);
         }
     }
 }
