@@ -486,8 +486,10 @@ impl Table {
     /// Converts a received item to an entry with deadlines in node time, deducting the time in
     /// transit.
     fn entry_from_wire(&self, item: Item) -> Entry {
+        let now =
+            self.now + if bruit_proto::mutant("replication extends a TTL") { 1_500 } else { 0 };
         let until = |remaining_ms: u64| {
-            self.now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1)
+            now.saturating_add(remaining_ms.saturating_sub(self.transit)).min(NEVER - 1)
         };
         match item.with_generation(0) {
             Item::Value(row) => {

@@ -130,7 +130,7 @@ fn finish(run: &mut Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
     Verdict {
         violation,
         virtual_time: run.now(),
-        excuses: std::mem::take(&mut run.excuses),
+        excuses: run.excuses.take(),
         timeline: run.timeline.take().unwrap_or_default(),
     }
 }

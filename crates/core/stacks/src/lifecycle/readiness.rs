@@ -42,11 +42,16 @@ impl Full {
     )]
     pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
+        let is_store_ready = |kv: &bruit_kv::Kv| {
+            kv.is_ready()
+                || (bruit_proto::mutant("ready before the store has caught up")
+                    && kv.state().is_readable())
+        };
         let reasons = [
             (Unready::Searching, phase == Phase::Searching),
             (Unready::CutOff, phase == Phase::CutOff && self.is_fault_local()),
             (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
-            (Unready::Store, self.kv().is_some_and(|kv| !kv.is_ready())),
+            (Unready::Store, self.kv().is_some_and(|kv| !is_store_ready(kv))),
             #[cfg(feature = "state")]
             (
                 Unready::Catalog,

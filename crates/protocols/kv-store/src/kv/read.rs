@@ -10,7 +10,7 @@ use crate::row::Row;
 use crate::sync::{Awaiting, Stage, SyncState, SyncStatus};
 use crate::table::Table;
 use bruit_antientropy as antientropy;
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{PeerId, Time, mutant};
 
 impl Kv {
     /// Returns the local data, whether or not it is complete.
@@ -23,7 +23,14 @@ impl Kv {
     /// # Errors
     /// [`Refused::NotWhole`] if the replica is not readable.
     pub fn get(&self, key: &str) -> Result<Option<&Row>, Refused> {
-        self.check_readable()?;
+        if !(mutant("yielding replica serves during its copy") && self.table().is_holding()) {
+            self.check_readable()?;
+        }
+        if mutant("stray replica refuses reads")
+            && self.admission_obstacle() == Some(Awaiting::Merge)
+        {
+            return Err(Refused::NotWhole);
+        }
         Ok(self.table().row(key))
     }
 

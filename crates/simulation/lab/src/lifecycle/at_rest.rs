@@ -1,5 +1,6 @@
 //! The invariants that must hold once the nodes have had time after a change.
 
+use super::excuses::Excuse;
 use super::hosts::Ports;
 use super::run::{Run, Step};
 use super::truth::{Origin, Truth};
@@ -129,7 +130,10 @@ impl Run {
         let has_second_database =
             sources.clone().any(|source| self.truth.process(source).has_second_database);
         if has_second_database
-            && sources.clone().any(|source| self.hosts.has_conflicting_database(source))
+            && self.allows(
+                Excuse::Unmerged,
+                sources.clone().any(|source| self.hosts.has_conflicting_database(source)),
+            )
         {
             return Ok(());
         }
@@ -138,13 +142,19 @@ impl Run {
             writes.extend(self.truth.host(source).writes.iter().map(|write| (*write, source)));
         }
         for (write, source) in writes {
-            let is_superseded = match write {
+            let is_superseded = || match write {
                 Write::Obsolete => self.hosts.is_applied(Write::Delete, table),
-                Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => true,
-                Write::Rival(_) => self.is_saved(write) || self.has_concurrent_rival(node, write),
-                _ => self.purges.has_dropped(write),
+                Write::Original | Write::Rival(_) if self.truth.is_merged_by_operator => {
+                    self.allows(Excuse::Override, true)
+                }
+                Write::Rival(_) => {
+                    self.allows(Excuse::DiscardedWrite, self.is_saved(write))
+                        || self
+                            .allows(Excuse::ConcurrentWrite, self.has_concurrent_rival(node, write))
+                }
+                _ => self.is_discarded(write),
             };
-            if !is_superseded && !self.hosts.is_applied(write, table) {
+            if !self.hosts.is_applied(write, table) && !is_superseded() {
                 return Err(self.violation(
                     N1,
                     node,
@@ -161,15 +171,18 @@ impl Run {
         let is_overwritten =
             |write: Write| write == Write::Original && self.truth.is_merged_by_operator;
         for &write in &self.truth.writes {
-            let must_last = write.is_final()
-                && !self.truth.forfeited.contains(&write)
-                && !self.purges.has_dropped(write)
-                && !is_overwritten(write);
-            if must_last
+            if write.is_final()
                 && let Some(node) = self
                     .truth
                     .running()
                     .find(|node| !self.hosts.is_applied(write, self.hosts.kv(*node).table()))
+                && !self.is_discarded(write)
+                && !self
+                    .truth
+                    .forfeited
+                    .get(&write)
+                    .is_some_and(|excuse| self.allows(*excuse, true))
+                && !self.allows(Excuse::Override, is_overwritten(write))
             {
                 return Err(self.violation(
                     N1,

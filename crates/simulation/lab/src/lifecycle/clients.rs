@@ -19,7 +19,7 @@ const JUST_READY: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long after its TTL a key may still be served. Each replica counts from when it received the
 /// key.
-const EXPIRY_TOLERANCE: Duration = Duration::from_secs(5);
+const EXPIRY_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// What determines the writes that a replica holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,10 @@ pub(super) struct Client {
     /// When the catalog was last seen without the mark that it is stale.
     current_at: Duration,
     has_read: bool,
+    /// The id of the stray or second database that the node has served.
+    other_database: Option<u64>,
+    /// When the node accepted each write.
+    pub(super) accepted: Vec<(Write, Duration)>,
     /// The contents of the replica when its writes were last listed.
     listed: Option<Contents>,
     /// The live members of the node and the nodes in service when it last accepted a query. Queries
@@ -62,6 +66,8 @@ impl Run {
     pub(super) fn write(&mut self, node: u32, writes: &[Write]) -> bool {
         let is_accepted = self.hosts.write(node, writes);
         if is_accepted {
+            let now = self.now();
+            self.clients[node as usize].accepted.extend(writes.iter().map(|write| (*write, now)));
             self.truth.writes.extend(writes);
             self.truth.host_mut(node).writes.extend(writes);
         }
@@ -79,6 +85,7 @@ impl Run {
     pub(super) fn probe_all(&mut self) -> Step {
         let nodes: Vec<u32> = self.truth.running().collect();
         let now = self.now();
+        self.truth.record_old_donors();
         for &node in &nodes {
             let answers = self.hosts.answers(node);
             if answers.is_ready {
@@ -132,7 +139,7 @@ impl Run {
         what: impl Fn() -> String,
     ) -> Step {
         let Some(excuse) = excuse else { return Err(self.violation(invariant, node, what())) };
-        if self.excuses.insert(excuse) {
+        if self.excuses.get_mut().insert(excuse) {
             self.log(|| format!("  n{node} {}; excused: {}", what(), excuse.name()));
         }
         Ok(())
@@ -165,7 +172,7 @@ impl Run {
         let is_kept = |write: &Write| {
             held.contains(write)
                 || table.held_version(&write.key()).is_some()
-                || self.is_dropped_at(node, *write)
+                || self.allows(Excuse::DiscardedWrite, self.is_dropped_at(node, *write))
         };
         let lost = self
             .truth
@@ -187,10 +194,6 @@ impl Run {
     fn check_store(&mut self, node: u32) -> Step {
         let client = &mut self.clients[node as usize];
         let Answers { is_ready, has_shared_key, .. } = client.answers;
-        if self.truth.process(node).origin == Origin::Stray && !is_ready {
-            // It may serve the values that it was started with, as long as it attracts no traffic.
-            return Ok(());
-        }
         let Some(has_shared_key) = has_shared_key else {
             if std::mem::take(&mut client.has_read) {
                 let excuse = self.truth.excuse_interruption(node, self.now());
@@ -199,10 +202,33 @@ impl Run {
             return Ok(());
         };
         client.has_read = true;
-        if self.truth.writes.is_empty() || self.truth.process(node).has_second_database {
+        if self.truth.writes.is_empty() {
             return Ok(());
         }
-        if !self.truth.holds(node, Write::Original) {
+        let process = self.truth.process(node);
+        // The operator's merge keeps the last write, and a replica serves while it catches up.
+        let is_overridden = process.has_second_database && self.truth.is_merged_by_operator;
+        let is_stray = process.origin == Origin::Stray && !is_ready;
+        let has_original = self.truth.holds(node, Write::Original);
+        let database = Some(self.hosts.kv(node).id());
+        let is_established =
+            [self.hosts.database_of(Write::Original), self.purges.database].contains(&database);
+        if !has_original && (client.other_database.is_none() || !is_established) {
+            client.other_database = database;
+        }
+        // A replica that joins a purged database keeps its id until it has copied all keys.
+        let is_apart = client.other_database == database && !(has_original && is_established);
+        if (is_stray || process.has_second_database) && (is_apart || !has_original) {
+            let excuse = match (is_apart, is_stray) {
+                (true, true) => Some(Excuse::StrayDatabase),
+                (true, false) => Some(Excuse::Unmerged),
+                (false, _) => is_overridden.then_some(Excuse::Override),
+            };
+            // If it has the shared key, its own value has taken the place of the established one.
+            let invariant = if has_shared_key { N1 } else { N2 };
+            return self.excuse(excuse, invariant, node, || "lacks its cluster's keys".into());
+        }
+        if !has_original {
             let excuse = self.truth.excuse_second_database(node, self.now());
             self.truth.process_mut(node).has_second_database = true;
             // Some second databases stay empty, because those are merged differently.
@@ -220,10 +246,13 @@ impl Run {
         for write in [Write::Delete, Write::Recent] {
             if self.truth.writes.contains(&write)
                 && !self.truth.holds(node, write)
-                && !self.purges.has_dropped(write)
+                && !self.is_discarded(write)
             {
                 let invariant = if is_ready { N4 } else { N2 };
-                let excuse = self.truth.excuse_outdated(node, write, is_ready);
+                let excuse = self
+                    .truth
+                    .excuse_outdated(node, write, is_ready)
+                    .or(is_overridden.then_some(Excuse::Override));
                 self.excuse(excuse, invariant, node, || {
                     format!("serves reads without the write {write:?}")
                 })?;
@@ -249,6 +278,9 @@ impl Run {
 
     fn check_readiness(&self, node: u32) -> Step {
         let answers = &self.clients[node as usize].answers;
+        if !answers.is_ready {
+            return Ok(());
+        }
         let features = [
             ("reads", answers.has_shared_key.is_some()),
             ("writes", answers.accepts_writes),
@@ -257,10 +289,14 @@ impl Run {
             // While a member is missing, that is the true outcome of such a request.
             (
                 "requests to all members",
-                answers.reaches_all_members || self.truth.is_member_missing(node, self.now()),
+                answers.reaches_all_members
+                    || self.allows(
+                        Excuse::MissingMember,
+                        self.truth.is_member_missing(node, self.now()),
+                    ),
             ),
         ];
-        match features.iter().find(|(_, is_served)| answers.is_ready && !is_served) {
+        match features.iter().find(|(_, is_served)| !is_served) {
             Some((feature, _)) => {
                 Err(self.violation(N4, node, format!("is ready, but refuses {feature}")))
             }
@@ -282,8 +318,8 @@ impl Run {
         let Some(catalog) = client.answers.catalog.clone() else {
             let has_expired = now >= client.current_at + DEFAULT_STALE_FOR;
             if std::mem::take(&mut client.has_had_catalog)
-                && !has_expired
                 && self.truth.process(node).leaving_since.is_none()
+                && !self.allows(Excuse::ExpiredCatalog, has_expired)
             {
                 let excuse = self.truth.excuse_interruption(node, self.now());
                 return self.excuse(excuse, N3, node, || "no longer lists services".into());
@@ -347,7 +383,7 @@ impl Run {
             let Some(excuse) = self.truth.excuse_omission(node, member, self.now()) else {
                 return Some(member);
             };
-            self.excuses.insert(excuse);
+            self.excuses.get_mut().insert(excuse);
         }
         None
     }

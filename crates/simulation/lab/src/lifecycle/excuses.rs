@@ -1,9 +1,9 @@
-//! The situations that a node cannot tell from another one, in which its answer would be right.
-//! Nothing else excuses an answer.
+//! The situations that a node cannot tell from another one, in which its answer would be right, and
+//! the limits in the manual. Nothing else excuses an answer.
 //!
-//! `docs/lifecycle.md` has the same list.
+//! `docs/lifecycle.md` lists the former, and `docs/invariants.md` the latter.
 
-use super::truth::{Origin, Truth};
+use super::truth::Truth;
 use super::writes::Write;
 use std::time::Duration;
 
@@ -35,6 +35,28 @@ pub enum Excuse {
     /// A node leaves as the last member, or as the last live one with writes on its disk that every
     /// absent member has had.
     LastReplica,
+    /// A node starts while the sides of a partition reunite, and joins one of them.
+    JoinDuringReunion,
+    /// A node that was cut off keeps serving a ring, which lacks the members that it has lost.
+    CutOffRing,
+    /// A node that is not ready serves the database of its image.
+    StrayDatabase,
+    /// A second database lacks the writes of the first until the two are merged.
+    Unmerged,
+    /// A merge or a purge has discarded a write, and a node has saved it.
+    DiscardedWrite,
+    /// Another create-only put of the key went to the same database.
+    ConcurrentWrite,
+    /// The last replica of a write was destroyed without a handover.
+    LostDisk,
+    /// A node crashed before it could store or replicate a write.
+    UnacknowledgedWrite,
+    /// A ready node refuses a request to all members while one is unreachable.
+    MissingMember,
+    /// A node has been cut off for longer than `services_stale_for`.
+    ExpiredCatalog,
+    /// The operator does not purge a copy with another database id, which might never rejoin.
+    Unmergeable,
 }
 
 impl Excuse {
@@ -48,6 +70,17 @@ impl Excuse {
             Excuse::UnknownMember => "unknown-member",
             Excuse::Reunion => "reunion",
             Excuse::LastReplica => "last-replica",
+            Excuse::JoinDuringReunion => "join-during-reunion",
+            Excuse::CutOffRing => "cut-off-ring",
+            Excuse::StrayDatabase => "stray-database",
+            Excuse::Unmerged => "unmerged",
+            Excuse::DiscardedWrite => "discarded-write",
+            Excuse::ConcurrentWrite => "concurrent-write",
+            Excuse::LostDisk => "lost-disk",
+            Excuse::UnacknowledgedWrite => "unacknowledged-write",
+            Excuse::MissingMember => "missing-member",
+            Excuse::ExpiredCatalog => "expired-catalog",
+            Excuse::Unmergeable => "unmergeable",
         }
     }
 }
@@ -95,15 +128,31 @@ impl Truth {
         write: Write,
         is_ready: bool,
     ) -> Option<Excuse> {
-        let is_old = |other: u32| self.process(other).origin == Origin::OldCopy;
+        let process = self.process(node);
         let could_catch_up = |other: u32| {
             self.holds(other, write)
                 && !self.process(other).is_blank()
                 && self.contact_since(node, other) == Some(self.process(node).started)
         };
-        let has_old_source = self.running().any(|other| other != node && is_old(other));
-        let is_own_copy = is_old(node) && !(is_ready && self.contacts(node).any(could_catch_up));
-        (has_old_source || is_own_copy).then_some(Excuse::OldCopy)
+        let is_own_copy =
+            !(process.is_blank() || (is_ready && self.contacts(node).any(could_catch_up)));
+        (process.has_old_donor || is_own_copy).then_some(Excuse::OldCopy)
+    }
+
+    /// Notes the nodes that may now be copying, or catching up with, a replica that lacks a write
+    /// which all founders had.
+    pub(super) fn record_old_donors(&mut self) {
+        let is_old = |node: &u32| {
+            let lacks = |write| self.writes.contains(&write) && !self.holds(*node, write);
+            self.holds(*node, Write::Original) && (lacks(Write::Delete) || lacks(Write::Recent))
+        };
+        let is_copying = |node: &u32| {
+            self.process(*node).ready_since.is_none() || !self.holds(*node, Write::Original)
+        };
+        let contacts = self.running().filter(is_old).flat_map(|donor| self.contacts(donor));
+        for node in contacts.filter(is_copying).collect::<Vec<_>>() {
+            self.process_mut(node).has_old_donor = true;
+        }
     }
 
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
@@ -114,7 +163,7 @@ impl Truth {
             {
                 return Some(Excuse::Override);
             }
-            return self.are_reuniting(node, member, now).then_some(Excuse::Reunion);
+            return self.excuse_reunion(node, member, now);
         }
         let host = self.host(node);
         let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();
@@ -127,10 +176,9 @@ impl Truth {
         }
     }
 
-    /// Returns whether two nodes served apart, and may not have noticed each other at the time
-    /// `at`.
-    pub(super) fn are_reuniting(&self, a: u32, b: u32, at: Duration) -> bool {
-        let Some(since) = self.contact_since(a, b) else { return false };
+    /// Excuses two nodes that served apart, and may not have noticed each other at the time `at`.
+    pub(super) fn excuse_reunion(&self, a: u32, b: u32, at: Duration) -> Option<Excuse> {
+        let since = self.contact_since(a, b).filter(|since| at < *since + REUNION_TIME)?;
         let pair = [self.process(a), self.process(b)];
         let is_ready_before =
             pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
@@ -142,7 +190,9 @@ impl Truth {
                 at < reunion + REUNION_TIME
                     && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
             });
-        (served_apart || joins_a_side) && at < since + REUNION_TIME
+        served_apart
+            .then_some(Excuse::Reunion)
+            .or(joins_a_side.then_some(Excuse::JoinDuringReunion))
     }
 
     /// Returns whether a returning node that expects others has met nobody, although it has seeds
@@ -183,10 +233,11 @@ impl Truth {
             .contact_since(node, member)
             .is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
         // In a fleet, a node is also cut off long after it has joined with an empty disk.
-        let has_had_ring = !self.process(node).is_blank()
-            || (self.setup.is_fleet() && self.process(node).ready_since.is_some());
+        let has_had_ring = self.setup.is_fleet() && self.process(node).ready_since.is_some();
+        let has_restarted = !self.process(node).is_blank();
         self.excuse_omission(node, member, now)
-            .or((is_partitioned && has_had_ring).then_some(Excuse::PartitionSide))
+            .or((is_partitioned && has_restarted).then_some(Excuse::PartitionSide))
+            .or((is_partitioned && has_had_ring).then_some(Excuse::CutOffRing))
     }
 
     /// Excuses a node that leaves successfully although no other replica has one of its writes.

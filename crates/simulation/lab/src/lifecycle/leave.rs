@@ -1,5 +1,6 @@
 //! Graceful leaves, and the invariant N6.
 
+use super::excuses::Excuse;
 use super::run::{Run, Step};
 use super::scenario::Stop;
 use super::writes::Write;
@@ -130,13 +131,20 @@ impl Run {
         let truth = &self.truth;
         if has_failed {
             let since = truth.process(node).leaving_since.expect("the node is leaving");
-            let is_fit =
-                |node: u32| !truth.is_faulty(node) && !truth.process(node).has_second_database;
+            let is_fit = |node: u32| {
+                !truth.is_faulty(node)
+                    && !self.allows(Excuse::Unmerged, truth.process(node).has_second_database)
+            };
             let can_take_over = |other: &u32| {
                 let process = truth.process(*other);
                 let stays =
                     !process.will_stop && process.ready_since.is_some_and(|ready| ready <= since);
-                stays && is_fit(node) && is_fit(*other) && !truth.are_reuniting(node, *other, since)
+                stays
+                    && is_fit(node)
+                    && is_fit(*other)
+                    && !truth
+                        .excuse_reunion(node, *other, since)
+                        .is_some_and(|excuse| self.allows(excuse, true))
             };
             return match truth.contacts(node).find(can_take_over) {
                 Some(other) => {
@@ -151,8 +159,8 @@ impl Run {
         };
         let is_only_here = |write: &Write| {
             write.is_final()
-                && !self.purges.has_dropped(*write)
                 && !truth.nodes().any(|other| keeps(other, *write))
+                && !self.is_discarded(*write)
         };
         if let Some(write) = truth.host(node).writes.iter().copied().find(is_only_here) {
             let excuse = truth.excuse_lost_write(node, write);

@@ -48,6 +48,11 @@ pub const ALL: &[Mutant] = &[
         "unconfirmed peer vouches for the cluster",
         "seeds=all,n0=kill:wiped:1,n1=kill:wiped:1,n2=runs,cut=n2",
     ),
+    mutant(
+        N2,
+        "yielding replica serves during its copy",
+        "seeds=first,n0=kill:wiped:1,n1=kill:kept:2",
+    ),
     mutant(N2, "no catch-up over TCP", "seeds=all,n0=runs,n1=runs,n2=runs,udp=n2"),
     mutant(
         N2,

@@ -4,6 +4,7 @@
 //! tombstone if the key is absent and the horizon has passed the delete. And a value may be
 //! dropped, but only if a purger lacked it, its horizon covers it, and it is reported as lost.
 
+use super::excuses::Excuse;
 use super::hosts::Hosts;
 use super::run::{Run, Step};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
@@ -66,7 +67,7 @@ impl Purges {
         self.commits.len() as u64
     }
 
-    pub(super) fn has_dropped(&self, write: Write) -> bool {
+    fn has_dropped(&self, write: Write) -> bool {
         self.dropped.contains(&write)
     }
 
@@ -206,6 +207,11 @@ impl Run {
         !write.is_removal()
             && self.purges.commits.iter().any(|commit| commit.drops(&write.key(), version))
             && self.hosts.has_saved(node, write)
+    }
+
+    /// Excuses the absence of a write that a purge has dropped and reported.
+    pub(super) fn is_discarded(&self, write: Write) -> bool {
+        self.allows(Excuse::DiscardedWrite, self.purges.has_dropped(write))
     }
 
     pub(super) fn record_dropped_writes(&mut self, node: u32) {

@@ -12,6 +12,7 @@ use crate::check::{Invariant, Violation};
 use bruit_proto::Rng;
 use bruit_sim::Disk;
 use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -64,7 +65,7 @@ pub(super) struct Run {
     pub(super) truth: Truth,
     pub(super) purges: Purges,
     pub(super) clients: Vec<Client>,
-    pub(super) excuses: BTreeSet<Excuse>,
+    pub(super) excuses: RefCell<BTreeSet<Excuse>>,
     pub(super) timeline: Option<Vec<(Duration, String)>>,
     pub(super) rng: Rng,
     last_change: Duration,
@@ -78,7 +79,7 @@ impl Run {
             truth: Truth::new(setup),
             purges: Purges::default(),
             clients: Vec::new(),
-            excuses: BTreeSet::new(),
+            excuses: RefCell::default(),
             timeline: None,
             rng,
             last_change: Duration::ZERO,
@@ -102,6 +103,15 @@ impl Run {
 
     pub(super) fn violation(&self, invariant: Invariant, node: u32, message: String) -> Violation {
         Violation { at: self.now(), invariant, node: Some(node), message }
+    }
+
+    /// Returns `applies`, and counts the excuse if it does. Call this only where a check would
+    /// otherwise fail.
+    pub(super) fn allows(&self, excuse: Excuse, applies: bool) -> bool {
+        if applies {
+            self.excuses.borrow_mut().insert(excuse);
+        }
+        applies
     }
 
     /// Logs an action of the script or the operator, and updates the contacts.

@@ -4,6 +4,7 @@
 //! Nodes and addresses are numbered separately, because a fleet gives the address of one node to
 //! another.
 
+use super::excuses::Excuse;
 use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +92,8 @@ pub(super) struct Process {
     pub(super) ready_since: Option<Duration>,
     /// Whether it has served a database that was created after the established one.
     pub(super) has_second_database: bool,
+    /// Whether it has been in contact with an outdated replica while it fetched its data.
+    pub(super) has_old_donor: bool,
     /// Whether the operator has told it to proceed without its cluster.
     pub(super) is_overridden: bool,
     /// Whether the operator has run `force-leave` on it, which also ends its wait for silent seeds.
@@ -139,8 +142,8 @@ pub(super) struct Truth {
     pub(super) dns: Dns,
     /// The writes that have been accepted, except those of sessions.
     pub(super) writes: Vec<Write>,
-    /// The writes whose last replica was destroyed without a handover.
-    pub(super) forfeited: BTreeSet<Write>,
+    /// The writes whose last copy a crash has destroyed.
+    pub(super) forfeited: BTreeMap<Write, Excuse>,
     /// The key of each session, and when it expires.
     pub(super) sessions: Vec<(String, Duration)>,
     /// The nodes that the operator has removed somewhere.
@@ -162,7 +165,7 @@ impl Truth {
             partition: Vec::new(),
             dns: Dns::Current,
             writes: Vec::new(),
-            forfeited: BTreeSet::new(),
+            forfeited: BTreeMap::new(),
             sessions: Vec::new(),
             removed: BTreeSet::new(),
             is_merged_by_operator: false,
@@ -230,7 +233,7 @@ impl Truth {
             let is_last_copy = |write: &Write| !self.nodes().any(|other| self.keeps(other, *write));
             let lost: Vec<Write> =
                 self.host(node).writes.iter().copied().filter(is_last_copy).collect();
-            self.forfeited.extend(lost);
+            self.forfeited.extend(lost.into_iter().map(|write| (write, Excuse::LostDisk)));
         }
     }
 

@@ -5,6 +5,7 @@ use super::plan::{Action, MAX_NODES, Settings, Source};
 use super::purge_actions::forced;
 use crate::check::Invariant::{N3, N6};
 use crate::check::Violation;
+use crate::lifecycle::Excuse;
 use crate::lifecycle::hosts::{Image, build_image};
 use crate::lifecycle::run::{Backup, Run, Step};
 use crate::lifecycle::scenario::Stop;
@@ -13,6 +14,8 @@ use crate::lifecycle::writes::{SESSION_TTL, Write};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+/// The time in which a write reaches the disk of its node, and is acknowledged.
+const SAVE_TIME: Duration = Duration::from_millis(100);
 /// The timeout of `bruit wait`.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// More than [`RETENTION`](super::RETENTION), `services_stale_for`, and a session's TTL with the
@@ -122,6 +125,9 @@ impl<'a> Fleet<'a> {
             }
             Action::Purge { node, age_ms, force } => {
                 _ = self.run.begin_purge(node, forced().older_than(millis(age_ms)).force(force));
+            }
+            Action::SkipPurge(node) => {
+                self.run.excuse(Some(Excuse::Unmergeable), N3, node, || "is not purged".into())?;
             }
             Action::AwaitPurge(node) => self.await_purge(node)?,
             Action::AwaitFollower { nodes, timeout_ms, delay_ms } => {
@@ -287,6 +293,14 @@ impl<'a> Fleet<'a> {
         }
         // It keeps only the writes that have reached its disk.
         *self.run.truth.host_mut(node) = self.run.back_up(node).host;
+        let now = self.run.now();
+        let Run { truth, clients, .. } = &mut *self.run;
+        for &(write, at) in &clients[node as usize].accepted {
+            let is_interrupted = stop != Stop::Leave && now < at + SAVE_TIME;
+            if is_interrupted && !truth.nodes().any(|other| truth.keeps(other, write)) {
+                truth.forfeited.insert(write, Excuse::UnacknowledgedWrite);
+            }
+        }
         self.absent.push(node);
         Ok(())
     }

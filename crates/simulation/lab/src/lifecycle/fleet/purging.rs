@@ -6,7 +6,6 @@ use super::plan::{Action, Merge};
 use crate::check::Violation;
 use crate::lifecycle::run::{Run, Step};
 use crate::lifecycle::scenario::Stop;
-use crate::lifecycle::writes::Write;
 
 const EPISODES: u32 = 2;
 /// The number of keys that clients put and remove in turn: three of each kind.
@@ -129,6 +128,11 @@ impl Fleet<'_> {
     /// Purges on one node of each group that is in contact.
     fn purge_each_side(&mut self) -> Step {
         let mut nodes = self.purgers();
+        for node in self.run.truth.nodes() {
+            if self.run.truth.is_in_service(node) && !nodes.contains(&node) {
+                self.act(Action::SkipPurge(node))?;
+            }
+        }
         while let Some(node) = nodes.pop() {
             nodes.retain(|other| self.run.truth.contact_since(node, *other).is_none());
             if self.one_in(5) {
@@ -167,9 +171,7 @@ impl Fleet<'_> {
     /// Crashes and restarts a node that changes its generation within the timeout.
     fn crash_follower(&mut self, timeout_ms: u32) -> Step {
         let Some(node) = self.await_follower(timeout_ms)? else { return Ok(()) };
-        if self.is_alone_with_unsaved_write(node) {
-            return Ok(());
-        }
+
         if self.run.hosts.kv(node).is_following() {
             self.act(Action::Note(format!("n{node} crashes during a purge")))?;
         }
@@ -177,24 +179,6 @@ impl Fleet<'_> {
         self.shut_down(node, stop)?;
         self.act(Action::Restart { node, address: self.run.hosts.address(node) })?;
         self.await_ready(&[node]).map(drop)
-    }
-
-    /// Returns whether a crash would destroy the only copy of a write before its acknowledgement.
-    fn is_alone_with_unsaved_write(&mut self, node: u32) -> bool {
-        let stored = self.run.hosts.stored_replica(node);
-        let Run { hosts, truth, .. } = &*self.run;
-        truth.writes.iter().any(|&write| {
-            let has_write = |node| hosts.is_applied(write, hosts.kv(node).table());
-            let is_only_here = match write {
-                // It has just been sent, and may be on its way.
-                Write::Numbered(_) if truth.writes.last() == Some(&write) => {
-                    truth.contacts(node).next().is_none()
-                }
-                Write::Record { .. } => !truth.running().any(|it| it != node && has_write(it)),
-                _ => false,
-            };
-            is_only_here && has_write(node) && !hosts.is_applied(write, stored.table())
-        })
     }
 
     /// Starts a machine with a value in another database, and merges the two. At least one of them
