@@ -57,6 +57,8 @@ pub enum Excuse {
     ExpiredCatalog,
     /// The operator does not purge a copy with another database id, which might never rejoin.
     Unmergeable,
+    /// A purge waits for failed replicas, which a sole survivor detects one at a time.
+    SoleSurvivor,
 }
 
 impl Excuse {
@@ -81,6 +83,7 @@ impl Excuse {
             Excuse::MissingMember => "missing-member",
             Excuse::ExpiredCatalog => "expired-catalog",
             Excuse::Unmergeable => "unmergeable",
+            Excuse::SoleSurvivor => "sole-survivor",
         }
     }
 }

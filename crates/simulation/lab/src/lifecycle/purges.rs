@@ -12,12 +12,14 @@ use crate::check::Invariant::{N1, N2, N3};
 use bruit_kv::{
     Generation, PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version,
 };
+use bruit_proto::Peers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time in which a purge must end: ten seconds of checks, and the detection of failed followers
-/// at a node that is cut off.
+/// The time in which a purge must end: ten seconds of checks, and the detection of failures.
 const PURGE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The interval at which a node that reaches no other checks one of its members.
+const SOLE_PROBE_INTERVAL: Duration = Duration::from_secs(8);
 
 /// A value that a purger had.
 struct Kept {
@@ -43,6 +45,8 @@ impl Commit {
 /// A purge that has not ended.
 struct Request {
     at: Duration,
+    /// When the purger was last alone, and still listed a replica that it waited for as live.
+    alone_at: Duration,
     /// The lost members for which it must be refused.
     lost: Vec<u32>,
 }
@@ -123,7 +127,7 @@ impl Run {
         outcome?;
         let members = self.truth.host(node).members.keys().copied();
         let lost = members.filter(|member| !options.force && self.is_lost(node, *member)).collect();
-        self.purges.requests.insert(node, Request { at: self.now(), lost });
+        self.purges.requests.insert(node, Request { at: self.now(), alone_at: self.now(), lost });
         Ok(())
     }
 
@@ -191,9 +195,19 @@ impl Run {
             let message = format!("purges without force, although n{member} is lost");
             return Err(self.violation(N1, node, message));
         }
+        let swim = self.hosts.stack(node).swim();
+        if self.truth.contacts(node).next().is_none()
+            && status.waiting_for.iter().any(|peer| swim.contains(*peer))
+        {
+            request.alone_at = self.now();
+        }
+        let detected_at =
+            request.alone_at.min(request.at + SOLE_PROBE_INTERVAL * status.replicas as u32);
         if status.is_finished() {
             self.log(|| format!("the purge on n{node} ends: {:?}", status.stage));
-        } else if self.now() > request.at + PURGE_TIMEOUT {
+        } else if self.now() > request.at + PURGE_TIMEOUT
+            && !self.allows(Excuse::SoleSurvivor, self.now() <= detected_at + PURGE_TIMEOUT)
+        {
             return Err(self.violation(N3, node, format!("does not end its purge: {status:?}")));
         } else {
             self.purges.requests.insert(node, request);
