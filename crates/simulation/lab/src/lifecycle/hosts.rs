@@ -146,6 +146,7 @@ fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) ->
     }
     full_with(start, &core, &name(settings.node), encryption, |full| {
         let full = full
+            .with_event_marks()
             .with_lifecycle(settings.lifecycle, Box::new(drop))
             .with_state(Arc::new(state), &restored);
         with_gauge(full, ("load1", 1.0), Box::new(drop))
