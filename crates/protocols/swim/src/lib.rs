@@ -528,7 +528,10 @@ impl Protocol for Swim {
         self.schedule_suspicion_timer(cx);
         self.forget_overdue_pings();
         self.restart_probing(cx);
-        if self.is_input_stale(cx.now) && self.detects_mass_failures() {
+        if self.is_input_stale(cx.now)
+            && self.detects_mass_failures()
+            && !bruit_proto::mutant("long pause starts no survey")
+        {
             self.start_survey(cx);
         }
         self.shift_user_pings(cx, lost);

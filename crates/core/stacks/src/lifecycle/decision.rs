@@ -94,7 +94,9 @@ impl Evidence {
         let may_lack_members = is_list_outdated
             || self.listening.has(Reason::HiddenMembers)
             || self.listening.has(Reason::MemberList);
-        let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
+        let has_everyone = has_lost_none
+            && self.wait_for_seeds().is_none()
+            && (!may_lack_members || mutant("returning nodes trust their stored lists"));
         match self.confirmation {
             Some(ClusterStatus::Member)
                 if has_lost_none || !self.listening.has(Reason::HiddenMembers) =>
@@ -123,7 +125,9 @@ impl Evidence {
         // No witness can exist for the failure of the only peer, and a crash is the likelier cause.
         let has_lost_only_peer = self.peers == 0 && absence.lost.len() == 1;
         let has_witness = self.confirmation.is_some();
-        let is_confirmed = if self.listening.has(Reason::Callers) {
+        let is_confirmed = if self.listening.has(Reason::Callers)
+            && !mutant("cut-off node resumes with its first lost member")
+        {
             // A lost member has just returned. The others may follow, and so may members that have
             // joined meanwhile.
             absence.lost.is_empty() && has_witness

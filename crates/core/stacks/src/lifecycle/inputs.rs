@@ -62,7 +62,11 @@ impl Lifecycle {
                 self.probes.ask_now();
             }
             // The network or DNS may have been down until now, for the rest of its cluster too.
-            Link::Stranded(..) if is_first => self.listening.restart_as_returning(now),
+            Link::Stranded(..)
+                if is_first && !mutant("stranded node resumes with its first peer") =>
+            {
+                self.listening.restart_as_returning(now)
+            }
             Link::Returning(..) | Link::Stranded(..) if self.link.has_lost(peer) => {
                 self.listening.restart(now)
             }

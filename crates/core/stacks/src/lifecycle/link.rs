@@ -185,8 +185,9 @@ impl Link {
                 Input::Confirmed(company),
             ) if !company.has_met_peer => Founder { is_joining: company.is_joining, is_overridden },
             (link, Input::Confirmed(company)) => {
-                let concerns_former_peers =
-                    company.is_alone || !link.has_found_cluster() || link.is_isolation_outdated();
+                let concerns_former_peers = company.is_alone
+                    || (!link.has_found_cluster() && !mutant("outdated probes cut a joiner off"))
+                    || link.is_isolation_outdated();
                 Member { is_isolation_outdated: company.is_isolated && concerns_former_peers }
             }
             (Founder { is_joining: true, .. }, Input::Up(_)) => Link::default(),

@@ -10,7 +10,7 @@ use super::listening::Reason;
 use super::message::{Answer, ClusterStatus, Probe};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_kit::Backoff;
-use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time};
+use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time, mutant};
 use bruit_swim::{Swim, call_index};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,7 +143,10 @@ impl Lifecycle {
                 continue;
             }
             let is_first = self.link.search().is_some_and(|search| search.witness.is_none());
-            if is_first && swim.missing_members().next().is_some() {
+            if is_first
+                && swim.missing_members().next().is_some()
+                && !mutant("late joiner calls no missing member")
+            {
                 self.listening.await_hidden_members_if_late(cx.now);
             }
             self.on_witness(witness, swim);
@@ -228,7 +231,8 @@ impl Lifecycle {
         let misses_seeds = self.seeds.to_call(swim).next().is_some();
         let doubts_seeds = swim.is_unanswered()
             && self.link.knows_cluster()
-            && self.seeds.listed().next().is_some();
+            && self.seeds.listed().next().is_some()
+            && !mutant("survivor calls no listed seed");
         let calls = misses_seeds || doubts_seeds;
         if calls && cx.now >= self.probes.next_call {
             self.probes.next_call = cx.now + CALL_INTERVAL;

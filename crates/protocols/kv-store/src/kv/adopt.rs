@@ -55,7 +55,10 @@ impl Kv {
             } else {
                 // After a restart, endpoint state can reuse the version of a tombstone.
                 let differs = |local: &LastWrite| {
-                    local.stamp != version || (local.value.is_none() && value.is_some())
+                    local.stamp != version
+                        || (local.value.is_none()
+                            && value.is_some()
+                            && !bruit_proto::mutant("shared write ties with a tombstone"))
                 };
                 newer.extend(table.last_write(key).filter(differs));
             }

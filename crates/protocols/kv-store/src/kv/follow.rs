@@ -20,7 +20,7 @@ use crate::origin::Origin;
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
 use bruit_kit::Span;
-use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time};
+use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time, mutant};
 use std::collections::BTreeSet;
 
 /// The pause between the steps of a scan, in which the node serves its clients.
@@ -141,7 +141,9 @@ impl Kv {
         spared: &BTreeSet<KeyHash>,
     ) {
         self.table_mut().begin_transition(generation, false);
-        self.table_mut().spare(spared);
+        if !mutant("published shared key is purged") {
+            self.table_mut().spare(spared);
+        }
         self.end_transfers(cx);
         self.enter_when_stored(Phase::Commit { has_copied: false });
     }

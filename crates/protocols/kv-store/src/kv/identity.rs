@@ -94,7 +94,9 @@ impl Kv {
 
     pub(super) fn advance_admission(&mut self) {
         // The peers of a database that this node has yet to follow no longer count as conflicting.
-        if !self.is_admission_open() || self.is_changing_database() {
+        if !self.is_admission_open()
+            || (self.is_changing_database() && !mutant("stray node is ready during its merge"))
+        {
             return;
         }
         let outlook = self.replicas.outlook();
@@ -129,7 +131,8 @@ impl Kv {
     /// Returns `true` if the local database has been compared with those of all live members. A
     /// purged one cannot be until a member has reported its generation.
     fn knows_all_databases(&self) -> bool {
-        self.replicas.knows_all_members() && self.outdated_peers().next().is_none()
+        self.replicas.knows_all_members()
+            && (self.outdated_peers().next().is_none() || mutant("purged stray is admitted early"))
     }
 
     /// Returns what keeps a readable database from counting as that of the cluster.

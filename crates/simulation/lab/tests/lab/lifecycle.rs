@@ -250,17 +250,6 @@ fn hundreds_of_fleets_pass() {
     assert_fleets_pass(41, 200);
 }
 
-/// Each of these seeds once exposed a bug.
-#[test]
-fn regression_fleets_pass() {
-    for seed in [
-        10028, 10144, 10819, 10942, 11117, 11468, 20145, 20445, 20733, 21774, 24382, 42878, 43973,
-        59818, 60452, 70425, 800024, 800029, 810503, 811350, 900703,
-    ] {
-        assert_fleets_pass(seed, 1);
-    }
-}
-
 #[test]
 fn a_fleet_is_replayed_exactly() {
     assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..fleet::replay(1) }, fleet::verify(1));

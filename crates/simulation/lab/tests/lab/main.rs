@@ -14,6 +14,7 @@ mod crossover;
 mod encryption;
 mod epidemics;
 mod experiment;
+mod fleets;
 mod group;
 mod horizon;
 mod lifecycle;
