@@ -381,8 +381,14 @@ impl Kv {
             return;
         }
         match role {
-            Role::Replica { readable, .. } => {
+            Role::Replica { readable, has_data } => {
                 self.discovery.provisional = false;
+                // A handshake was lost or overtaken, so updates between the two may have been
+                // skipped or ignored. The peer makes no transfer that would bring them.
+                let was_mistaken = old == Some(Role::New) && readable;
+                if was_mistaken && (has_data || self.has_data()) {
+                    self.dissemination.compare_soon(peer);
+                }
                 if readable && !was_readable {
                     // Few nodes contact an optional peer when it appears, but its neighbours always
                     // do.

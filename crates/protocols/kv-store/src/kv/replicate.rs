@@ -43,6 +43,11 @@ impl Dissemination {
         self.outbox = Outbox::default();
     }
 
+    /// Requests anti-entropy with a replica that updates may have bypassed.
+    pub(super) fn compare_soon(&mut self, peer: PeerId) {
+        self.early_sync.skipped.insert(peer);
+    }
+
     pub(super) fn next_send(&self) -> Option<Time> {
         self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
     }
@@ -53,7 +58,7 @@ impl Dissemination {
 struct EarlySync {
     /// Whether any replica may lack a large entry.
     with_any: bool,
-    /// The replicas that a large entry could not be pushed to.
+    /// The replicas that an update could not be exchanged with.
     skipped: BTreeSet<PeerId>,
     not_before: Time,
 }

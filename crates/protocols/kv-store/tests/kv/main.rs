@@ -7,6 +7,7 @@ mod clocks;
 mod common;
 mod conformance;
 mod handover;
+mod handshakes;
 mod merge;
 mod purge;
 mod sync;
