@@ -87,10 +87,16 @@ impl Evidence {
 
     fn wait_after_restart(&self, absence: &Absence) -> Option<Wait> {
         let has_lost_none = absence.lost.is_empty();
-        // A cloned or restored disk does not list every member that runs.
-        let may_lack_members =
-            self.listening.has(Reason::HiddenMembers) || self.listening.has(Reason::MemberList);
-        let has_everyone = has_lost_none && self.wait_for_seeds().is_none() && !may_lack_members;
+        // A cloned or restored disk does not list every member that runs. A peer that it
+        // does not list proves that, so the node then listens for the full time.
+        let is_list_outdated =
+            !absence.newcomers.is_empty() && !mutant("clones confirm each other at once");
+        let may_lack_members = is_list_outdated
+            || self.listening.has(Reason::HiddenMembers)
+            || self.listening.has(Reason::MemberList);
+        let has_everyone = has_lost_none
+            && self.wait_for_seeds().is_none()
+            && (!may_lack_members || mutant("returning nodes trust their stored lists"));
         match self.confirmation {
             Some(ClusterStatus::Member)
                 if has_lost_none || !self.listening.has(Reason::HiddenMembers) =>
@@ -119,7 +125,9 @@ impl Evidence {
         // No witness can exist for the failure of the only peer, and a crash is the likelier cause.
         let has_lost_only_peer = self.peers == 0 && absence.lost.len() == 1;
         let has_witness = self.confirmation.is_some();
-        let is_confirmed = if self.listening.has(Reason::Callers) {
+        let is_confirmed = if self.listening.has(Reason::Callers)
+            && !mutant("cut-off node resumes with its first lost member")
+        {
             // A lost member has just returned. The others may follow, and so may members that have
             // joined meanwhile.
             absence.lost.is_empty() && has_witness
@@ -199,6 +207,8 @@ mod tests {
         let new = Link::default();
         let crashed = Link::returning([PeerId(1)].into());
         let stopped_last = Link::returning([].into());
+        let met_stranger = after(stopped_last.clone(), Input::Up(PeerId(2)));
+        let met_all = after(crashed.clone(), Input::Up(PeerId(1)));
         let gave_up = after(stopped_last.clone(), Input::GaveUp);
         let stranded = after(stopped_last.clone(), Input::Waits(Wait::Members));
         let member = Link::Member { is_isolation_outdated: false };
@@ -221,6 +231,10 @@ mod tests {
             (&crashed, "member-agrees listens still-calling", Some(Wait::Listening)),
             (&crashed, "witness-agrees listens", Some(Wait::Listening)),
             (&crashed, "witness-agrees silent-seeds expects-3", None),
+            (&met_all, "witness-agrees listens", None),
+            (&met_stranger, "witness-agrees listens", Some(Wait::Listening)),
+            (&met_stranger, "witness-agrees", None),
+            (&met_stranger, "member-agrees listens", None),
             (&stopped_last, "witness-agrees listens", None),
             (&stopped_last, "witness-agrees called member-answered", Some(Wait::Confirmation)),
             (&stopped_last, "witness-agrees listens still-calling", Some(Wait::Listening)),

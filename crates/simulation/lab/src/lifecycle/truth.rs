@@ -4,6 +4,7 @@
 //! Nodes and addresses are numbered separately, because a fleet gives the address of one node to
 //! another.
 
+use super::excuses::Excuse;
 use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +92,8 @@ pub(super) struct Process {
     pub(super) ready_since: Option<Duration>,
     /// Whether it has served a database that was created after the established one.
     pub(super) has_second_database: bool,
+    /// Whether it has been in contact with an outdated replica while it fetched its data.
+    pub(super) has_old_donor: bool,
     /// Whether the operator has told it to proceed without its cluster.
     pub(super) is_overridden: bool,
     /// Whether the operator has run `force-leave` on it, which also ends its wait for silent seeds.
@@ -111,6 +114,9 @@ pub(super) struct Host {
     /// The nodes that it has shared a cluster with, except those whose leave or removal could reach
     /// it, and the address that each had then.
     pub(super) members: BTreeMap<u32, u32>,
+    /// The missing members of peers that have left. It has received them in their lists, even if it
+    /// has never met them.
+    pub(super) inherited: BTreeSet<u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Those that were on its disk when a purge began.
@@ -136,8 +142,8 @@ pub(super) struct Truth {
     pub(super) dns: Dns,
     /// The writes that have been accepted, except those of sessions.
     pub(super) writes: Vec<Write>,
-    /// The writes whose last replica was destroyed without a handover.
-    pub(super) forfeited: BTreeSet<Write>,
+    /// The writes whose last copy a crash has destroyed.
+    pub(super) forfeited: BTreeMap<Write, Excuse>,
     /// The key of each session, and when it expires.
     pub(super) sessions: Vec<(String, Duration)>,
     /// The nodes that the operator has removed somewhere.
@@ -159,7 +165,7 @@ impl Truth {
             partition: Vec::new(),
             dns: Dns::Current,
             writes: Vec::new(),
-            forfeited: BTreeSet::new(),
+            forfeited: BTreeMap::new(),
             sessions: Vec::new(),
             removed: BTreeSet::new(),
             is_merged_by_operator: false,
@@ -227,7 +233,7 @@ impl Truth {
             let is_last_copy = |write: &Write| !self.nodes().any(|other| self.keeps(other, *write));
             let lost: Vec<Write> =
                 self.host(node).writes.iter().copied().filter(is_last_copy).collect();
-            self.forfeited.extend(lost);
+            self.forfeited.extend(lost.into_iter().map(|write| (write, Excuse::LostDisk)));
         }
     }
 
@@ -375,8 +381,21 @@ impl Truth {
 
     /// Records that `member` has left or was removed, as `source` announces to its contacts.
     pub(super) fn remove_member(&mut self, source: u32, member: u32) {
-        for node in self.side(source).collect::<Vec<_>>() {
-            self.host_mut(node).members.remove(&member);
+        let side: Vec<u32> = self.side(source).collect();
+        let Host { members, inherited, .. } = self.host(source);
+        let missing: Vec<u32> = members
+            .keys()
+            .chain(inherited)
+            .copied()
+            .filter(|other| !side.contains(other))
+            .collect();
+        for node in side {
+            let host = self.host_mut(node);
+            if source == member {
+                host.inherited.extend(&missing);
+            }
+            host.inherited.remove(&member);
+            host.members.remove(&member);
         }
     }
 }
