@@ -68,17 +68,6 @@ fn partial_membership_and_ring_campaigns_pass() {
     bruit(&["lab", "check", "--seeds", "12", "--ring"]);
 }
 
-/// Each of these seeds once exposed a bug.
-#[test]
-#[ignore = "a long campaign"]
-fn regression_seeds_pass() {
-    let seeds = "1293 10316 10947 12151 12184 12437 12908 14200 14285 12105753 13010432 13117679 \
-                 13216190 13219705 363173077 363173635 363175141 363175170 4144530319";
-    for seed in seeds.split(' ') {
-        bruit(&["lab", "check", "--seeds", "1", "--seed", seed]);
-    }
-}
-
 /// Asserts that all invariants hold under `script`, for encrypted nodes with a key-value store that
 /// join through node 1.
 fn replay(name: &str, nodes: u32, calm_ms: u32, script: &[Value]) {

@@ -16,15 +16,6 @@ fn cases_are_deterministic() {
     }
 }
 
-/// Each of these seeds once exposed a bug.
-#[test]
-fn regression_cases_pass() {
-    for seed in [535, 802068, 954898] {
-        let violation = verify(&swarm::generate(seed)).violation;
-        assert_eq!(violation, None, "bruit lab check --seed {seed} --seeds 1");
-    }
-}
-
 /// Returns a case of twelve nodes in which the last, which is not a seed, takes `service_us` per
 /// event for a minute.
 fn with_a_slow_processor(service_us: u64) -> Case {

@@ -25,6 +25,7 @@ mod overload;
 mod paper;
 mod plot;
 mod recording;
+mod regressions;
 mod root_crash;
 mod rounds;
 mod shrink;

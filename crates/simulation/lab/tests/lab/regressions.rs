@@ -1,0 +1,42 @@
+//! The stored cases in `cases/`. Unlike a seed, a file keeps its faults when the generator changes.
+
+use bruit_lab::case::Case;
+use bruit_lab::check::verify;
+use std::path::{Path, PathBuf};
+
+#[allow(clippy::disallowed_methods, reason = "the cases are files")]
+fn stored(folder: &str) -> Vec<(PathBuf, Case)> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("cases").join(folder);
+    let read = |path: PathBuf| {
+        let case = Case::parse(&std::fs::read_to_string(&path).unwrap()).unwrap();
+        (path, case)
+    };
+    folder.read_dir().unwrap().map(|entry| read(entry.unwrap().path())).collect()
+}
+
+fn assert_passes(path: &Path, case: &Case) {
+    assert_eq!(verify(case).violation, None, "bruit lab replay {}", path.display());
+}
+
+/// Asserts that a case violates the invariant with which the name of its file begins.
+fn assert_fails(path: &Path, case: &Case) {
+    let expected = path.file_name().unwrap().to_str().unwrap().split('-').next();
+    let violated = verify(case).violation.map(|violation| format!("{:?}", violation.invariant));
+    assert_eq!(violated, expected.map(str::to_uppercase), "bruit lab replay {}", path.display());
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn cases_that_once_failed_pass() {
+    for (path, case) in stored("regressions") {
+        assert_passes(&path, &case);
+    }
+}
+
+/// Move a case to `regressions` when its cause is fixed.
+#[test]
+fn known_failures_still_fail() {
+    for (path, case) in stored("known-failures") {
+        assert_fails(&path, &case);
+    }
+}
