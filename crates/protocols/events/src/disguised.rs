@@ -2,7 +2,7 @@
 //! that earlier releases ignore them.
 
 use crate::id::{EventId, Stamp};
-use crate::ledger::{Run, time_of};
+use crate::ledger::{Moment, Run};
 use crate::message::{Answer, Message};
 use crate::store::millis;
 use crate::wire::MAX_LIST;
@@ -75,6 +75,8 @@ impl<'a> RecentList<'a> {
 /// run       origin 2 words | first ltime 2 | first serial 1 | last ltime 2 | last serial 1
 ///           | age of first 1, in ms
 /// ```
+///
+/// If there is room, the last event of each run follows as a run of its own, to give its age.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WantList<'a> {
     /// The fingerprints of the events that the sender lacks. They are in ascending order, so they
@@ -91,8 +93,10 @@ impl<'a> WantList<'a> {
         let room = MAX_LIST.saturating_sub(list.len() + EVENT_LEDGER_MARKER.len()) / RUN_WORDS;
         if room > 0 && !self.runs.is_empty() {
             list.extend(EVENT_LEDGER_MARKER);
-            for run in self.runs.iter().take(room) {
-                encode_run(run, now, &mut list);
+            let ends = self.runs.iter().filter(|run| run.ended > run.began);
+            let ends = ends.map(|run| Run::single(run.last, run.ended));
+            for run in self.runs.iter().copied().chain(ends).take(room) {
+                encode_run(&run, now, &mut list);
             }
         }
         list
@@ -104,11 +108,14 @@ impl<'a> WantList<'a> {
         let Some(start) = list.windows(marker.len()).position(|words| words == marker) else {
             return WantList { fingerprints: list, runs: Vec::new() };
         };
-        let runs = list[start + marker.len()..]
-            .chunks_exact(RUN_WORDS)
-            .map(|words| decode_run(words, now))
-            .filter(Run::is_valid)
-            .collect();
+        let encoded = list[start + marker.len()..].chunks_exact(RUN_WORDS);
+        let mut runs: Vec<Run> = Vec::new();
+        for run in encoded.map(|words| decode_run(words, now)).filter(Run::is_valid) {
+            match runs.iter_mut().find(|whole| whole.last == run.last) {
+                Some(whole) => whole.ended = run.ended,
+                None => runs.push(run),
+            }
+        }
         WantList { fingerprints: &list[..start], runs }
     }
 }
@@ -120,7 +127,7 @@ fn encode_run(run: &Run, now: Time, out: &mut Vec<u32>) {
         out.extend(words(stamp.ltime));
         out.push(stamp.id.serial);
     }
-    out.push(run.began.map_or(EVENT_LEDGER_UNKNOWN_AGE, |began| millis(now.since(began))));
+    out.push(run.began.map_or(EVENT_LEDGER_UNKNOWN_AGE, |began| millis(began.age(now))));
 }
 
 fn decode_run(words: &[u32], now: Time) -> Run {
@@ -130,9 +137,9 @@ fn decode_run(words: &[u32], now: Time) -> Run {
         |at: usize| Stamp { ltime: number(at), id: EventId { origin, serial: words[at + 2] } };
     let began = match words[8] {
         EVENT_LEDGER_UNKNOWN_AGE => None,
-        age => time_of(Duration::from_millis(age.into()), now),
+        age => Some(Moment::ago(Duration::from_millis(age.into()), now)),
     };
-    Run { first: stamp(2), last: stamp(5), began }
+    Run { first: stamp(2), last: stamp(5), began, ended: began }
 }
 
 #[cfg(test)]
@@ -143,6 +150,20 @@ mod tests {
 
     fn stamp(ltime: u64, origin: u64, serial: u32) -> Stamp {
         Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
+    }
+
+    fn millis_ago(age: u64) -> Moment {
+        Moment::ago(Duration::from_millis(age), Time(9_000))
+    }
+
+    #[test]
+    fn age_of_the_last_event_follows_as_a_run() {
+        let end = Run::single(stamp(30, 3, 9), Some(millis_ago(7)));
+        let run = Run { first: stamp(20, 3, 8), began: Some(millis_ago(500)), ..end };
+        let list = WantList { fingerprints: &[], runs: vec![run] };
+        let words = list.encode(Time(9_000));
+        assert_eq!(words[2..], [0, 3, 0, 20, 8, 0, 30, 9, 500, 0, 3, 0, 30, 9, 0, 30, 9, 7]);
+        assert_eq!(WantList::decode(&words, Time(9_000)), list);
     }
 
     #[test]
@@ -169,8 +190,13 @@ mod tests {
     #[test]
     fn ledger_follows_the_wanted_fingerprints() {
         let now = Time(9_000);
-        for (began, age) in [(Some(Time(2_000)), 7), (None, 0xffff_ffff)] {
-            let run = Run { first: stamp(20, 3, 8), last: stamp((1 << 32) + 30, 3, 9), began };
+        for (began, age) in [(Some(millis_ago(7)), 7), (None, 0xffff_ffff)] {
+            let run = Run {
+                first: stamp(20, 3, 8),
+                last: stamp((1 << 32) + 30, 3, 9),
+                began,
+                ended: began,
+            };
             let list = WantList { fingerprints: &[5], runs: vec![run] };
             let words = [5, 0xffff_ffff, 0, 0, 3, 0, 20, 8, 1, 30, 9, age];
             assert_eq!(list.encode(now), words);
@@ -183,8 +209,10 @@ mod tests {
     fn trailer_round_trips_within_the_list_limit() {
         let mut ledger = Ledger::default();
         for origin in 1..=1_000 {
-            ledger
-                .insert(stamp(origin, origin, 7), origin.is_multiple_of(2).then_some(Time(2_000)));
+            ledger.insert(
+                stamp(origin, origin, 7),
+                origin.is_multiple_of(2).then_some(millis_ago(7)),
+            );
             ledger.insert(stamp(origin + (1 << 33), origin, 9), None);
         }
         for (wanted, runs) in [

@@ -421,7 +421,7 @@ impl<S: Spread> Protocol for Events<S> {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.member_since = cx.now;
+        self.begin_membership(cx);
         self.had_peers = !cx.peers.is_empty();
     }
 
@@ -451,7 +451,8 @@ impl<S: Spread> Protocol for Events<S> {
             self.progress.stalls.close(peer);
         }
         if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
-            self.member_since = cx.now;
+            self.begin_membership(cx);
+            self.record_first_peer(cx);
         }
     }
 

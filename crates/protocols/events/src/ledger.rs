@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Maximum number of runs: one for each process that has published an event, about 400 kB in total.
+/// Maximum number of runs: one for each process that has published an event, about 500 kB in total.
 const MAX_RUNS: usize = Config::MAX_WINDOW;
 
 /// Consecutive events of one process, from `first` to `last` inclusive.
@@ -19,14 +19,26 @@ const MAX_RUNS: usize = Config::MAX_WINDOW;
 pub(crate) struct Run {
     pub(crate) first: Stamp,
     pub(crate) last: Stamp,
-    /// When `first` was sent. `None` if that is unknown, or before this process started.
-    pub(crate) began: Option<Time>,
+    /// When `first` was sent, if known.
+    pub(crate) began: Option<Moment>,
+    /// When `last` was sent, or else the latest event of the run for which that is known.
+    pub(crate) ended: Option<Moment>,
 }
 
-/// Returns the time at which something of this age happened, unless that was before this process
-/// started.
-pub(crate) fn time_of(age: Duration, now: Time) -> Option<Time> {
-    (age <= now.since(Time::ZERO)).then(|| now - age)
+/// A time on the local clock, in microseconds. Unlike a [`Time`], it can precede the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(i64);
+
+impl Moment {
+    /// Returns the time at which something of this age happened.
+    pub(crate) fn ago(age: Duration, now: Time) -> Moment {
+        let age = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+        Moment((now.0 as i64).saturating_sub(age))
+    }
+
+    pub(crate) fn age(self, now: Time) -> Duration {
+        Duration::from_micros((now.0 as i64).saturating_sub(self.0).try_into().unwrap_or(0))
+    }
 }
 
 /// The events of one process that lie strictly between two known ones.
@@ -35,17 +47,27 @@ pub(crate) struct Gap {
     pub(crate) events: u64,
     /// The Lamport times that they can have.
     pub(crate) times: Range<u64>,
+    /// A time before which none of them was sent.
+    pub(crate) since: Option<Moment>,
 }
 
 impl Gap {
     /// Returns `None` if the two stamps are not successive events of one process.
     fn between(earlier: &Stamp, later: &Stamp) -> Option<Gap> {
         let serials = later.serials_since(earlier)?;
-        Some(Gap { events: u64::from(serials) - 1, times: earlier.ltime + 1..later.ltime })
+        Some(Gap {
+            events: u64::from(serials) - 1,
+            times: earlier.ltime + 1..later.ltime,
+            since: None,
+        })
     }
 }
 
 impl Run {
+    pub(crate) fn single(stamp: Stamp, sent: Option<Moment>) -> Run {
+        Run { first: stamp, last: stamp, began: sent, ended: sent }
+    }
+
     /// Returns whether one process can have sent both ends, in this order.
     pub(crate) fn is_valid(&self) -> bool {
         is_node(self.first.id.origin)
@@ -59,15 +81,17 @@ impl Run {
     }
 
     /// Extends the run to a stamp of the same process, and returns the events that this skips.
-    fn extend(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {
+    fn extend(&mut self, stamp: Stamp, sent: Option<Moment>) -> Option<Gap> {
         if let Some(gap) = Gap::between(&self.last, &stamp) {
+            let since = self.ended;
             self.last = stamp;
-            return Some(gap);
+            self.ended = sent.or(since);
+            return Some(Gap { since, ..gap });
         }
         let gap = Gap::between(&stamp, &self.first)?;
         self.first = stamp;
         self.began = sent;
-        Some(gap)
+        Some(Gap { since: sent, ..gap })
     }
 }
 
@@ -85,6 +109,12 @@ impl Ledger {
             .is_some_and(|runs| runs.iter().rev().any(|run| run.contains(stamp)))
     }
 
+    /// Returns whether the ledger has any event of the process that sent `stamp`.
+    pub(crate) fn has_process(&self, stamp: &Stamp) -> bool {
+        let mut runs = self.runs.get(&stamp.id.origin).into_iter().flatten().copied();
+        runs.any(|mut run| run.contains(stamp) || run.extend(*stamp, None).is_some())
+    }
+
     /// Returns the last event of the run that a later `stamp` would extend.
     pub(crate) fn end_of_run_before(&self, stamp: &Stamp) -> Option<Stamp> {
         let mut ends = self.runs.get(&stamp.id.origin)?.iter().rev().map(|run| run.last);
@@ -93,13 +123,13 @@ impl Ledger {
 
     /// Adds an event, and returns the other events that were added because they lie between it and
     /// its run. Returns `None` if the ledger already contains the event.
-    pub(crate) fn insert(&mut self, stamp: Stamp, sent: Option<Time>) -> Option<Gap> {
+    pub(crate) fn insert(&mut self, stamp: Stamp, sent: Option<Moment>) -> Option<Gap> {
         let runs = self.runs.entry(stamp.id.origin).or_default();
         if runs.iter().rev().any(|run| run.contains(&stamp)) {
             return None;
         }
         runs.iter_mut().rev().find_map(|run| run.extend(stamp, sent)).or_else(|| {
-            runs.push(Run { first: stamp, last: stamp, began: sent });
+            runs.push(Run::single(stamp, sent));
             self.len += 1;
             Some(Gap::default())
         })
@@ -140,10 +170,13 @@ mod tests {
     fn run_grows_at_both_ends_and_across_serial_wraparound() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.insert(stamp(20, 1, u32::MAX), None), Some(Gap::default()));
-        assert_eq!(ledger.insert(stamp(30, 1, 3), None), Some(Gap { events: 3, times: 21..30 }));
+        assert_eq!(
+            ledger.insert(stamp(30, 1, 3), None),
+            Some(Gap { events: 3, times: 21..30, since: None })
+        );
         assert_eq!(
             ledger.insert(stamp(10, 1, u32::MAX - 5), None),
-            Some(Gap { events: 4, times: 11..20 })
+            Some(Gap { events: 4, times: 11..20, since: None })
         );
         assert_eq!(ledger.insert(stamp(25, 1, 1), None), None);
         assert_eq!(

@@ -3,11 +3,11 @@
 //!
 //! Every repair session carries both ledgers. Lost events leave no difference between digests,
 //! though, so a node that has learned of a loss starts a session with each of its ring neighbours.
-//! A neighbour that lacks the same events does so in turn.
+//! A neighbour that lacks the same events does so in turn, even if they precede its join.
 
 use crate::events::Events;
 use crate::id::Stamp;
-use crate::ledger::{Run, time_of};
+use crate::ledger::{Moment, Run};
 use crate::message::Hello;
 use crate::spread::Spread;
 use bruit_proto::{CloseReason, Context, Duration, PeerId, StreamId, Time, mutant};
@@ -24,15 +24,13 @@ pub(crate) struct LossDetection {
     pub(crate) suspected: bool,
     /// The time at which a peer last reported an event that the local node lacks.
     reported_at: Option<Time>,
-    /// The value of [`Events::missed`] when exchanges were last scheduled.
-    shared_count: u64,
     /// Whether an exchange is due with the next and with the previous ring neighbour.
     exchange_due: [bool; 2],
     /// The stream of the exchange in progress, and the index of its neighbour in `exchange_due`.
     exchange: Option<(StreamId, usize)>,
     /// The neighbour that goes first, so that one that keeps failing does not block the other.
     first_side: usize,
-    /// The last peer that was given the restored clock and ledger.
+    /// The last peer that was given the clock and the ledger.
     clock_shared_with: Option<PeerId>,
 }
 
@@ -51,8 +49,7 @@ impl<S: Spread> Events<S> {
         for run in runs
             .filter(|run| run.last.ltime <= clock && !mutant("skipped Lamport times not counted"))
         {
-            let began = run.began.filter(|began| *began >= self.member_since);
-            if self.store.report(Run { began, ..run }) {
+            if self.store.report(run) {
                 self.loss_detection.suspected = true;
                 self.loss_detection.reported_at = Some(cx.now);
             }
@@ -68,10 +65,7 @@ impl<S: Spread> Events<S> {
         stamp: Stamp,
         age: Duration,
     ) {
-        self.on_runs(
-            cx,
-            [Run { first: stamp, last: stamp, began: time_of(age, cx.now) }].into_iter(),
-        );
+        self.on_runs(cx, [Run::single(stamp, Some(Moment::ago(age, cx.now)))].into_iter());
     }
 
     /// Lets a new member adopt the clock of a cluster that has restarted as a whole, instead of
@@ -100,9 +94,8 @@ impl<S: Spread> Events<S> {
             detection.exchange_due = [self.store.floor().is_some(); 2];
             self.store.count_gaps_as_lost();
         }
-        if std::mem::replace(&mut detection.shared_count, self.store.losses.count())
-            < detection.shared_count
-        {
+        self.store.losses.is_settled |= !detection.suspected && !self.store.is_empty();
+        if self.store.losses.take_news() {
             detection.exchange_due = [true; 2];
         }
         self.record_losses(cx);
@@ -111,14 +104,15 @@ impl<S: Spread> Events<S> {
 
     /// Starts the next exchange that is due, if a session may start.
     fn exchange_ledgers(&mut self, cx: &mut Context<'_, Self>) {
-        // No digest shows what an earlier process knew, so the next neighbour is always given it.
-        let has_restored_clock =
-            self.clock.now() > 0 && (self.store.is_empty() || self.was_member_before());
-        if !has_restored_clock && self.loss_detection.exchange_due == [false; 2] {
+        // No digest shows what an earlier process knew or what has left the window, so the next
+        // neighbour is always given it.
+        let has_history = self.store.floor().is_some()
+            || (self.clock.now() > 0 && (self.store.is_empty() || self.was_member_before()));
+        if !has_history && self.loss_detection.exchange_due == [false; 2] {
             return;
         }
         let neighbours = [cx.peers.next(self.me), cx.peers.previous(self.me)];
-        if has_restored_clock
+        if has_history
             && std::mem::replace(&mut self.loss_detection.clock_shared_with, neighbours[0])
                 != neighbours[0]
         {

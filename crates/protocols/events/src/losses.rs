@@ -10,11 +10,15 @@
 //!   counts concurrent events with the same time as one.
 //!
 //! An event for which there is evidence of both kinds is counted once.
+//!
+//! A sender that was cut off uses Lamport times that this node has long passed. So whether an event
+//! precedes the join is decided by its age where that is known, and whether an earlier process has
+//! counted it by what that process knew of its origin.
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
-use crate::ledger::{Gap, Ledger, Run};
-use bruit_proto::{Time, mutant};
+use crate::ledger::{Gap, Ledger, Moment, Run};
+use bruit_proto::{PeerId, mutant};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,21 +31,43 @@ const MAX_PENDING: usize = 2 * Config::MAX_WINDOW;
 
 /// The evidence that an event exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
+enum Evidence {
     /// This or an earlier process received it. Holds the time at which it was sent, if known.
-    Received(Option<Time>),
-    /// A peer reported that it exists. Holds the time at which its run began, if this process was a
-    /// member by then.
-    Reported(Option<Time>),
+    Received(Option<Moment>),
+    /// A peer reported that it exists. Holds the time at which it was sent, if known.
+    Reported(Option<Moment>),
+}
+
+/// What the earlier processes of this node have left.
+pub(crate) struct Resumed {
+    /// The Lamport time at which the node joined, if they had learned it.
+    pub(crate) joined: Option<u64>,
+    /// The Lamport time up to which they had examined the events that they knew of.
+    pub(crate) examined: u64,
+    pub(crate) received: Vec<Stamp>,
+    /// For each origin, the newest event that they knew of and that is not in `received`.
+    pub(crate) anchors: Vec<Stamp>,
+    /// Whether some origins may have lost their anchor.
+    pub(crate) lacks_anchors: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     count: u64,
     joined: bool,
-    /// Events up to this Lamport time are not counted: they precede the join, or an earlier process
-    /// has counted them.
+    pub(crate) node_joined_at: Moment,
+    pub(crate) process_joined_at: Moment,
+    /// Events up to this Lamport time precede the join, unless their age shows otherwise.
     baseline: u64,
+    /// Whether the ledger and the window have all that the peers knew at the join. Any other event
+    /// of a process that has sent since then counts, because it may follow the join too.
+    pub(crate) is_settled: bool,
+    /// For each origin, the Lamport time up to which earlier processes have counted.
+    counted_before: BTreeMap<PeerId, u64>,
+    /// Events up to this Lamport time may have been counted without leaving a record.
+    forgotten: u64,
+    /// Whether a missing event was found since [`take_news`](Losses::take_news) was last called.
+    has_news: bool,
     /// The Lamport time up to which events have been examined.
     examined: u64,
     /// The events that need no more counting: received, counted as lost, or below the baseline.
@@ -59,11 +85,22 @@ pub(crate) struct Losses {
 }
 
 impl Losses {
-    /// Continues after an earlier process, which had examined everything up to a Lamport time.
-    pub(crate) fn resume(&mut self, examined: u64, known: impl Iterator<Item = (Stamp, Evidence)>) {
-        self.join(examined);
-        self.pending = known.collect();
+    /// Continues after an earlier process.
+    pub(crate) fn resume(&mut self, resumed: Resumed) {
+        let Resumed { joined, examined, received, anchors, lacks_anchors } = resumed;
+        for anchor in anchors {
+            self.counted_before.insert(anchor.id.origin, anchor.ltime.min(examined));
+            self.pending.insert(anchor, Evidence::Reported(None));
+        }
+        self.pending.extend(received.iter().map(|stamp| (*stamp, Evidence::Received(None))));
         self.examine_pending(|stamp| stamp.ltime <= examined);
+        if let Some(clock) = joined {
+            self.join(clock);
+            self.is_settled = !received.is_empty();
+        }
+        self.examined = examined;
+        self.forgotten = if lacks_anchors { examined } else { self.forgotten };
+        self.has_news = false;
         self.restored = self.pending.len();
         self.reported.clear();
     }
@@ -109,38 +146,43 @@ impl Losses {
         Some(EventId { serial: last.serial.wrapping_add(1), ..last })
     }
 
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
+    }
+
     pub(crate) fn take_reported(&mut self) -> Vec<Stamp> {
         std::mem::take(&mut self.reported)
     }
 
     /// Records a peer's run, except for the ends that are in the window. Returns whether it reveals
     /// a new loss.
-    ///
-    /// A run that [began](Run::began) while this process was a member counts even below the
-    /// baseline: its sender's clock was behind, as before a join.
     pub(crate) fn report(&mut self, run: Run, is_in_window: impl Fn(&Stamp) -> bool) -> bool {
-        let evidence = Evidence::Reported(if self.joined { run.began } else { None });
-        let baseline = self.baseline_for(evidence);
-        if !self.joined || run.last.ltime <= baseline {
-            self.account(run.last, evidence);
-            return false;
-        }
-        // The start of a run that spans the baseline does not show how many of its events came
-        // after the baseline.
-        let ends = [run.first, run.last]
-            .into_iter()
-            .filter(|stamp| stamp.ltime > baseline && !is_in_window(stamp));
+        let origin = run.last.id.origin;
+        let is_exempt = run.last.ltime <= self.baseline_for(origin, run.ended);
+        let is_unknown = run.first.ltime > self.forgotten
+            && !is_in_window(&run.last)
+            && !self.ledger.has_process(&run.last);
+        let began = if self.is_settled && is_unknown && !is_exempt { run.ended } else { run.began };
         let known = self.pending.len();
-        let room = (self.restored + MAX_PENDING).saturating_sub(known);
-        for stamp in ends.filter(|stamp| !self.ledger.contains(stamp)).take(room) {
-            self.pending.entry(stamp).or_insert(evidence);
+        for (stamp, sent) in [(run.last, run.ended), (run.first, began)] {
+            if self.pending.contains_key(&stamp) || self.ledger.contains(&stamp) {
+                continue;
+            }
+            // The start of a run that spans the baseline does not show how many of its events came
+            // after the baseline.
+            let is_missing = stamp.ltime > self.baseline_for(origin, sent) && !is_in_window(&stamp);
+            if is_exempt {
+                self.account(stamp, Evidence::Reported(sent));
+            } else if is_missing && self.pending.len() < self.restored + MAX_PENDING {
+                self.pending.insert(stamp, Evidence::Reported(sent));
+            }
         }
         self.pending.len() > known
     }
 
     /// Counts the events that are missing before a received one, unless it was sent before this
     /// node joined. Examining an event again has no effect.
-    pub(crate) fn examine(&mut self, stamp: Stamp, sent: Option<Time>, sent_to_member: bool) {
+    pub(crate) fn examine(&mut self, stamp: Stamp, sent: Option<Moment>, sent_to_member: bool) {
         if !sent_to_member {
             self.ignore_up_to(stamp.ltime);
         }
@@ -157,29 +199,45 @@ impl Losses {
         }
     }
 
-    fn baseline_for(&self, evidence: Evidence) -> u64 {
-        if matches!(evidence, Evidence::Reported(Some(_))) { 0 } else { self.baseline }
+    /// Returns the Lamport time up to which the events of `origin` are not counted, if they were
+    /// sent at `sent` or later.
+    fn baseline_for(&self, origin: PeerId, sent: Option<Moment>) -> u64 {
+        let sent = if mutant("events of a lagging clock not counted") { None } else { sent };
+        let counted = self.counted_before.get(&origin).copied().unwrap_or(0).max(self.forgotten);
+        if sent >= Some(self.process_joined_at) {
+            0
+        } else if sent >= Some(self.node_joined_at) {
+            counted
+        } else if self.joined {
+            counted.max(self.baseline)
+        } else {
+            u64::MAX
+        }
     }
 
     /// Adds an event to the ledger and counts the losses that this reveals.
     fn account(&mut self, stamp: Stamp, evidence: Evidence) {
         let (Evidence::Received(sent) | Evidence::Reported(sent)) = evidence;
-        let Some(gap) = self.ledger.insert(stamp, sent) else { return };
+        let Some(mut gap) = self.ledger.insert(stamp, sent) else { return };
         let is_lost = matches!(evidence, Evidence::Reported(_));
-        if is_lost {
-            self.reported.push(stamp);
-        }
+        let count = self.count;
         if self.joined {
             self.count_skipped_times(stamp.ltime + u64::from(is_lost));
-            let baseline = self.baseline_for(evidence);
-            if is_lost {
-                self.count_gap(Gap { events: 1, times: stamp.ltime..stamp.ltime + 1 }, baseline);
-            }
-            self.count_gap(gap, baseline);
         }
+        if is_lost {
+            self.reported.push(stamp);
+            let times = stamp.ltime..stamp.ltime + 1;
+            self.count_gap(stamp.id.origin, Gap { events: 1, times, since: sent });
+        }
+        // The ages within a gap are unknown, so that of its end decides.
+        if is_lost || self.is_settled {
+            gap.since = gap.since.max(sent);
+        }
+        self.count_gap(stamp.id.origin, gap);
+        self.has_news |= is_lost || self.count > count;
         self.examined = self.examined.max(stamp.ltime);
         if let Some(forgotten) = self.ledger.shrink() {
-            self.ignore_up_to(forgotten);
+            self.forgotten = self.forgotten.max(forgotten);
         }
     }
 
@@ -192,15 +250,16 @@ impl Losses {
             // Serials that explain the dropped ranges must not be counted again.
             let excess = self.unattributed.len().saturating_sub(MAX_RANGES);
             if let Some(dropped) = self.unattributed.drain(..excess).next_back() {
-                self.baseline = self.baseline.max(dropped.end - 1);
+                self.forgotten = self.forgotten.max(dropped.end - 1);
             }
         }
     }
 
     /// Counts the lost events of one process, except for those that skipped Lamport times already
     /// stand for.
-    fn count_gap(&mut self, gap: Gap, baseline: u64) {
-        let times = gap.times.start.max(baseline + 1)..gap.times.end;
+    fn count_gap(&mut self, origin: PeerId, gap: Gap) {
+        let baseline = self.baseline_for(origin, gap.since);
+        let times = gap.times.start.max(baseline.saturating_add(1))..gap.times.end;
         let mut events = gap.events.min(times.end.saturating_sub(times.start));
         if events == 0 {
             return;
@@ -226,7 +285,7 @@ impl Losses {
 mod tests {
     use super::*;
     use crate::id::EventId;
-    use bruit_proto::{PeerId, Rng};
+    use bruit_proto::Rng;
 
     fn stamp((ltime, origin, serial): (u64, u64, u32)) -> Stamp {
         Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
@@ -282,7 +341,7 @@ mod tests {
                     let event = stamp((ltime, origin, serial));
                     match run {
                         Some(run) => run.last = event,
-                        None => runs.push(Run { first: event, last: event, began: None }),
+                        None => runs.push(Run::single(event, None)),
                     }
                     if rng.bits() % 4 < seed % 5 { lost += 1 } else { received.push(event) }
                 }
@@ -305,11 +364,11 @@ mod tests {
         let mut losses = Losses::default();
         losses.join(100);
         assert!(!losses.report(
-            Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)), began: None },
+            Run { first: stamp((1, 1, 1)), last: stamp((90, 1, 50)), began: None, ended: None },
             |_| false
         ));
         assert!(losses.report(
-            Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)), began: None },
+            Run { first: stamp((1, 1, 1)), last: stamp((103, 1, 53)), began: None, ended: None },
             |_| false
         ));
         losses.examine_pending(|_| true);

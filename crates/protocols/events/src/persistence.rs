@@ -8,7 +8,11 @@
 //! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8
 //!                                                       | losses counted up to ltime 8
 //!                                                       [| stamps 8]
+//! early marker     key: zeros 16 | join wall time 4, s  value: that of the join marker
 //! ```
+//!
+//! The early marker stands for the join marker until the node has the cluster's clock, which a bad
+//! link can delay for long. Only ages then show which events precede the join.
 //!
 //! The stamps of a full window are kept, and at least 4,096. If there are more than that, the
 //! marker records their number, so that a process with another window size knows how far back they
@@ -23,7 +27,8 @@
 use crate::config::Config;
 use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
-use crate::losses::Evidence;
+use crate::ledger::Moment;
+use crate::losses::Resumed;
 use crate::spread::Spread;
 use bruit_proto::{
     Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant,
@@ -135,9 +140,17 @@ impl Persistence {
         joined_at: Wall,
     ) {
         let marker = Stamp { ltime: ltime + 1, id: EventId { origin: PeerId::NONE, serial: 0 } };
-        if self.marker >= Some(marker) {
-            return;
+        if self.marker < Some(marker) {
+            self.set_marker(cx, marker, joined_at);
         }
+    }
+
+    fn set_marker<S: Spread>(
+        &mut self,
+        cx: &mut Context<'_, Events<S>>,
+        marker: Stamp,
+        joined_at: Wall,
+    ) {
         cx.write_ahead(encode_key(&marker));
         self.schedule_put(cx, marker);
         match self.marker.replace(marker) {
@@ -178,6 +191,9 @@ impl Persistence {
     /// written ahead has no value.
     fn restore_marker(&mut self, marker: Stamp, value: &[u8]) {
         self.delete.extend(self.marker.replace(marker));
+        if is_early(marker) {
+            self.joined_at = Some(Wall(u64::from(marker.id.serial) * 1_000));
+        }
         let mut input = Reader::new(value);
         if let (Ok(joined_at), Ok(counted_to)) = (input.u64(), input.u64()) {
             self.joined_at = (joined_at != u64::MAX).then_some(Wall(joined_at));
@@ -234,23 +250,49 @@ impl<S: Spread> Events<S> {
         if let Some(marker) = persistence.marker {
             persistence.restored_marker = Some(marker);
             let horizon = persistence.horizon.map_or(0, |oldest| oldest.ltime);
-            let examined = marker
-                .ltime
-                .saturating_sub(1)
-                .max(horizon)
-                .max(persistence.losses_counted_to)
-                .min(self.clock.now());
-            let anchors =
-                persistence.anchors.values().map(|stamp| (*stamp, Evidence::Reported(None)));
-            let known = anchors
-                .chain(persistence.stamps.iter().map(|stamp| (*stamp, Evidence::Received(None))));
-            self.store
-                .losses
-                .resume(examined, known.filter(|(stamp, _)| stamp.ltime <= self.clock.now()));
+            let clock = self.clock.now();
+            let joined = marker.ltime.checked_sub(1).map(|ltime| ltime.min(clock));
+            let counted = horizon.max(persistence.losses_counted_to).min(clock);
+            // Release 0.1.0 dropped stamps without leaving anchors.
+            let lacks_anchors = persistence.anchors.len() >= MAX_ANCHORS
+                || (persistence.anchors.is_empty() && horizon > 0);
+            let is_valid = |stamp: &Stamp| stamp.ltime <= clock;
+            self.store.losses.resume(Resumed {
+                joined,
+                examined: joined.unwrap_or(clock).max(counted),
+                received: persistence.stamps.iter().copied().filter(is_valid).collect(),
+                anchors: persistence.anchors.values().copied().filter(is_valid).collect(),
+                lacks_anchors,
+            });
             self.loss_detection.suspected = true;
         }
         self.persistence = Some(Box::new(persistence));
         self
+    }
+
+    /// Records that this process is a member from now on.
+    pub(crate) fn begin_membership(&mut self, cx: &Context<'_, Self>) {
+        self.member_since = cx.now;
+        let losses = &mut self.store.losses;
+        losses.process_joined_at = Moment::ago(Duration::ZERO, cx.now);
+        losses.node_joined_at = losses.process_joined_at;
+        let Some(persistence) = &self.persistence else { return };
+        if let (Some(_), Some(at)) = (persistence.restored_marker, persistence.joined_at) {
+            let age = Duration::from_millis(cx.wall.0.saturating_sub(at.0));
+            losses.node_joined_at = Moment::ago(age, cx.now);
+        }
+    }
+
+    /// Records that the node has met its first peer, unless it has joined before.
+    pub(crate) fn record_first_peer(&mut self, cx: &mut Context<'_, Self>) {
+        if let Some(persistence) = &mut self.persistence
+            && persistence.marker.is_none()
+        {
+            // The time is part of the key, because only keys are written ahead.
+            let serial = u32::try_from(cx.wall.0.div_ceil(1_000)).unwrap_or(u32::MAX);
+            let marker = Stamp { ltime: 0, id: EventId { origin: PeerId::NONE, serial } };
+            persistence.set_marker(cx, marker, cx.wall);
+        }
     }
 
     /// Returns whether an event that is older than this process was sent after an earlier process
@@ -266,7 +308,7 @@ impl<S: Spread> Events<S> {
         // received event from before the join, because its stamp is persisted.
         let is_younger_than_join =
             |joined_at: Wall| age < Duration::from_millis(now.0.saturating_sub(joined_at.0));
-        *stamp > marker
+        (*stamp > marker && !is_early(marker))
             || (!persistence.stamps.contains(stamp)
                 && persistence.joined_at.is_some_and(is_younger_than_join))
     }
@@ -295,13 +337,15 @@ impl<S: Spread> Events<S> {
         true
     }
 
-    /// Returns whether an earlier process of this node had joined.
+    /// Returns whether an earlier process of this node had joined, and had the cluster's clock.
     pub(crate) fn was_member_before(&self) -> bool {
-        self.persistence.as_ref().is_some_and(|persistence| persistence.restored_marker.is_some())
+        let marker = self.persistence.as_ref().and_then(|persistence| persistence.restored_marker);
+        marker.is_some_and(|marker| !is_early(marker))
     }
 
     pub(crate) fn has_join_marker(&self) -> bool {
-        self.persistence.as_ref().is_some_and(|persistence| persistence.marker.is_some())
+        let marker = self.persistence.as_ref().and_then(|persistence| persistence.marker);
+        marker.is_some_and(|marker| !is_early(marker))
     }
 
     /// Records that all events up to the current clock precede the join.
@@ -390,6 +434,10 @@ impl<S: Spread> Events<S> {
             cx.set(Timer::Keep, persistence.flush_delay);
         }
     }
+}
+
+fn is_early(marker: Stamp) -> bool {
+    marker.ltime == 0
 }
 
 /// Encodes a stamp as a key. Keys sort in the same order as stamps.

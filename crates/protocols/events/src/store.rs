@@ -1,7 +1,7 @@
 //! The window of recent events, used for deduplication and repair.
 
 use crate::id::{EventId, Stamp};
-use crate::ledger::{Run, time_of};
+use crate::ledger::{Moment, Run};
 use crate::losses::Losses;
 use crate::message::Message;
 use crate::rate::{RATE_DIVISOR, Throttle};
@@ -48,9 +48,8 @@ pub(crate) enum Transport {
 }
 
 impl StoredEvent {
-    /// Returns when the event was sent, unless that was before this process started.
-    fn sent(&self) -> Option<Time> {
-        time_of(self.arrival.age, self.received_at)
+    fn sent(&self) -> Moment {
+        Moment::ago(self.arrival.age, self.received_at)
     }
 
     pub(crate) fn age(&self, now: Time) -> Duration {
@@ -150,14 +149,14 @@ impl Store {
                 self.last_evicted.pop_front();
             }
             self.last_evicted.push_back(stamp);
-            self.losses.examine(stamp, stored.sent(), stored.sent_to_member);
+            self.losses.examine(stamp, Some(stored.sent()), stored.sent_to_member);
         }
     }
 
     /// Counts all events that are known to be missing as lost, without waiting for evictions.
     pub(crate) fn count_gaps_as_lost(&mut self) {
         for (stamp, stored) in self.window.iter() {
-            self.losses.examine(*stamp, stored.sent(), stored.sent_to_member);
+            self.losses.examine(*stamp, Some(stored.sent()), stored.sent_to_member);
         }
         self.losses.examine_pending(|_| true);
     }

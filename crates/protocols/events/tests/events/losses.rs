@@ -195,3 +195,55 @@ fn losses_are_counted_although_their_sender_continues_before_the_ledgers_spread(
         }
     }
 }
+
+/// Returns a cluster in which node 6 has sent `earlier` events and was then cut off, and the others
+/// have since joined anew with a clock that is three windows ahead.
+fn with_lagging_sender(earlier: u32) -> Cluster {
+    let mut cluster = cluster(6, 8);
+    send(&mut cluster, &[6], earlier);
+    cluster.run(3);
+    cluster.isolate(6);
+    send(&mut cluster, &[1], 200);
+    for i in 1..=5 {
+        cluster.restart_with(i, 70 + u64::from(i), BTreeMap::new());
+        cluster.run(10);
+    }
+    cluster
+}
+
+#[test]
+fn lagging_events_are_counted_although_their_sender_began_before_the_join() {
+    let mut cluster = with_lagging_sender(5);
+    send(&mut cluster, &[6], 3);
+    cluster.run(10);
+    cluster.net.heal();
+    cluster.run(60);
+    assert_eq!([1, 2, 3, 4, 5].map(|i| cluster.events(i).missed()), [3; 5]);
+}
+
+#[test]
+fn lagging_events_from_before_a_restart_are_counted_once() {
+    let mut cluster = with_lagging_sender(0);
+    send(&mut cluster, &[6], 3);
+    cluster.run(10);
+    for (session, missed) in [(80, 3), (81, 0)] {
+        cluster.restart_from_disk(3, session);
+        cluster.net.heal();
+        cluster.run(60);
+        assert_eq!(cluster.events(3).missed(), missed);
+    }
+}
+
+#[test]
+fn later_members_pass_on_lagging_events_that_they_do_not_count() {
+    let mut cluster = with_lagging_sender(0);
+    send(&mut cluster, &[6], 3);
+    for i in [1, 2, 4, 5] {
+        cluster.run(10);
+        cluster.restart_with(i, 80 + u64::from(i), BTreeMap::new());
+    }
+    cluster.run(10);
+    cluster.net.heal();
+    cluster.run(60);
+    assert_eq!([1, 2, 3, 4, 5].map(|i| cluster.events(i).missed()), [0, 0, 3, 0, 0]);
+}

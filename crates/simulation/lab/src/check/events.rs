@@ -198,25 +198,17 @@ impl EventLog {
     }
 
     /// Returns how many events a node that joined at `since` must have counted as missed, given
-    /// those that it delivered. It cannot detect an event whose Lamport time precedes its join.
-    pub(super) fn detectable_losses(
+    /// those that it delivered.
+    pub(super) fn losses(
         &self,
         since: Duration,
         delivered: &BTreeSet<EventId>,
         members: &[(Process, Duration)],
     ) -> u64 {
-        let joined = self
-            .0
-            .values()
-            .filter(|sent| sent.at < since + JOIN_MARGIN)
-            .filter_map(|sent| sent.ltime)
-            .max();
         let undelivered =
             self.0.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
         undelivered
-            .filter(|sent| {
-                sent.ltime > joined && !sent.before_join && sent.has_live_holder(members)
-            })
+            .filter(|sent| sent.at >= since + JOIN_MARGIN && sent.has_live_holder(members))
             .count() as u64
     }
 

@@ -33,7 +33,7 @@ invariants! {
     D3: "an event that any node has is delivered at every node that was a member when it was sent",
     D4: "a node that is reported to have an event has delivered it",
     D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
-         while it was down is delivered or counted as missed",
+         since a node joined is delivered or counted as missed",
     D6: "the events of one process are delivered in the order in which it sent them, except for \
          one that has been missing for seconds and is marked as late",
     S1: "after the faults, all members have the endpoint state that each owner publishes, even \

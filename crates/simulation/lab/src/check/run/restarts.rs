@@ -103,22 +103,20 @@ impl Run<'_> {
         ))
     }
 
-    /// Checks that a restarted node counts every undelivered event as missed (D5).
+    /// Checks that each member counts every undelivered event as missed (D5).
     pub(super) fn check_losses_counted(&self) -> Result<(), Violation> {
         let live: Vec<_> = self
             .members()
             .filter_map(|(node, process)| Some((self.process(node), process.member_since?)))
             .collect();
-        for node in live.iter().map(|member| member.0.0).filter(|node| self.is_reliable(*node)) {
+        for &((node, _), since) in live.iter().filter(|member| self.is_reliable(member.0.0)) {
             let disk = &self.disks[node as usize];
-            let Some(since) = disk.member_since else { continue };
-            let lost = self.event_log.detectable_losses(since, &disk.delivered, &live);
+            let since = disk.member_since.unwrap_or(since);
+            let lost = self.event_log.losses(since, &disk.delivered, &live);
             let missed = disk.missed + self.world.protocol(node).events().missed();
             if missed < lost {
-                let message = format!(
-                    "did not deliver {lost} events across restarts, but counts only {missed} as \
-                     missed"
-                );
+                let message =
+                    format!("did not deliver {lost} events, but counts only {missed} as missed");
                 return Err(self.violation(Invariant::D5, Some(node), message));
             }
         }
