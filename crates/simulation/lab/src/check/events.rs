@@ -42,6 +42,8 @@ struct SentEvent {
     before_join: bool,
     /// The Lamport time of the event, known after its first delivery.
     ltime: Option<u64>,
+    /// The processes that delivered or replayed the event.
+    emitted_by: BTreeSet<Process>,
     /// The processes that delivered the event.
     delivered_by: BTreeSet<Process>,
     /// The node ids of those processes.
@@ -61,7 +63,7 @@ impl SentEvent {
     /// Returns whether a live process has the event. If all of its holders have crashed, its loss
     /// is unavoidable.
     fn has_live_holder(&self, members: &[(Process, Duration)]) -> bool {
-        members.iter().any(|m| m.0 == self.origin || self.delivered_by.contains(&m.0))
+        members.iter().any(|m| m.0 == self.origin || self.emitted_by.contains(&m.0))
     }
 }
 
@@ -88,6 +90,7 @@ impl EventLog {
                 number,
                 before_join,
                 ltime: None,
+                emitted_by: BTreeSet::new(),
                 delivered_by: BTreeSet::new(),
                 delivered_by_nodes: BTreeSet::new(),
                 done: false,
@@ -95,10 +98,9 @@ impl EventLog {
         );
     }
 
-    pub(super) fn record_delivery(
+    pub(super) fn record_emitted(
         &mut self,
         at: Process,
-        node: PeerId,
         event: &Delivered,
     ) -> Result<(), (Invariant, String)> {
         let Some(sent) = self.0.get_mut(&event.id) else {
@@ -114,11 +116,17 @@ impl EventLog {
             ));
         }
         sent.ltime = Some(event.ltime);
-        sent.delivered_by_nodes.insert(node);
-        if !sent.delivered_by.insert(at) {
+        if !sent.emitted_by.insert(at) {
             return Err((Invariant::D2, format!("{:?} was delivered twice", event.id)));
         }
         Ok(())
+    }
+
+    pub(super) fn record_delivery(&mut self, at: Process, node: PeerId, id: EventId) {
+        if let Some(sent) = self.0.get_mut(&id) {
+            sent.delivered_by.insert(at);
+            sent.delivered_by_nodes.insert(node);
+        }
     }
 
     /// Checks the delivery report at the origin of an event against the actual deliveries (D4).
@@ -246,14 +254,15 @@ pub(super) struct Arrival {
     pub(super) receiver: Process,
     pub(super) id: EventId,
     pub(super) at: Duration,
-    pub(super) is_marked_late: bool,
+    /// Whether the event is marked as late or replayed.
+    pub(super) is_marked: bool,
 }
 
 impl DeliveryOrder {
     pub(super) fn check(
         &mut self,
         log: &EventLog,
-        Arrival { receiver, id, at, is_marked_late }: Arrival,
+        Arrival { receiver, id, at, is_marked }: Arrival,
     ) -> Result<(), String> {
         let Some(sent) = log.0.get(&id) else { return Ok(()) };
         let newest = self.newest.entry((receiver, sent.origin)).or_insert((sent.number, id));
@@ -261,7 +270,7 @@ impl DeliveryOrder {
             *newest = (sent.number, id);
             return Ok(());
         }
-        if !is_marked_late {
+        if !is_marked {
             return Err(format!(
                 "{id:?} was delivered after {:?}, and not marked as late",
                 newest.1

@@ -134,7 +134,7 @@ impl<'a> Run<'a> {
                 let mut lifecycle = lifecycle::Config::default();
                 lifecycle.has_seeds = name_of == host;
                 lifecycle.may_be_seed = true;
-                let full = full.with_lifecycle(lifecycle, Box::new(drop));
+                let full = full.with_lifecycle(lifecycle, Box::new(drop)).with_event_marks();
                 if partial {
                     return full.with_membership(Membership::Partial, Arc::default());
                 }

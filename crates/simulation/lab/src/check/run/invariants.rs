@@ -8,7 +8,7 @@ use crate::check::members::ExpectedMembership;
 use crate::check::sums;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use bruit_events::{EventId, Mark};
+use bruit_events::{Delivered, EventId, Mark};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::NodeEvent;
 use bruit_stacks::{Event, FullEvent};
@@ -47,9 +47,16 @@ impl Run<'_> {
     pub(super) fn collect_events(&mut self) -> Result<(), Violation> {
         self.record_self_reports();
         let mut covered = Vec::new();
-        for emitted in self.world.take_events() {
+        let events = self.world.take_events();
+        // Deliveries come first, because their marks are gone once another event ends the process.
+        for emitted in &events {
             self.log_line(Some((emitted.at, emitted.node)), || format!("{:?}", emitted.event));
-            self.handle_event(&emitted)?;
+            if let FullEvent::Core(Event::Delivered(event)) = &emitted.event {
+                self.check_delivery(emitted.node, emitted.at, event)?;
+            }
+        }
+        for emitted in &events {
+            self.handle_event(emitted)?;
             if let FullEvent::Core(Event::Covered(id)) = emitted.event {
                 covered.push((emitted.node, id));
             }
@@ -59,6 +66,28 @@ impl Run<'_> {
         self.sums
             .check()
             .map_err(|(node, message)| self.violation(Invariant::A1, Some(node), message))
+    }
+
+    /// Checks an emitted event (D1, D2, D5, D6). A replay does not count as a delivery.
+    fn check_delivery(
+        &mut self,
+        node: u32,
+        at: Duration,
+        event: &Delivered,
+    ) -> Result<(), Violation> {
+        let is_up = self.world.is_up(node);
+        let mark = if is_up { self.world.protocol(node).events().mark(event) } else { None };
+        let receiver = self.process(node);
+        let result = self.event_log.record_emitted(receiver, event);
+        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+        if !matches!(mark, Some(Mark::Replayed { .. })) {
+            let peer = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
+            self.event_log.record_delivery(receiver, peer, event.id);
+            self.check_delivered_once(node, event.id)?;
+        }
+        let arrival = Arrival { receiver, id: event.id, at, is_marked: mark.is_some() || !is_up };
+        let result = self.delivery_order.check(&self.event_log, arrival);
+        result.map_err(|message| self.violation(Invariant::D6, Some(node), message))
     }
 
     /// Checks the current delivery report at the origin of an event against the deliveries so far
@@ -92,24 +121,6 @@ impl Run<'_> {
             }
         }
         match event {
-            Event::Delivered(event) => {
-                let id = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
-                let result = self.event_log.record_delivery(self.process(node), id, event);
-                result.map_err(|(invariant, message)| {
-                    self.violation(invariant, Some(node), message)
-                })?;
-                self.check_delivered_once(node, event.id)?;
-                let is_marked_late = !self.world.is_up(node)
-                    || self.world.protocol(node).events().mark(event) == Some(Mark::Late);
-                let arrival = Arrival {
-                    receiver: self.process(node),
-                    id: event.id,
-                    at: emitted.at,
-                    is_marked_late,
-                };
-                let result = self.delivery_order.check(&self.event_log, arrival);
-                result.map_err(|message| self.violation(Invariant::D6, Some(node), message))?;
-            }
             Event::Member { peer, change: Change::Down } if self.case.is_benign() => {
                 let is_alive = |p: &&ProcessState| {
                     p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving
