@@ -79,7 +79,8 @@ pub(crate) struct Persistence {
 impl Persistence {
     fn schedule_put<S: Spread>(&mut self, cx: &mut Context<'_, Events<S>>, stamp: Stamp) {
         if self.put.is_empty() {
-            cx.set(Timer::Keep, self.flush_delay);
+            let factor = if mutant("event ids synced late") { 20 } else { 1 };
+            cx.set(Timer::Keep, self.flush_delay * factor);
         }
         self.put.insert(stamp);
         self.delete.remove(&stamp);

@@ -7,7 +7,7 @@ use crate::message::Message;
 use crate::rate::{RATE_DIVISOR, Throttle};
 use crate::user_event::{UserEvent, Wait};
 use bruit_kit::{DedupWindow, Seen};
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{PeerId, Time, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,6 +99,7 @@ pub struct Store {
 
 impl Store {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
+        let max_len = if mutant("window evicts too early") { max_len * 3 / 4 } else { max_len };
         Store {
             window: DedupWindow::new(max_len, max_bytes),
             ltimes: BTreeMap::new(),

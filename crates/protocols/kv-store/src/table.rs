@@ -452,6 +452,12 @@ impl Table {
             return false;
         }
         let entry = self.entry_from_wire(item);
+        if mutant("delete ignored after an expiry")
+            && entry.row().is_none()
+            && matches!(self.entry(id.key), Some(Entry::ExpiringTombstone(_)))
+        {
+            return false;
+        }
         let growth = entry.cost().saturating_sub(self.entry(id.key).map_or(0, Entry::cost));
         let overflows = growth > 0 && self.bytes + growth > self.replication_limit;
         self.overflowed |= overflows;

@@ -2,6 +2,7 @@
 
 mod deadlines;
 mod events;
+mod excuses;
 mod history;
 mod kv_model;
 pub mod marks;
@@ -62,6 +63,8 @@ pub struct Report {
     pub agreed_after: (Duration, Duration),
     /// For each of the coverage [`marks`], the number of cases that hit it.
     pub marks: BTreeMap<&'static str, u64>,
+    /// For each excuse that was needed, the number of cases that needed it.
+    pub excused: BTreeMap<&'static str, u64>,
 }
 
 impl Report {
@@ -151,7 +154,12 @@ fn run_generated(
     };
     let hits =
         |mark| verdicts.iter().filter(|(_, verdict)| verdict.marks.contains(mark)).count() as u64;
+    let mut excused = BTreeMap::new();
+    for excuse in verdicts.iter().flat_map(|(_, verdict)| &verdict.excused) {
+        *excused.entry(*excuse).or_default() += 1;
+    }
     Report {
+        excused,
         cases: verdicts.len() as u64,
         virtual_time: verdicts.iter().map(|v| v.1.passed).sum(),
         failures: failed

@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 42] = [
+pub const ALL: [Mutant; 46] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
@@ -74,6 +74,20 @@ pub const ALL: [Mutant; 42] = [
     Mutant { name: "write below the horizon", expected_invariants: &[K8] },
     Mutant { name: "follower drops recent entries", expected_invariants: &[K8] },
     Mutant { name: "forked purge is forgotten", expected_invariants: &[K7] },
+    Mutant { name: "events of a lagging clock not counted", expected_invariants: &[D5] },
+    Mutant { name: "window evicts too early", expected_invariants: &[D3] },
+    Mutant { name: "event ids synced late", expected_invariants: &[D5] },
+    Mutant { name: "delete ignored after an expiry", expected_invariants: &[K1] },
+];
+
+/// The cases for mutants that random cases rarely expose. Each names its mutant.
+const STORED_CASES: &[&str] = &[
+    include_str!("../cases/mutants/d3-partition-within-the-window.json"),
+    include_str!("../cases/mutants/d5-lagging-sender.json"),
+    include_str!("../cases/mutants/d5-power-cut-after-the-sync.json"),
+    include_str!("../cases/mutants/k1-new-node-cannot-reach-its-seed.json"),
+    include_str!("../cases/mutants/o1-long-partition-in-halves.json"),
+    include_str!("../cases/mutants/k1-delete-of-a-key-that-had-a-ttl.json"),
 ];
 
 /// The result of testing one mutant.
@@ -244,6 +258,12 @@ fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
         _ => swarm::generate,
+    };
+    let mut stored = STORED_CASES.iter().map(|text| Case::parse(text).expect("the case is valid"));
+    let stored = stored.find(|case| case.mutant == mutant.name);
+    let generate = |seed| match &stored {
+        Some(case) => Case { seed, mutant: String::new(), ..case.clone() },
+        None => generate(seed),
     };
     let mutated = |seed| Case { mutant: mutant.name.into(), ..generate(seed) };
     let seeds = options.first_seed..options.first_seed.saturating_add(options.seeds);

@@ -87,6 +87,7 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
             },
             "failures": failures,
             "marks": report.marks,
+            "excused": report.excused,
         })),
         Format::Text => println!(
             "{} cases, {hours:.1} virtual hours, {} failed; convergence after the last fault: max \

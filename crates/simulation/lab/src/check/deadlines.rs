@@ -1,12 +1,7 @@
 //! The deadlines for membership changes in the fault-free phase: M3.
 
-use bruit_proto::{PeerId, Reader};
-use bruit_stacks::composite::Message;
-use bruit_stacks::{Never, history};
-use bruit_swim::{Message as Swim, Swim as View};
-use bruit_wire::{Envelope, take_message};
-use std::cell::RefCell;
-use std::rc::Rc;
+use bruit_proto::PeerId;
+use bruit_swim::Swim as View;
 use std::time::Duration;
 
 /// The deadline for a crash: one or two periods to detect it, plus the longest suspicion, 6 x 1.5 s
@@ -79,34 +74,5 @@ impl PendingChanges {
             lagging.is_some()
         });
         overdue.map_or(Ok(()), Err)
-    }
-}
-
-/// The time of the last ping between each pair of hosts, as observed on the network.
-#[derive(Clone, Debug)]
-pub(super) struct Pings {
-    n: usize,
-    last: Rc<RefCell<Vec<Duration>>>,
-}
-
-impl Pings {
-    pub(super) fn new(n: u32) -> Pings {
-        let n = n as usize;
-        Pings { n, last: Rc::new(RefCell::new(vec![Duration::ZERO; n * n])) }
-    }
-
-    /// Records any ping in a delivered datagram.
-    pub(super) fn record(&self, at: Duration, from: u32, to: u32, packet: &[u8]) {
-        let mut input = Reader::new(packet.get(Envelope::HEADER..).unwrap_or_default());
-        while let Ok(message) = take_message::<Message<history::Message, Never>>(&mut input) {
-            if let Some(Message::Swim(Swim::Ping { .. })) = message {
-                self.last.borrow_mut()[from as usize * self.n + to as usize] = at;
-            }
-        }
-    }
-
-    /// Returns when `from` last pinged `to`.
-    pub(super) fn last(&self, from: u32, to: u32) -> Duration {
-        self.last.borrow()[from as usize * self.n + to as usize]
     }
 }

@@ -1,5 +1,6 @@
 //! The invariants of event delivery: D1 to D4, and D6.
 
+use super::excuses::{Excuse, Excuses};
 use super::violation::Invariant;
 use bruit_events::{Covered, Delivered, EventId, MAX_ORDER_WAIT};
 use bruit_proto::PeerId;
@@ -17,11 +18,6 @@ const DELIVERY_DEADLINE: Duration = Duration::from_secs(5);
 /// The number of events that each node retains. It is an eighth of the default, so that a stream of
 /// events can evict those that a disconnected node has missed.
 pub(super) const WINDOW: usize = 512;
-
-/// Once this many later events have been sent, an event may have been evicted everywhere. The
-/// threshold is only half a window, because nodes order events by Lamport time and not by send
-/// time.
-const EVICTION_THRESHOLD: usize = WINDOW / 2;
 
 /// How much faster than virtual time a node's clock may run, and the error of a time in the
 /// checker.
@@ -48,28 +44,16 @@ struct SentEvent {
     delivered_by: BTreeSet<Process>,
     /// The node ids of those processes.
     delivered_by_nodes: BTreeSet<PeerId>,
-    /// Whether every member that must deliver the event has done so.
-    done: bool,
-}
-
-impl SentEvent {
-    /// Returns a member that must deliver the event but has not.
-    fn missing(&self, members: &[(Process, Duration)]) -> Option<Process> {
-        let mut required =
-            members.iter().filter(|m| m.1 + JOIN_MARGIN <= self.at || m.0 == self.origin);
-        required.find(|m| !self.delivered_by.contains(&m.0)).map(|m| m.0)
-    }
-
-    /// Returns whether a live process has the event. If all of its holders have crashed, its loss
-    /// is unavoidable.
-    fn has_live_holder(&self, members: &[(Process, Duration)]) -> bool {
-        members.iter().any(|m| m.0 == self.origin || self.emitted_by.contains(&m.0))
-    }
 }
 
 /// All events of a run.
 #[derive(Debug, Default)]
-pub(super) struct EventLog(BTreeMap<EventId, SentEvent>);
+pub(super) struct EventLog {
+    sent: BTreeMap<EventId, SentEvent>,
+    /// The deadlines of the events that were sent before this time have been checked.
+    checked_until: Duration,
+    pub(super) excuses: Excuses,
+}
 
 impl EventLog {
     pub(super) fn record_sent(
@@ -80,8 +64,8 @@ impl EventLog {
         at: Duration,
         payload: Vec<u8>,
     ) {
-        let number = self.0.len() as u32;
-        self.0.insert(
+        let number = self.sent.len() as u32;
+        self.sent.insert(
             id,
             SentEvent {
                 at,
@@ -93,7 +77,6 @@ impl EventLog {
                 emitted_by: BTreeSet::new(),
                 delivered_by: BTreeSet::new(),
                 delivered_by_nodes: BTreeSet::new(),
-                done: false,
             },
         );
     }
@@ -103,7 +86,7 @@ impl EventLog {
         at: Process,
         event: &Delivered,
     ) -> Result<(), (Invariant, String)> {
-        let Some(sent) = self.0.get_mut(&event.id) else {
+        let Some(sent) = self.sent.get_mut(&event.id) else {
             return Err((Invariant::D1, format!("{:?} was delivered but never sent", event.id)));
         };
         if sent.payload != event.payload[..] {
@@ -123,7 +106,7 @@ impl EventLog {
     }
 
     pub(super) fn record_delivery(&mut self, at: Process, node: PeerId, id: EventId) {
-        if let Some(sent) = self.0.get_mut(&id) {
+        if let Some(sent) = self.sent.get_mut(&id) {
             sent.delivered_by.insert(at);
             sent.delivered_by_nodes.insert(node);
         }
@@ -131,7 +114,7 @@ impl EventLog {
 
     /// Checks the delivery report at the origin of an event against the actual deliveries (D4).
     pub(super) fn check_report(&self, id: EventId, covered: &Covered) -> Result<(), String> {
-        let Some(sent) = self.0.get(&id) else { return Err(format!("{id:?} was never sent")) };
+        let Some(sent) = self.sent.get(&id) else { return Err(format!("{id:?} was never sent")) };
         match covered {
             Covered::Named(nodes) => match nodes.difference(&sent.delivered_by_nodes).next() {
                 Some(node) => Err(format!(
@@ -149,26 +132,32 @@ impl EventLog {
 
     /// Returns the number of events sent since `at`.
     pub(super) fn sent_since(&self, at: Duration) -> u64 {
-        self.0.values().filter(|sent| sent.at >= at).count() as u64
+        self.sent.values().filter(|sent| sent.at >= at).count() as u64
     }
 
-    /// Returns whether enough events followed the one sent at `at` that it may have been evicted
-    /// everywhere. If its origin had not joined yet, its Lamport time may precede that of every
-    /// other event, so all events count as later.
-    fn may_be_evicted(&self, at: Duration, before_join: bool) -> bool {
-        self.0
-            .values()
-            .filter(|other| before_join || other.at > at)
-            .take(EVICTION_THRESHOLD)
-            .count()
-            == EVICTION_THRESHOLD
+    /// Returns whether a node that joined at `since` need neither deliver nor count an event.
+    fn is_excused(
+        &self,
+        sent: &SentEvent,
+        since: Duration,
+        members: &[(Process, Duration)],
+    ) -> bool {
+        let has_holder =
+            || members.iter().any(|m| m.0 == sent.origin || sent.emitted_by.contains(&m.0));
+        sent.at < since
+            || self.excuses.grant(Excuse::NewMember, sent.at < since + JOIN_MARGIN)
+            || self.excuses.grant(Excuse::NoHolder, !has_holder())
     }
 
-    /// Returns whether a full window of events has a higher Lamport time than `sent`. Some of them
-    /// may have been sent earlier, while the origin of `sent` was disconnected.
-    fn is_below_the_window(&self, sent: &SentEvent) -> bool {
-        sent.ltime.is_some()
-            && self.0.values().filter(|other| other.ltime > sent.ltime).count() >= WINDOW
+    /// Returns a member that must deliver an event but has not.
+    fn missing(&self, id: &EventId, members: &[(Process, Duration)]) -> Option<Process> {
+        let sent = &self.sent[id];
+        let mut lacking = members.iter().filter(|m| !sent.delivered_by.contains(&m.0));
+        let (process, _) =
+            lacking.find(|m| m.0 == sent.origin || !self.is_excused(sent, m.1, members))?;
+        // These may have been sent earlier, while the origin was cut off.
+        let later = self.sent.iter().filter(|other| (other.1.ltime, other.0) > (sent.ltime, id));
+        (!self.excuses.grant(Excuse::Evicted, later.count() >= WINDOW)).then_some(*process)
     }
 
     /// Checks the delivery deadline of the events sent since `since` (D3). The error names a node
@@ -179,30 +168,19 @@ impl EventLog {
         since: Duration,
         members: &[(Process, Duration)],
     ) -> Result<(), (u32, String)> {
-        // Track only the newest overdue event: if it may have been evicted, so may all older ones.
-        let mut late: Option<(Duration, (u32, String))> = None;
-        for (id, sent) in
-            self.0.iter_mut().filter(|(_, s)| s.at >= since && !s.before_join && !s.done)
-        {
-            let missing = match sent.missing(members) {
-                Some(process) if sent.has_live_holder(members) => Some(process),
-                _ => None,
-            };
-            sent.done = missing.is_none();
-            if let Some(process) = missing
-                && sent.at + DELIVERY_DEADLINE <= now
-                && late.as_ref().is_none_or(|late| late.0 <= sent.at)
-            {
+        let due = since.max(self.checked_until)..now.saturating_sub(DELIVERY_DEADLINE);
+        self.checked_until = due.end;
+        for (id, sent) in self.sent.iter().filter(|(_, s)| due.contains(&s.at) && !s.before_join) {
+            if let Some(process) = self.missing(id, members) {
                 let text = format!(
                     "{id:?}, sent at {:?} by node {:?}, was not delivered within \
                      {DELIVERY_DEADLINE:?}",
                     sent.at, sent.origin.0
                 );
-                late = Some((sent.at, (process.0, text)));
+                return Err((process.0, text));
             }
         }
-        late.filter(|(at, _)| !self.may_be_evicted(*at, false))
-            .map_or(Ok(()), |(_, late)| Err(late))
+        Ok(())
     }
 
     /// Returns how many events a node that joined at `since` must have counted as missed, given
@@ -214,10 +192,8 @@ impl EventLog {
         members: &[(Process, Duration)],
     ) -> u64 {
         let undelivered =
-            self.0.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
-        undelivered
-            .filter(|sent| sent.at >= since + JOIN_MARGIN && sent.has_live_holder(members))
-            .count() as u64
+            self.sent.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
+        undelivered.filter(|sent| !self.is_excused(sent, since, members)).count() as u64
     }
 
     /// Checks at the end of the run that every event was delivered (D3). `members` lists the live
@@ -226,11 +202,8 @@ impl EventLog {
         &self,
         members: &[(Process, Duration)],
     ) -> Result<(), (u32, String)> {
-        for (id, sent) in self.0.iter().filter(|(_, sent)| sent.has_live_holder(members)) {
-            if let Some(process) = sent.missing(members)
-                && !self.may_be_evicted(sent.at, sent.before_join)
-                && !self.is_below_the_window(sent)
-            {
+        for (id, sent) in &self.sent {
+            if let Some(process) = self.missing(id, members) {
                 let text = format!(
                     "{id:?}, sent at {:?} by node {:?}, was never delivered",
                     sent.at, sent.origin.0
@@ -264,7 +237,7 @@ impl DeliveryOrder {
         log: &EventLog,
         Arrival { receiver, id, at, is_marked }: Arrival,
     ) -> Result<(), String> {
-        let Some(sent) = log.0.get(&id) else { return Ok(()) };
+        let Some(sent) = log.sent.get(&id) else { return Ok(()) };
         let newest = self.newest.entry((receiver, sent.origin)).or_insert((sent.number, id));
         if sent.number >= newest.0 {
             *newest = (sent.number, id);

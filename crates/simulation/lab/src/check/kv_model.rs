@@ -2,6 +2,7 @@
 //! K1, K2 and K5.
 
 use super::events::Process;
+use super::excuses::{Excuse, Excuses};
 use super::violation::Invariant;
 use bruit_kit::Set;
 use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, PURGE_WRITER, Row, Table, Version};
@@ -60,6 +61,7 @@ pub(super) struct KvModel {
     required: BTreeMap<u32, Vec<RequiredWrite>>,
     /// The time and host of each disk loss.
     lost: Vec<(Duration, u32)>,
+    pub(super) excuses: Excuses,
 }
 
 type CheckResult = Result<(), (Invariant, String)>;
@@ -95,8 +97,12 @@ impl KvModel {
         let keys = mutations.iter().map(|mutation| mutation.key.clone()).collect();
         self.waiting
             .insert((by, id), TrackedWrite { at, stamp, database, keys, disks: BTreeSet::new() });
+        let has_lost_disk = self.lost.iter().any(|lost| lost.1 == by.0);
         match before {
-            Some(other) if has_unique_name && !self.lost.iter().any(|lost| lost.1 == by.0) => {
+            Some(other)
+                if !self.excuses.grant(Excuse::DuplicateName, !has_unique_name)
+                    && !self.excuses.grant(Excuse::LostDisk, has_lost_disk) =>
+            {
                 Err((
                     Invariant::K5,
                     format!("version {stamp:?} was already used for a write by {other:?}"),
@@ -155,7 +161,8 @@ impl KvModel {
         let found = write.disks.len();
         let reported = safe.disks as usize;
         let stamp = write.stamp;
-        let holds = found + lost >= reported;
+        let holds =
+            found >= reported || self.excuses.grant(Excuse::LostDisk, found + lost >= reported);
         self.durable.push(write);
         if holds {
             Ok(())
@@ -257,11 +264,10 @@ impl KvModel {
                 |key| members.iter().any(|(_, kv)| self.is_merged_away(write, key, kv));
             for (node, kv) in members {
                 let base = kv.table();
-                if let Some(key) = write
-                    .keys
-                    .iter()
-                    .find(|key| !self.is_current(base, key, write.stamp) && !is_merged_away(key))
-                {
+                if let Some(key) = write.keys.iter().find(|key| {
+                    !self.is_current(base, key, write.stamp)
+                        && !self.excuses.grant(Excuse::Discarded, is_merged_away(key))
+                }) {
                     let has = base.row(key).map(Row::version);
                     let disks = &write.disks;
                     return Err((
@@ -293,9 +299,21 @@ impl KvModel {
             .is_some_and(|versions| versions.values().any(|version| version.has_ttl))
     }
 
-    /// Returns the hashes of all keys that were ever written with a TTL.
-    pub(super) fn ttl_keys(&self) -> BTreeSet<KeyHash> {
-        self.versions.keys().filter(|key| self.has_ttl(key)).map(|key| KeyHash::of(key)).collect()
+    /// Returns a key for which two replicas differ in more than the progress of its expiry.
+    pub(super) fn differing_key(&self, one: &Table, other: &Table) -> Option<&str> {
+        self.key_names().find(|key| {
+            let has_ttl = |stamp| self.versions[*key].get(&stamp).is_some_and(|v| v.has_ttl);
+            let is_expiring = match (one.last_write(key), other.last_write(key)) {
+                (None, None) => return false,
+                (Some(a), Some(b)) if (a.stamp, &a.value) == (b.stamp, &b.value) => return false,
+                (Some(a), Some(b)) => a.stamp == b.stamp && has_ttl(a.stamp),
+                // The delete of a value with a TTL is collected like its expiry.
+                (Some(only), None) | (None, Some(only)) => {
+                    has_ttl(only.stamp) || (only.value.is_none() && self.has_ttl(key))
+                }
+            };
+            !self.excuses.grant(Excuse::Expiry, is_expiring)
+        })
     }
 
     /// Returns whether a recent write still awaits its acknowledgement.
@@ -333,16 +351,16 @@ impl KvModel {
     /// that all synced replicas had when it started and that all of `others` have now. A replica
     /// that restarted meanwhile only has the data from before it stopped.
     pub(super) fn check_synced(&self, host: u32, kv: &Kv, others: &[&Table]) -> CheckResult {
-        let required = self
-            .required
-            .get(&host)
-            .into_iter()
-            .flatten()
-            .filter(|required| !required.missed_in.contains(&kv.id()));
-        match required
-            .map(|required| &self.durable[required.index])
-            .find(|write| !write.is_in(kv.table()) && others.iter().all(|other| write.is_in(other)))
-        {
+        let is_violated = |required: &&RequiredWrite| {
+            let write = &self.durable[required.index];
+            let is_stale = || {
+                required.missed_in.contains(&kv.id())
+                    || !others.iter().all(|other| write.is_in(other))
+            };
+            !write.is_in(kv.table()) && !self.excuses.grant(Excuse::StaleDonor, is_stale())
+        };
+        let violated = self.required.get(&host).into_iter().flatten().find(is_violated);
+        match violated.map(|required| &self.durable[required.index]) {
             None => Ok(()),
             Some(write) => Err((
                 Invariant::K1,

@@ -1,5 +1,6 @@
 //! The invariants of membership views: M1, M2, M5, M6 and L1.
 
+use super::excuses::{Excuse, Excuses};
 use super::violation::Invariant;
 use bruit_proto::PeerId;
 use bruit_swim::{Member, Status, Swim};
@@ -52,6 +53,7 @@ pub(super) struct SelfReports {
     /// The longest delay with which a slow host processes a message: the time to drain its full
     /// queue.
     max_delay: Duration,
+    pub(super) excuses: Excuses,
 }
 
 /// The allowance for packets and streams in flight, and for the interval between checks.
@@ -193,14 +195,14 @@ impl View {
                 .session_last_live
                 .get(&now.session)
                 .is_some_and(|live| at <= *live + tombstone / 2 + SLACK + self_reports.max_delay);
-        if forgotten && is_recent {
-            return Ok(());
-        }
         // The precedence rule is restated here on purpose. Calling the one in `swim` would hide any
         // bug in it.
         let regressed = (now.incarnation, now.status) < (before.incarnation, before.status);
         match (regressed && before.session == now.session, before.status.is_live()) {
             (false, _) => Ok(()),
+            _ if self_reports.excuses.grant(Excuse::ExpiredTombstone, forgotten && is_recent) => {
+                Ok(())
+            }
             (true, true) => {
                 Err((Invariant::M2, format!("{id:?} regressed from {before:?} to {now:?}")))
             }

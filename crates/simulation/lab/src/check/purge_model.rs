@@ -1,5 +1,6 @@
 //! A model of the purges of a run and of what each may remove, for invariants K7 and K8.
 
+use super::excuses::Excuse;
 use super::kv_model::KvModel;
 use super::violation::Invariant;
 use bruit_kv::{Generation, Kv, LossCause, PURGE_WRITER, Version};
@@ -11,6 +12,8 @@ type Versions = BTreeMap<String, Version>;
 /// A generation, with the data of the replica that defined it.
 struct Purge {
     generation: Generation,
+    /// Whether the replica has not purged, but is a damaged copy that the operator has accepted.
+    is_accepted: bool,
     /// The values without a TTL.
     values: Versions,
     /// The deletes at or below the horizon.
@@ -58,7 +61,8 @@ impl PurgeModel {
         let generation = kv.generation().clone();
         let mut deletes = self.replica(host, kv).deletes.clone();
         deletes.retain(|_, version| version.at <= generation.horizon());
-        self.purges.push(Purge { generation, values: permanent_values(kv), deletes });
+        let is_accepted = !self.is_new(&generation);
+        self.purges.push(Purge { generation, is_accepted, values: permanent_values(kv), deletes });
     }
 
     /// Returns the record of a host. It starts anew when a merge changes the database.
@@ -76,7 +80,7 @@ impl PurgeModel {
         if self.replica(host, kv).checked.replace(state) == Some(state) {
             return Ok(());
         }
-        self.check_losses_permitted(kv)?;
+        self.check_losses_permitted(kv, writes)?;
         let replica = self.replicas.entry(host).or_default();
         for purge in self.purges.iter().filter(|purge| includes(kv.generation(), &purge.generation))
         {
@@ -94,13 +98,15 @@ impl PurgeModel {
     }
 
     /// Checks that each dropped value is at or below the horizon of a purger that lacked it (K8).
-    fn check_losses_permitted(&self, kv: &Kv) -> CheckResult {
+    fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel) -> CheckResult {
         for lost in kv.lost().filter(|lost| lost.cause == LossCause::Purge) {
             let permits = |purge: &Purge| {
                 lost.version.at <= purge.generation.horizon()
                     && purge.values.get(&lost.key) < Some(&lost.version)
             };
-            if !self.purges.iter().any(permits) {
+            if !self.purges.iter().any(|purge| !purge.is_accepted && permits(purge))
+                && !writes.excuses.grant(Excuse::AcceptedCopy, self.purges.iter().any(permits))
+            {
                 let message = format!(
                     "dropped version {} of {}, which no purge lacked below its horizon",
                     lost.version, lost.key
@@ -124,7 +130,9 @@ impl Replica {
         for (key, deleted) in &self.deletes {
             if let Some(row) = kv.table().row(key)
                 && row.version() < *deleted
-                && writes.is_same_database(key, row.version(), *deleted)
+                && !writes
+                    .excuses
+                    .grant(Excuse::Merged, !writes.is_same_database(key, row.version(), *deleted))
             {
                 let message =
                     format!("has version {} of {key}, which {deleted} deleted", row.version());

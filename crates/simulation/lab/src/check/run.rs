@@ -9,8 +9,9 @@ mod purges;
 mod restarts;
 mod ring;
 
-use super::deadlines::{ExpectedChange, PendingChanges, Pings};
+use super::deadlines::{ExpectedChange, PendingChanges};
 use super::events::{DeliveryOrder, EventLog, Process, WINDOW};
+use super::excuses::Excuses;
 use super::history::AcknowledgedEntries;
 use super::marks;
 use super::members::{SelfReports, View};
@@ -89,7 +90,7 @@ pub(crate) struct Run<'a> {
     /// the new and the original host.
     duplicate_names: Vec<(u32, u32)>,
     pending_changes: PendingChanges,
-    pings: Pings,
+    excuses: Excuses,
     marks: BTreeSet<&'static str>,
     tombstone: Duration,
     last_traffic: Vec<Traffic>,
@@ -177,7 +178,7 @@ impl<'a> Run<'a> {
             name_taken_at: BTreeMap::new(),
             duplicate_names: Vec::new(),
             pending_changes: PendingChanges::default(),
-            pings: Pings::new(case.nodes),
+            excuses: Excuses::default(),
             marks: BTreeSet::new(),
             tombstone,
             last_traffic: vec![Traffic::default(); n],
@@ -201,8 +202,15 @@ impl<'a> Run<'a> {
         for i in 0..self.world.len() {
             self.collect_marks(i);
         }
+        let excuses = [
+            &self.excuses,
+            &self.event_log.excuses,
+            &self.self_reports.excuses,
+            &self.clients.model.excuses,
+        ];
         Verdict {
             violation,
+            excused: excuses.into_iter().flat_map(Excuses::take).collect(),
             converged_after: self.converged_after,
             trace: self.world.trace(),
             passed: self.world.now(),
@@ -251,6 +259,7 @@ impl<'a> Run<'a> {
         self.world.run(until - now);
         self.check_purges()?;
         self.collect_events()?;
+        self.track_syncs();
         self.run_periodic_checks(now)?;
         Ok(true)
     }
@@ -265,8 +274,6 @@ impl<'a> Run<'a> {
             self.world.resume(i);
             self.world.disk(i).set_full(false);
         }
-        let pings = self.pings.clone();
-        self.world.tap(move |at, from, to, packet| pings.record(at, from, to, packet));
         self.log_line(None, || "fault-free phase begins".into());
     }
 
@@ -407,6 +414,7 @@ impl<'a> Run<'a> {
         }
         if self.clients.started(node, wipe, self.world.now()) {
             self.acknowledged_entries.wiped(node);
+            self.on_disk_lost(node);
         }
         if moved {
             let port = self.world.address(node).port();
@@ -418,7 +426,7 @@ impl<'a> Run<'a> {
             self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
-        self.on_process_start(node, wipe);
+        self.on_process_start(node);
         self.on_replica_start(node);
         self.purges.on_process_start(node);
         self.left.retain(|left| *left != id(name_of));

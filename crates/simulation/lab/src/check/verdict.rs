@@ -20,6 +20,8 @@ pub struct Verdict {
     pub peak_packet_rate: u64,
     /// The coverage [`marks`](super::marks) that the run hit.
     pub marks: BTreeSet<&'static str>,
+    /// The names of the excuses that the run needed.
+    pub excused: BTreeSet<&'static str>,
 }
 
 impl Verdict {
@@ -35,6 +37,7 @@ impl Verdict {
             traffic: Traffic::default(),
             peak_packet_rate: 0,
             marks: BTreeSet::new(),
+            excused: BTreeSet::new(),
         }
     }
 }

@@ -77,7 +77,7 @@ invariants! {
          forwards",
     R4: "after the faults, each node has the ring status that it was last commanded to take",
     P1: "nothing panics",
-    T1: "a replica that a wrong MTU has kept for two minutes from a value that its peers have \
+    T1: "a replica that a wrong MTU has kept for a minute from a value that its peers have \
          reports stalled repair",
     T2: "no node reports stalled repair unless a fault has hindered repair within the last two \
          minutes",

@@ -1,5 +1,6 @@
 //! A simulated client that watches one replica of the key-value store, for invariants K3 and K4.
 
+use super::excuses::Excuse;
 use super::kv_model::KvModel;
 use super::violation::Invariant;
 use bruit_kv::{Change, Cursor, Kv, Row, Table, Version};
@@ -73,7 +74,8 @@ impl Watcher {
                 Change::Gone(key, stamp) => (key.to_string(), (*stamp, true)),
             };
             let before = self.last.insert(key.clone(), now);
-            if before.is_some_and(|before| now < before) && !(clock_changed && model.has_ttl(&key))
+            if before.is_some_and(|before| now < before)
+                && !model.excuses.grant(Excuse::ClockChange, clock_changed && model.has_ttl(&key))
             {
                 return Err((Invariant::K4, format!("{key} regressed from {before:?} to {now:?}")));
             }

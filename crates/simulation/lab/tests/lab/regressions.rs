@@ -40,3 +40,12 @@ fn known_failures_still_fail() {
         assert_fails(&path, &case);
     }
 }
+
+#[test]
+#[cfg(feature = "mutants")]
+fn cases_with_a_mutant_fail_only_with_it() {
+    for (path, case) in stored("mutants") {
+        assert_fails(&path, &case);
+        assert_passes(&path, &Case { mutant: String::new(), ..case });
+    }
+}

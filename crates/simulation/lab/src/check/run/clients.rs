@@ -2,13 +2,12 @@
 
 use super::Run;
 use crate::case::Act;
+use crate::check::excuses::Excuse;
 use crate::check::kv_model::KvModel;
 use crate::check::violation::{Invariant, Violation};
 use crate::check::watch::Watcher;
 use crate::cluster::{id, restore_replica};
-use bruit_kit::Order::Place;
-use bruit_kit::{Ledger, Span, Version};
-use bruit_kv::{Ack, Event, Expected, KeyHash, Kv, Mutation, Row, Stage, SyncState};
+use bruit_kv::{Ack, Event, Expected, Kv, Mutation, Row, Stage, SyncState};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -195,7 +194,9 @@ impl Run<'_> {
         let Some(database) = self.kv(node).filter(|kv| kv.state().is_readable()).map(Kv::id) else {
             return Ok(());
         };
-        if self.clients.accepted.remove(&node) || !is_unique {
+        if self.excuses.grant(Excuse::AcceptedCopy, self.clients.accepted.remove(&node))
+            || self.excuses.grant(Excuse::DuplicateName, !is_unique)
+        {
             return Ok(());
         }
         let hosts = self.case.nodes;
@@ -211,6 +212,11 @@ impl Run<'_> {
         let mut witnesses: Vec<&Kv> =
             running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
         if witnesses.is_empty() {
+            let full = self.world.protocol(node);
+            let is_first = !full.lifecycle().has_seeds() && full.swim().members().count() == 1;
+            if self.excuses.grant(Excuse::FirstStart, is_first) {
+                return Ok(());
+            }
             let seeds = disks
                 .iter()
                 .filter(|(host, kv)| self.case.seeds.contains(host) && kv.state().is_readable());
@@ -315,55 +321,30 @@ impl Run<'_> {
         }
     }
 
-    /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2). Keys that
-    /// ever had a TTL are excluded from the comparison, because each node expires and purges them
-    /// by its own clock.
+    /// Checks that all replicas are equal (K1) and contain the acknowledged writes (K2).
     pub(super) fn check_replicas_equal(&self, members: &[u32]) -> Result<(), Violation> {
         let replicas: Vec<(u32, &Kv)> =
             members.iter().filter_map(|node| Some((*node, self.kv(*node)?))).collect();
         let Some((first, reference)) = replicas.first() else { return Ok(()) };
-        let permanent_rows = |kv: &'_ Kv| -> Vec<Row> {
-            let rows =
-                kv.table().scan("", None).filter(|row| !self.clients.model.has_ttl(row.key()));
-            rows.cloned().collect()
-        };
-        let rows = permanent_rows(reference);
-        let ttl_keys = self.clients.model.ttl_keys();
+        let model = &self.clients.model;
         for (node, kv) in &replicas {
             let message = if kv.stage() != Stage::Whole || !kv.is_ready() {
                 format!("is {} and not ready", kv.state())
             } else if kv.id() != reference.id() {
                 format!("has a different database than node {first}")
-            } else if let Some(key) =
-                differing_keys(kv, reference).find(|key| !ttl_keys.contains(key))
-            {
+            } else if let Some(key) = model.differing_key(kv.table(), reference.table()) {
                 format!("has a different version of {key:?} than node {first}")
-            } else if !permanent_rows(kv).iter().map(row_contents).eq(rows.iter().map(row_contents))
+            } else if model.key_names().filter_map(|key| kv.table().last_write(key)).count()
+                != kv.table().len() + kv.table().tombstones()
             {
-                format!("has different values than node {first}")
+                "has a key that was never written".into()
             } else {
                 continue;
             };
             return Err(self.violation(Invariant::K1, Some(*node), message));
         }
-        self.clients
-            .model
+        model
             .check_durable(&replicas)
             .map_err(|(node, message)| self.violation(Invariant::K2, Some(node), message))
     }
-}
-
-/// Returns the keys that have different versions in the two replicas, or that only one of them has.
-fn differing_keys(reference: &Kv, other: &Kv) -> impl Iterator<Item = KeyHash> {
-    let versions =
-        |kv: &Kv| -> BTreeSet<Version<KeyHash>> { kv.table().versions(Place, Span::ALL).collect() };
-    let reference = versions(reference);
-    let other = versions(other);
-    let keys: Vec<KeyHash> =
-        reference.symmetric_difference(&other).map(|version| version.key).collect();
-    keys.into_iter()
-}
-
-fn row_contents(row: &Row) -> (&str, bruit_kv::Version, &[u8]) {
-    (row.key(), row.version(), row.value())
 }

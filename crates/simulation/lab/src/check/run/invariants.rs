@@ -4,6 +4,7 @@
 use super::{ProcessState, Run};
 use crate::case::{MAX_PACKET_BYTES, MAX_PACKETS_PER_S};
 use crate::check::events::{Arrival, Process};
+use crate::check::excuses::Excuse;
 use crate::check::members::ExpectedMembership;
 use crate::check::sums;
 use crate::check::violation::{Invariant, Violation};
@@ -125,7 +126,8 @@ impl Run<'_> {
                 let is_alive = |p: &&ProcessState| {
                     p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving
                 };
-                if self.processes.iter().flatten().any(|p| is_alive(&p)) && self.holders(*peer) == 1
+                if self.processes.iter().flatten().any(|p| is_alive(&p))
+                    && !self.excuse_duplicate(*peer)
                 {
                     return Err(self.violation(
                         Invariant::M4,
@@ -164,6 +166,10 @@ impl Run<'_> {
     /// Returns the number of running processes with this node id.
     pub(super) fn holders(&self, id: PeerId) -> usize {
         self.processes.iter().flatten().filter(|p| p.id == id).count()
+    }
+
+    pub(super) fn excuse_duplicate(&self, id: PeerId) -> bool {
+        self.excuses.grant(Excuse::DuplicateName, self.holders(id) > 1)
     }
 
     fn on_name_taken(&mut self, node: u32) -> Result<(), Violation> {
@@ -269,7 +275,7 @@ impl Run<'_> {
             m.1.member_since.is_some_and(|since| since < self.case.calm())
         };
         // Messages for one of two processes with the same name may reach the other.
-        let is_unique = |m: &(u32, &ProcessState)| self.holders(m.1.id) == 1;
+        let is_unique = |m: &(u32, &ProcessState)| !self.excuse_duplicate(m.1.id);
         self.members()
             .filter(|m| established(m) && is_unique(m))
             .filter_map(|(i, process)| Some((self.process(i), process.member_since?)))
@@ -278,26 +284,30 @@ impl Run<'_> {
 
     /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The
     /// bound only applies while the view is stable, because the view determines the probe order.
-    /// Encrypted cases are skipped, because the tap cannot decode pings.
+    /// A probe shows in the time at which its round trip was measured.
     fn check_probe_coverage(&self) -> Result<(), Violation> {
         let now = self.world.now();
-        let members: Vec<u32> =
-            self.members().filter(|m| m.1.since < self.case.calm()).map(|m| m.0).collect();
-        if self.case.sealed || self.case.partial {
+        let members = || self.members().filter(|m| m.1.since < self.case.calm());
+        if self.case.partial {
             return Ok(());
         }
-        for i in &members {
-            let n = self.world.protocol(*i).swim().len() + 1;
+        for (i, _) in members() {
+            let swim = self.world.protocol(i).swim();
+            let n = swim.len() + 1;
             let bound = PROTOCOL_PERIOD * (2 * n - 1) + PROBE_SLACK;
             let since =
-                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[*i as usize].steady_since());
-            let is_unprobed =
-                |j: &&u32| *j != i && self.pings.last(*i, **j).max(since) + bound < now;
-            if let Some(j) = members.iter().find(is_unprobed) {
+                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[i as usize].steady_since());
+            let is_unprobed = |peer: PeerId| {
+                let measured = swim.member(peer).and_then(|member| member.rtt());
+                since + bound < now
+                    && measured.is_none_or(|(_, at)| self.world.monotonic(i).since(at) > bound)
+                    && !self.excuse_duplicate(peer)
+            };
+            if let Some((j, _)) = members().find(|m| m.0 != i && is_unprobed(m.1.id)) {
                 let message = format!(
                     "has not probed node {j} for {bound:?}, which is two periods per member"
                 );
-                return Err(self.violation(Invariant::M3, Some(*i), message));
+                return Err(self.violation(Invariant::M3, Some(i), message));
             }
         }
         Ok(())
@@ -328,12 +338,14 @@ impl Run<'_> {
             let packets = spent.packets * 1_000 / TRAFFIC_WINDOW_MS;
             let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
             self.peak_packet_rate = self.peak_packet_rate.max(packets);
+            let fits_load = packets <= MAX_PACKETS_PER_S + copies
+                && bytes <= MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values;
             let message = if total.largest > MAX_PACKET_BYTES as u64 {
                 format!("sent a packet of {} bytes", total.largest)
             } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
                 "dropped a message that was too large for a packet".into()
-            } else if packets > MAX_PACKETS_PER_S + copies
-                || bytes > MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values
+            } else if (packets > MAX_PACKETS_PER_S || bytes > MAX_BYTES_PER_S)
+                && !self.excuses.grant(Excuse::Load, fits_load)
             {
                 format!("sends {packets} packets and {bytes} bytes per second")
             } else if self.world.streams(i) > MAX_STREAMS {
@@ -377,7 +389,7 @@ impl Run<'_> {
         // A name conflict is reported by a third node, so it cannot be resolved if all members have
         // the same name.
         let ids: Vec<PeerId> = self.members().map(|m| m.1.id).collect();
-        if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) {
+        if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) && self.excuse_duplicate(ids[0]) {
             return Ok(());
         }
         if let Some((node, process)) = self.members().find(|m| self.holders(m.1.id) > 1) {

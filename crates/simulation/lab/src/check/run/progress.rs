@@ -3,6 +3,7 @@
 use super::Run;
 use crate::case::{Act, MAX_PACKET_BYTES, is_reliable};
 use crate::check::events::Process;
+use crate::check::excuses::Excuse;
 use crate::check::marks;
 use crate::check::violation::{Invariant, Violation};
 use bruit_kv::{Kv, Row};
@@ -10,8 +11,8 @@ use bruit_stacks::progress::{DataSet, StalledRepair};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// T1: a replica has a minute to learn of a difference, and another to report it.
-const REPORT_DEADLINE: Duration = Duration::from_secs(120);
+/// T1: the time in which a replica learns of a difference and reports it.
+const REPORT_DEADLINE: Duration = Duration::from_secs(60);
 /// T2: the 90 seconds in which membership recovers, and 30 for a report to end.
 const CLEAR_DEADLINE: Duration = Duration::from_secs(120);
 
@@ -23,7 +24,7 @@ pub(super) struct Progress {
     /// Whether a partition or a wrong MTU drops datagrams.
     is_cut: bool,
     has_bottleneck: bool,
-    full_disks: BTreeSet<u32>,
+    pub(super) full_disks: BTreeSet<u32>,
     /// The end of the last pause, slowdown or clog.
     delayed_until: Duration,
     /// The last time at which any of these faults was seen.
@@ -70,12 +71,10 @@ impl Run<'_> {
         }
         if has_other_faults {
             self.progress.behind_since.clear();
-            Ok(())
-        } else if self.progress.hindered_at.is_some_and(|at| now < at + CLEAR_DEADLINE) {
-            self.check_stalls_reported()
         } else {
-            self.check_nothing_reported()
+            self.check_stalls_reported()?;
         }
+        self.check_nothing_reported()
     }
 
     /// Returns whether a fault is active that can also keep a node from learning of a difference.
@@ -94,8 +93,12 @@ impl Run<'_> {
     }
 
     fn check_nothing_reported(&self) -> Result<(), Violation> {
+        let was_hindered =
+            self.progress.hindered_at.is_some_and(|at| self.world.now() < at + CLEAR_DEADLINE);
         for (node, _) in self.members() {
-            if let Some(stall) = self.stalled_repairs(node).first() {
+            if let Some(stall) = self.stalled_repairs(node).first()
+                && !self.excuses.grant(Excuse::HinderedRepair, was_hindered)
+            {
                 let message =
                     format!("reports that the repair of {} is stalled", stall.data.name());
                 return Err(self.violation(Invariant::T2, Some(node), message));
@@ -128,7 +131,6 @@ impl Run<'_> {
     }
 
     /// Returns the keys for which all live peers with a sound path have a later value than `node`.
-    /// Keys with a TTL are excluded, because each node expires them by its own clock.
     fn outdated_keys(&self, node: u32) -> Vec<String> {
         let replica = |i: u32| self.world.protocol(i).kv().filter(|kv| kv.state().is_readable());
         let Some(own) = self.members().find(|m| m.0 == node).and_then(|_| replica(node)) else {
@@ -147,9 +149,6 @@ impl Run<'_> {
             peers.iter().all(|kv| kv.table().row(key).map(Row::version) > held)
         };
         let keys = peers.iter().take(1).flat_map(|kv| kv.table().scan("", None)).map(Row::key);
-        keys.filter(is_outdated)
-            .filter(|key| !self.clients.model.has_ttl(key))
-            .map(String::from)
-            .collect()
+        keys.filter(is_outdated).map(String::from).collect()
     }
 }

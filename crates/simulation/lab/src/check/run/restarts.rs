@@ -2,23 +2,36 @@
 
 use super::Run;
 use crate::case::{Act, Case};
+use crate::check::excuses::Excuse;
 use crate::check::violation::{Invariant, Violation};
 use bruit_events::EventId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The delivery record of all processes on one host since its disk last lost data.
+/// The time in which a host that runs unhindered syncs the id of an event: 200 ms and two fsyncs.
+const SYNC_TIME: Duration = Duration::from_millis(500);
+
+/// The delivery record of all processes on one host.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskRecord {
-    /// The time at which the first of these processes joined the cluster.
+    /// The time at which the first process since the last loss of the disk joined the cluster.
     member_since: Option<Duration>,
     delivered: BTreeSet<EventId>,
-    /// The deliveries that must not be repeated.
-    protected: BTreeSet<EventId>,
-    /// Those of the latest process, which a power cut may erase.
-    unsynced: Vec<EventId>,
+    /// The deliveries whose record a fault may have erased.
+    erased: BTreeMap<EventId, Excuse>,
+    /// The deliveries of the latest process that may not be synced.
+    unsynced: Vec<Unsynced>,
+    /// The last time at which the disk was full, or the host was paused or slow.
+    hindered_at: Duration,
     /// The number of events that terminated processes counted as missed.
     missed: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Unsynced {
+    id: EventId,
+    at: Duration,
+    was_disk_full: bool,
 }
 
 /// Returns whether the nodes of a case run endpoint state.
@@ -32,22 +45,29 @@ pub(super) fn has_state(case: &Case) -> bool {
 }
 
 impl Run<'_> {
-    /// Returns whether the disk of a host is never full, damaged or restored, and its name is never
-    /// duplicated.
-    fn is_reliable(&self, host: u32) -> bool {
-        self.case.script.iter().all(|entry| match entry.act {
-            Act::Disk { node, .. } | Act::Flip { node, .. } | Act::Restore { node } => node != host,
-            Act::Claim { node, of } => node != host && of != host,
-            _ => true,
-        })
+    /// Forgets the deliveries that must be synced by now.
+    pub(super) fn track_syncs(&mut self) {
+        let now = self.world.now();
+        for (disk, node) in self.disks.iter_mut().zip(0..) {
+            let is_slow = now < self.slow[node as usize].1;
+            if is_slow || self.world.is_paused(node) || self.progress.full_disks.contains(&node) {
+                disk.hindered_at = now;
+            }
+            disk.unsynced.retain(|delivery| now < delivery.at.max(disk.hindered_at) + SYNC_TIME);
+        }
+    }
+
+    /// Records that a process starts with a disk that was wiped, damaged or restored.
+    pub(super) fn on_disk_lost(&mut self, node: u32) {
+        let disk = &mut self.disks[node as usize];
+        disk.erased.extend(disk.delivered.iter().map(|id| (*id, Excuse::LostDisk)));
+        disk.member_since = None;
+        disk.missed = 0;
     }
 
     /// Makes a new process publish a key that no other process on its host uses, so that S1 detects
     /// stale state.
-    pub(super) fn on_process_start(&mut self, node: u32, wiped: bool) {
-        if wiped {
-            self.disks[node as usize] = DiskRecord::default();
-        }
+    pub(super) fn on_process_start(&mut self, node: u32) {
         self.disks[node as usize].unsynced.clear();
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
@@ -63,7 +83,14 @@ impl Run<'_> {
             return;
         }
         let disk = &mut self.disks[node as usize];
-        disk.member_since = disk.member_since.or(process.member_since);
+        let unwritten = disk.unsynced.iter().filter(|delivery| delivery.was_disk_full);
+        disk.erased.extend(unwritten.map(|delivery| (delivery.id, Excuse::FullDisk)));
+        // A full disk may also lack the record of the join.
+        if disk.member_since.is_none()
+            && !self.excuses.grant(Excuse::FullDisk, self.progress.full_disks.contains(&node))
+        {
+            disk.member_since = process.member_since;
+        }
         disk.missed += self.world.protocol(node).events().missed();
     }
 
@@ -83,17 +110,17 @@ impl Run<'_> {
 
     pub(super) fn on_power_cut(&mut self, node: u32) {
         let disk = &mut self.disks[node as usize];
-        for id in disk.unsynced.drain(..) {
-            disk.protected.remove(&id);
-        }
+        disk.erased.extend(disk.unsynced.iter().map(|delivery| (delivery.id, Excuse::PowerCut)));
     }
 
     /// Checks that a restarted node does not deliver an event again (D5).
     pub(super) fn check_delivered_once(&mut self, node: u32, id: EventId) -> Result<(), Violation> {
         let disk = &mut self.disks[node as usize];
-        disk.delivered.insert(id);
-        disk.unsynced.push(id);
-        if disk.protected.insert(id) || !self.is_reliable(node) {
+        let was_disk_full = self.progress.full_disks.contains(&node);
+        disk.unsynced.push(Unsynced { id, at: self.world.now(), was_disk_full });
+        if disk.delivered.insert(id)
+            || disk.erased.remove(&id).is_some_and(|excuse| self.excuses.grant(excuse, true))
+        {
             return Ok(());
         }
         Err(self.violation(
@@ -109,7 +136,7 @@ impl Run<'_> {
             .members()
             .filter_map(|(node, process)| Some((self.process(node), process.member_since?)))
             .collect();
-        for &((node, _), since) in live.iter().filter(|member| self.is_reliable(member.0.0)) {
+        for &((node, _), since) in &live {
             let disk = &self.disks[node as usize];
             let since = disk.member_since.unwrap_or(since);
             let lost = self.event_log.losses(since, &disk.delivered, &live);
