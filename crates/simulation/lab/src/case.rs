@@ -331,6 +331,28 @@ pub enum Act {
         /// The host. It must not be running.
         node: u32,
     },
+    /// Registers, replaces or removes a service instance.
+    Register {
+        /// The host.
+        node: u32,
+        /// The number of the instance on that host.
+        instance: u32,
+        /// The size of its metadata in bytes, or `None` to remove the instance.
+        #[serde(default, skip_serializing_if = "is_default")]
+        bytes: Option<u16>,
+        /// Whether its checks fail.
+        #[serde(default, skip_serializing_if = "is_default")]
+        failing: bool,
+    },
+    /// Sends a query to all members, which answer with its payload.
+    Query {
+        /// The asking host.
+        node: u32,
+        /// The payload size, in bytes.
+        bytes: u16,
+        /// The timeout, in milliseconds.
+        ms: u64,
+    },
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -487,6 +509,8 @@ impl Act {
             | Act::Purge { node, .. }
             | Act::Backup { node }
             | Act::Restore { node }
+            | Act::Register { node, .. }
+            | Act::Query { node, .. }
             | Act::Tag { node, .. } => vec![*node],
             Act::Claim { node, of } => vec![*node, *of],
             Act::Cut { side } => side.clone(),

@@ -8,8 +8,8 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, R2, R3, S1,
-    T1, T2,
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, Q1, Q2, R2,
+    R3, S1, T1, T2, V1, V2,
 };
 use bruit_sim::{Links, runner};
 
@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 46] = [
+pub const ALL: [Mutant; 51] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "refute with the same incarnation", expected_invariants: &[M9, M5] },
     Mutant { name: "suspicion timer never set", expected_invariants: &[M3, M5] },
@@ -78,6 +78,11 @@ pub const ALL: [Mutant; 46] = [
     Mutant { name: "window evicts too early", expected_invariants: &[D3] },
     Mutant { name: "event ids synced late", expected_invariants: &[D5] },
     Mutant { name: "delete ignored after an expiry", expected_invariants: &[K1] },
+    Mutant { name: "expired queries are accepted", expected_invariants: &[Q1] },
+    Mutant { name: "queries are repeated after a restart", expected_invariants: &[Q1] },
+    Mutant { name: "an unacknowledged request counts as unsent", expected_invariants: &[Q2] },
+    Mutant { name: "changing instance is not listed", expected_invariants: &[V1] },
+    Mutant { name: "removed instance stays listed", expected_invariants: &[V2] },
 ];
 
 /// The cases for mutants that random cases rarely expose. Each names its mutant.
@@ -88,6 +93,11 @@ const STORED_CASES: &[&str] = &[
     include_str!("../cases/mutants/k1-new-node-cannot-reach-its-seed.json"),
     include_str!("../cases/mutants/o1-long-partition-in-halves.json"),
     include_str!("../cases/mutants/k1-delete-of-a-key-that-had-a-ttl.json"),
+    include_str!("../cases/mutants/q1-pause-before-the-request.json"),
+    include_str!("../cases/mutants/q1-restart-before-the-answer.json"),
+    include_str!("../cases/mutants/q2-partition-after-the-request.json"),
+    include_str!("../cases/mutants/v1-large-description-changes.json"),
+    include_str!("../cases/mutants/v2-instance-is-removed.json"),
 ];
 
 /// The result of testing one mutant.

@@ -5,6 +5,7 @@
 mod database;
 mod mtu;
 mod purges;
+mod services;
 
 use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
 use bruit_proto::Rng;
@@ -115,6 +116,11 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
         if kv {
             generator.lasting_wrong_mtu(&links);
         }
+    }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "services");
+    if generator.rng.below(4) > 0 {
+        generator.services();
+        generator.member_queries();
     }
     let mut script = generator.script;
     sort_by_key(&mut script, |e| e.at_ms);

@@ -12,7 +12,7 @@ use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
 use crate::{Event, FullEvent};
-use bruit_proto::{Duration, PeerId, Record, Time};
+use bruit_proto::{Duration, PeerId, Record, Time, mutant};
 use bruit_state::{self as state, HeartBeat, State};
 use bruit_swim::{Member, Status, Swim};
 use std::collections::{BTreeMap, BTreeSet};
@@ -283,7 +283,9 @@ impl Tracker {
             (Evidence::Present(service), _) => {
                 (Some(Instance::new(&member.record, service, is_up)), false)
             }
-            (Evidence::Partial(header), Some(old)) => {
+            (Evidence::Partial(header), Some(old))
+                if !mutant("changing instance is not listed") =>
+            {
                 // A failure applies at once. A recovery may be due to the new description.
                 let mut service = old.definition().clone();
                 if let Some(header) = header.filter(|header| !header.is_serving()) {
@@ -314,6 +316,7 @@ impl Tracker {
     fn replace(&mut self, peer: PeerId, old: Option<Instance>, new: Option<Instance>) {
         match (&old, &new) {
             (None, None) => return,
+            (Some(_), None) if mutant("removed instance stays listed") => return,
             (Some(old), Some(new)) if old.is_identical(new) => return,
             _ => {}
         }

@@ -6,8 +6,10 @@ mod invariants;
 mod overlay;
 mod progress;
 mod purges;
+mod queries;
 mod restarts;
 mod ring;
+mod services;
 
 use super::deadlines::{ExpectedChange, PendingChanges};
 use super::events::{DeliveryOrder, EventLog, Process, WINDOW};
@@ -77,6 +79,8 @@ pub(crate) struct Run<'a> {
     purges: purges::Purges,
     backups: BTreeMap<u32, Disk>,
     rings: Option<Rings>,
+    queries: queries::Queries,
+    services: services::Services,
     progress: progress::Progress,
     /// Whether a standing query was registered in the fault-free phase.
     has_standing_query: bool,
@@ -117,6 +121,9 @@ impl<'a> Run<'a> {
         let carry = case.carry;
         let ring = case.ring;
         let has_state = restarts::has_state(case);
+        let has_services = services::has_services(case);
+        let queries = queries::Queries::new();
+        let handler = queries.handlers();
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
@@ -144,7 +151,8 @@ impl<'a> Run<'a> {
                     None if has_state => full.with_state(Arc::default(), &start.disk.restored()),
                     None => full,
                 };
-                let full = with_gauge(full, gauge, listener);
+                let full = if has_services { services::add(full) } else { full };
+                let full = with_gauge(full, gauge, listener).with_queries(handler(host));
                 let watcher = Box::new(move |event| _ = kv_sender.send((host, event)));
                 if has_kv { with_replica(full, start.disk, watcher) } else { full }
             })
@@ -169,6 +177,8 @@ impl<'a> Run<'a> {
             purges: purges::Purges::new(case),
             backups: BTreeMap::new(),
             rings: case.ring.map(Rings::new),
+            queries,
+            services: services::Services::default(),
             progress: progress::Progress::default(),
             has_standing_query: false,
             next_action: 0,
@@ -260,6 +270,7 @@ impl<'a> Run<'a> {
         self.check_purges()?;
         self.collect_events()?;
         self.track_syncs();
+        self.check_queries(now)?;
         self.run_periodic_checks(now)?;
         Ok(true)
     }
@@ -381,6 +392,8 @@ impl<'a> Run<'a> {
             Act::Purge { node, older_than_ms, force } => {
                 self.purge(*node, *older_than_ms, *force)?
             }
+            Act::Register { .. } => self.register(act),
+            Act::Query { node, bytes, ms } => self.query(*node, *bytes, *ms),
             Act::Backup { node } => self.back_up_disk(*node),
             Act::Restore { node } => self.restore_disk(*node),
             Act::Step { node } => self.advance_ring_status(*node),

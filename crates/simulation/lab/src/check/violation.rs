@@ -81,6 +81,13 @@ invariants! {
          reports stalled repair",
     T2: "no node reports stalled repair unless a fault has hindered repair within the last two \
          minutes",
+    Q1: "a query runs at most once on a member, and never starts after its deadline",
+    Q2: "each addressed member gets one outcome, which agrees with what it ran; without faults, \
+         every running member answers",
+    V1: "a node lists an instance with one whole description that was registered, and keeps \
+         listing it while a new one arrives",
+    V2: "after the faults, every member lists the instances of the running members as registered, \
+         and no others as passing",
 }
 
 /// A violation of an invariant.

@@ -250,6 +250,7 @@ impl Run<'_> {
         let result =
             self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
+        self.check_catalog(i)?;
         self.poll_watcher(i)
     }
 
@@ -270,7 +271,7 @@ impl Run<'_> {
     }
 
     /// Returns the members that joined before the faults ended, with their join times.
-    fn established_members(&self) -> Vec<(Process, Duration)> {
+    pub(super) fn established_members(&self) -> Vec<(Process, Duration)> {
         let established = |m: &(u32, &ProcessState)| {
             m.1.member_since.is_some_and(|since| since < self.case.calm())
         };
@@ -403,6 +404,8 @@ impl Run<'_> {
         self.check_converged()
             .map_err(|(node, message)| self.violation(agreement, Some(node), message))?;
         self.check_state_converged()?;
+        self.check_catalogs_converged()?;
+        self.check_queries_finished()?;
         self.check_losses_counted()?;
         self.check_standing_query()?;
         self.check_slot_ownership()?;
