@@ -1,13 +1,13 @@
 //! The window of recent events, used for deduplication and repair.
 
 use crate::id::{EventId, Stamp};
-use crate::ledger::{Run, time_of};
+use crate::ledger::{Moment, Run};
 use crate::losses::Losses;
 use crate::message::Message;
 use crate::rate::{RATE_DIVISOR, Throttle};
 use crate::user_event::{UserEvent, Wait};
 use bruit_kit::{DedupWindow, Seen};
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{PeerId, Time, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,9 +48,8 @@ pub(crate) enum Transport {
 }
 
 impl StoredEvent {
-    /// Returns when the event was sent, unless that was before this process started.
-    fn sent(&self) -> Option<Time> {
-        time_of(self.arrival.age, self.received_at)
+    fn sent(&self) -> Moment {
+        Moment::ago(self.arrival.age, self.received_at)
     }
 
     pub(crate) fn age(&self, now: Time) -> Duration {
@@ -100,6 +99,7 @@ pub struct Store {
 
 impl Store {
     pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
+        let max_len = if mutant("window evicts too early") { max_len * 3 / 4 } else { max_len };
         Store {
             window: DedupWindow::new(max_len, max_bytes),
             ltimes: BTreeMap::new(),
@@ -150,14 +150,14 @@ impl Store {
                 self.last_evicted.pop_front();
             }
             self.last_evicted.push_back(stamp);
-            self.losses.examine(stamp, stored.sent(), stored.sent_to_member);
+            self.losses.examine(stamp, Some(stored.sent()), stored.sent_to_member);
         }
     }
 
     /// Counts all events that are known to be missing as lost, without waiting for evictions.
     pub(crate) fn count_gaps_as_lost(&mut self) {
         for (stamp, stored) in self.window.iter() {
-            self.losses.examine(*stamp, stored.sent(), stored.sent_to_member);
+            self.losses.examine(*stamp, Some(stored.sent()), stored.sent_to_member);
         }
         self.losses.examine_pending(|_| true);
     }

@@ -6,11 +6,14 @@ mod invariants;
 mod overlay;
 mod progress;
 mod purges;
+mod queries;
 mod restarts;
 mod ring;
+mod services;
 
-use super::deadlines::{ExpectedChange, PendingChanges, Pings};
+use super::deadlines::{ExpectedChange, PendingChanges};
 use super::events::{DeliveryOrder, EventLog, Process, WINDOW};
+use super::excuses::Excuses;
 use super::history::AcknowledgedEntries;
 use super::marks;
 use super::members::{SelfReports, View};
@@ -77,6 +80,8 @@ pub(crate) struct Run<'a> {
     purges: purges::Purges,
     backups: BTreeMap<u32, Disk>,
     rings: Option<Rings>,
+    queries: queries::Queries,
+    services: services::Services,
     progress: progress::Progress,
     /// Whether a standing query was registered in the fault-free phase.
     has_standing_query: bool,
@@ -90,7 +95,7 @@ pub(crate) struct Run<'a> {
     /// the new and the original host.
     duplicate_names: Vec<(u32, u32)>,
     pending_changes: PendingChanges,
-    pings: Pings,
+    excuses: Excuses,
     marks: BTreeSet<&'static str>,
     tombstone: Duration,
     last_traffic: Vec<Traffic>,
@@ -117,6 +122,9 @@ impl<'a> Run<'a> {
         let carry = case.carry;
         let ring = case.ring;
         let has_state = restarts::has_state(case);
+        let has_services = services::has_services(case);
+        let queries = queries::Queries::new();
+        let handler = queries.handlers();
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
@@ -139,10 +147,9 @@ impl<'a> Run<'a> {
                 full.into_agent(lifecycle, &start.disk.restored(), |parts| {
                     parts.ring = ring.map(ring::part);
                     parts.aggregate = Some(AggregatePart { listener, ..gauge });
-                    if !has_state {
-                        parts.state = None;
-                        parts.services = None;
-                    }
+                    parts.queries = Some(handler(host));
+                    parts.state.take_if(|_| !has_state);
+                    parts.services.take_if(|_| !has_services);
                     match &mut parts.kv {
                         Some(kv) if has_kv => {
                             kv.watcher = Box::new(move |event| _ = kv_sender.send((host, event)))
@@ -172,6 +179,8 @@ impl<'a> Run<'a> {
             purges: purges::Purges::new(case),
             backups: BTreeMap::new(),
             rings: case.ring.map(Rings::new),
+            queries,
+            services: services::Services::default(),
             progress: progress::Progress::default(),
             has_standing_query: false,
             next_action: 0,
@@ -181,7 +190,7 @@ impl<'a> Run<'a> {
             name_taken_at: BTreeMap::new(),
             duplicate_names: Vec::new(),
             pending_changes: PendingChanges::default(),
-            pings: Pings::new(case.nodes),
+            excuses: Excuses::default(),
             marks: BTreeSet::new(),
             tombstone,
             last_traffic: vec![Traffic::default(); n],
@@ -205,8 +214,15 @@ impl<'a> Run<'a> {
         for i in 0..self.world.len() {
             self.collect_marks(i);
         }
+        let excuses = [
+            &self.excuses,
+            &self.event_log.excuses,
+            &self.self_reports.excuses,
+            &self.clients.model.excuses,
+        ];
         Verdict {
             violation,
+            excused: excuses.into_iter().flat_map(Excuses::take).collect(),
             converged_after: self.converged_after,
             trace: self.world.trace(),
             passed: self.world.now(),
@@ -255,6 +271,8 @@ impl<'a> Run<'a> {
         self.world.run(until - now);
         self.check_purges()?;
         self.collect_events()?;
+        self.track_syncs();
+        self.check_queries(now)?;
         self.run_periodic_checks(now)?;
         check_one_node(&self.world);
         Ok(true)
@@ -270,8 +288,6 @@ impl<'a> Run<'a> {
             self.world.resume(i);
             self.world.disk(i).set_full(false);
         }
-        let pings = self.pings.clone();
-        self.world.tap(move |at, from, to, packet| pings.record(at, from, to, packet));
         self.log_line(None, || "fault-free phase begins".into());
     }
 
@@ -379,6 +395,8 @@ impl<'a> Run<'a> {
             Act::Purge { node, older_than_ms, force } => {
                 self.purge(*node, *older_than_ms, *force)?
             }
+            Act::Register { .. } => self.register(act),
+            Act::Query { node, bytes, ms } => self.query(*node, *bytes, *ms),
             Act::Backup { node } => self.back_up_disk(*node),
             Act::Restore { node } => self.restore_disk(*node),
             Act::Step { node } => self.advance_ring_status(*node),
@@ -412,6 +430,7 @@ impl<'a> Run<'a> {
         }
         if self.clients.started(node, wipe, self.world.now()) {
             self.acknowledged_entries.wiped(node);
+            self.on_disk_lost(node);
         }
         if moved {
             let port = self.world.address(node).port();
@@ -423,7 +442,7 @@ impl<'a> Run<'a> {
             self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
-        self.on_process_start(node, wipe);
+        self.on_process_start(node);
         self.on_replica_start(node);
         self.purges.on_process_start(node);
         self.left.retain(|left| *left != id(name_of));

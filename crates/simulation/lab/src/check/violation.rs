@@ -33,7 +33,7 @@ invariants! {
     D3: "an event that any node has is delivered at every node that was a member when it was sent",
     D4: "a node that is reported to have an event has delivered it",
     D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
-         while it was down is delivered or counted as missed",
+         since a node joined is delivered or counted as missed",
     D6: "the events of one process are delivered in the order in which it sent them, except for \
          one that has been missing for seconds and is marked as late",
     S1: "after the faults, all members have the endpoint state that each owner publishes, even \
@@ -77,10 +77,17 @@ invariants! {
          forwards",
     R4: "after the faults, each node has the ring status that it was last commanded to take",
     P1: "nothing panics, and the sizes, checksums and states inside each protocol are consistent",
-    T1: "a replica that a wrong MTU has kept for two minutes from a value that its peers have \
+    T1: "a replica that a wrong MTU has kept for a minute from a value that its peers have \
          reports stalled repair",
     T2: "no node reports stalled repair unless a fault has hindered repair within the last two \
          minutes",
+    Q1: "a query runs at most once on a member, and never starts after its deadline",
+    Q2: "each addressed member gets one outcome, which agrees with what it ran; without faults, \
+         every running member answers",
+    V1: "a node lists an instance with one whole description that was registered, and keeps \
+         listing it while a new one arrives",
+    V2: "after the faults, every member lists the instances of the running members as registered, \
+         and no others as passing",
 }
 
 /// A violation of an invariant.

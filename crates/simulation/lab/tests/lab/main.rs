@@ -26,6 +26,7 @@ mod overload;
 mod paper;
 mod plot;
 mod recording;
+mod regressions;
 mod root_crash;
 mod rounds;
 mod shrink;

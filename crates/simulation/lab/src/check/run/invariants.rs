@@ -4,11 +4,12 @@
 use super::{ProcessState, Run};
 use crate::case::{MAX_PACKET_BYTES, MAX_PACKETS_PER_S};
 use crate::check::events::{Arrival, Process};
+use crate::check::excuses::Excuse;
 use crate::check::members::ExpectedMembership;
 use crate::check::sums;
 use crate::check::violation::{Invariant, Violation};
 use crate::cluster::id;
-use bruit_events::{EventId, Mark};
+use bruit_events::{Delivered, EventId, Mark};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::NodeEvent;
 use bruit_stacks::{Event, FullEvent};
@@ -47,9 +48,16 @@ impl Run<'_> {
     pub(super) fn collect_events(&mut self) -> Result<(), Violation> {
         self.record_self_reports();
         let mut covered = Vec::new();
-        for emitted in self.world.take_events() {
+        let events = self.world.take_events();
+        // Deliveries come first, because their marks are gone once another event ends the process.
+        for emitted in &events {
             self.log_line(Some((emitted.at, emitted.node)), || format!("{:?}", emitted.event));
-            self.handle_event(&emitted)?;
+            if let FullEvent::Core(Event::Delivered(event)) = &emitted.event {
+                self.check_delivery(emitted.node, emitted.at, event)?;
+            }
+        }
+        for emitted in &events {
+            self.handle_event(emitted)?;
             if let FullEvent::Core(Event::Covered(id)) = emitted.event {
                 covered.push((emitted.node, id));
             }
@@ -59,6 +67,28 @@ impl Run<'_> {
         self.sums
             .check()
             .map_err(|(node, message)| self.violation(Invariant::A1, Some(node), message))
+    }
+
+    /// Checks an emitted event (D1, D2, D5, D6). A replay does not count as a delivery.
+    fn check_delivery(
+        &mut self,
+        node: u32,
+        at: Duration,
+        event: &Delivered,
+    ) -> Result<(), Violation> {
+        let is_up = self.world.is_up(node);
+        let mark = if is_up { self.world.protocol(node).events().mark(event) } else { None };
+        let receiver = self.process(node);
+        let result = self.event_log.record_emitted(receiver, event);
+        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+        if !matches!(mark, Some(Mark::Replayed { .. })) {
+            let peer = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
+            self.event_log.record_delivery(receiver, peer, event.id);
+            self.check_delivered_once(node, event.id)?;
+        }
+        let arrival = Arrival { receiver, id: event.id, at, is_marked: mark.is_some() || !is_up };
+        let result = self.delivery_order.check(&self.event_log, arrival);
+        result.map_err(|message| self.violation(Invariant::D6, Some(node), message))
     }
 
     /// Checks the current delivery report at the origin of an event against the deliveries so far
@@ -92,29 +122,12 @@ impl Run<'_> {
             }
         }
         match event {
-            Event::Delivered(event) => {
-                let id = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
-                let result = self.event_log.record_delivery(self.process(node), id, event);
-                result.map_err(|(invariant, message)| {
-                    self.violation(invariant, Some(node), message)
-                })?;
-                self.check_delivered_once(node, event.id)?;
-                let is_marked_late = !self.world.is_up(node)
-                    || self.world.protocol(node).events().mark(event) == Some(Mark::Late);
-                let arrival = Arrival {
-                    receiver: self.process(node),
-                    id: event.id,
-                    at: emitted.at,
-                    is_marked_late,
-                };
-                let result = self.delivery_order.check(&self.event_log, arrival);
-                result.map_err(|message| self.violation(Invariant::D6, Some(node), message))?;
-            }
             Event::Member { peer, change: Change::Down } if self.case.is_benign() => {
                 let is_alive = |p: &&ProcessState| {
                     p.id == *peer && p.since + MIN_PROCESS_AGE <= emitted.at && !p.leaving
                 };
-                if self.processes.iter().flatten().any(|p| is_alive(&p)) && self.holders(*peer) == 1
+                if self.processes.iter().flatten().any(|p| is_alive(&p))
+                    && !self.excuse_duplicate(*peer)
                 {
                     return Err(self.violation(
                         Invariant::M4,
@@ -153,6 +166,10 @@ impl Run<'_> {
     /// Returns the number of running processes with this node id.
     pub(super) fn holders(&self, id: PeerId) -> usize {
         self.processes.iter().flatten().filter(|p| p.id == id).count()
+    }
+
+    pub(super) fn excuse_duplicate(&self, id: PeerId) -> bool {
+        self.excuses.grant(Excuse::DuplicateName, self.holders(id) > 1)
     }
 
     fn on_name_taken(&mut self, node: u32) -> Result<(), Violation> {
@@ -233,6 +250,7 @@ impl Run<'_> {
         let result =
             self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
+        self.check_catalog(i)?;
         self.poll_watcher(i)
     }
 
@@ -253,12 +271,12 @@ impl Run<'_> {
     }
 
     /// Returns the members that joined before the faults ended, with their join times.
-    fn established_members(&self) -> Vec<(Process, Duration)> {
+    pub(super) fn established_members(&self) -> Vec<(Process, Duration)> {
         let established = |m: &(u32, &ProcessState)| {
             m.1.member_since.is_some_and(|since| since < self.case.calm())
         };
         // Messages for one of two processes with the same name may reach the other.
-        let is_unique = |m: &(u32, &ProcessState)| self.holders(m.1.id) == 1;
+        let is_unique = |m: &(u32, &ProcessState)| !self.excuse_duplicate(m.1.id);
         self.members()
             .filter(|m| established(m) && is_unique(m))
             .filter_map(|(i, process)| Some((self.process(i), process.member_since?)))
@@ -267,26 +285,30 @@ impl Run<'_> {
 
     /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The
     /// bound only applies while the view is stable, because the view determines the probe order.
-    /// Encrypted cases are skipped, because the tap cannot decode pings.
+    /// A probe shows in the time at which its round trip was measured.
     fn check_probe_coverage(&self) -> Result<(), Violation> {
         let now = self.world.now();
-        let members: Vec<u32> =
-            self.members().filter(|m| m.1.since < self.case.calm()).map(|m| m.0).collect();
-        if self.case.sealed || self.case.partial {
+        let members = || self.members().filter(|m| m.1.since < self.case.calm());
+        if self.case.partial {
             return Ok(());
         }
-        for i in &members {
-            let n = self.world.protocol(*i).swim().len() + 1;
+        for (i, _) in members() {
+            let swim = self.world.protocol(i).swim();
+            let n = swim.len() + 1;
             let bound = PROTOCOL_PERIOD * (2 * n - 1) + PROBE_SLACK;
             let since =
-                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[*i as usize].steady_since());
-            let is_unprobed =
-                |j: &&u32| *j != i && self.pings.last(*i, **j).max(since) + bound < now;
-            if let Some(j) = members.iter().find(is_unprobed) {
+                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[i as usize].steady_since());
+            let is_unprobed = |peer: PeerId| {
+                let measured = swim.member(peer).and_then(|member| member.rtt());
+                since + bound < now
+                    && measured.is_none_or(|(_, at)| self.world.monotonic(i).since(at) > bound)
+                    && !self.excuse_duplicate(peer)
+            };
+            if let Some((j, _)) = members().find(|m| m.0 != i && is_unprobed(m.1.id)) {
                 let message = format!(
                     "has not probed node {j} for {bound:?}, which is two periods per member"
                 );
-                return Err(self.violation(Invariant::M3, Some(*i), message));
+                return Err(self.violation(Invariant::M3, Some(i), message));
             }
         }
         Ok(())
@@ -317,12 +339,14 @@ impl Run<'_> {
             let packets = spent.packets * 1_000 / TRAFFIC_WINDOW_MS;
             let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
             self.peak_packet_rate = self.peak_packet_rate.max(packets);
+            let fits_load = packets <= MAX_PACKETS_PER_S + copies
+                && bytes <= MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values;
             let message = if total.largest > MAX_PACKET_BYTES as u64 {
                 format!("sent a packet of {} bytes", total.largest)
             } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
                 "dropped a message that was too large for a packet".into()
-            } else if packets > MAX_PACKETS_PER_S + copies
-                || bytes > MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values
+            } else if (packets > MAX_PACKETS_PER_S || bytes > MAX_BYTES_PER_S)
+                && !self.excuses.grant(Excuse::Load, fits_load)
             {
                 format!("sends {packets} packets and {bytes} bytes per second")
             } else if self.world.streams(i) > MAX_STREAMS {
@@ -366,7 +390,7 @@ impl Run<'_> {
         // A name conflict is reported by a third node, so it cannot be resolved if all members have
         // the same name.
         let ids: Vec<PeerId> = self.members().map(|m| m.1.id).collect();
-        if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) {
+        if ids.len() > 1 && ids.iter().all(|id| *id == ids[0]) && self.excuse_duplicate(ids[0]) {
             return Ok(());
         }
         if let Some((node, process)) = self.members().find(|m| self.holders(m.1.id) > 1) {
@@ -380,6 +404,8 @@ impl Run<'_> {
         self.check_converged()
             .map_err(|(node, message)| self.violation(agreement, Some(node), message))?;
         self.check_state_converged()?;
+        self.check_catalogs_converged()?;
+        self.check_queries_finished()?;
         self.check_losses_counted()?;
         self.check_standing_query()?;
         self.check_slot_ownership()?;
