@@ -20,7 +20,8 @@ pub(crate) fn hosts(n: u32, seed: u64) -> World<Full> {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
         config.may_be_seed = true;
-        process.agent(config, |_| {})
+        // A mark must be read at the delivery, so `receivers` could not tell a replay from it.
+        process.agent(config, |parts| parts.marks_events = false)
     })
 }
 
