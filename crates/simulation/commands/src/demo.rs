@@ -135,6 +135,7 @@ async fn serve_with_terminal(
     let table = table::Table::new(table::Inputs {
         observer,
         now,
+        sides: stage.cluster.sides.subscribe(),
         commands: commands.0,
         signals: Arc::clone(&signals),
         page: at,

@@ -20,7 +20,7 @@ after(async () => {
 
 /** Returns the number that precedes or follows a phrase in a pane's outcome. */
 const figure = ({ outcome }, pattern) => Number(pattern.exec(outcome)[1]);
-const messages = (pane) => figure(pane, /([\d.]+) messages per node/);
+const messages = (pane) => figure(pane, /([\d.]+) messages received per node/);
 const t99 = (pane) => figure(pane, /99% by cycle ([\d.]+)/);
 
 /** Returns the panes at a cycle, or at the end of the runs. */

@@ -72,3 +72,25 @@ impl fmt::Display for StatusCounts {
         Ok(())
     }
 }
+
+/// Returns whether the view of `peer` counts for the status of `node`. In a partition, only the
+/// peers on its side do, if it has any.
+pub(super) fn is_observer(sides: &[Vec<String>], peer: &str, node: &str) -> bool {
+    let has = |side: &[String], name: &str| side.iter().any(|member| member == name);
+    let side = sides.iter().find(|side| side.len() > 1 && has(side, node));
+    peer != node && side.is_none_or(|side| has(side, peer))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_observer;
+
+    #[test]
+    fn a_partitioned_node_is_judged_by_its_own_side() {
+        let sides = [vec!["a".to_owned(), "b".to_owned()], vec!["c".to_owned()]];
+        let observers = |node| ["a", "b", "c"].map(|peer| is_observer(&sides, peer, node));
+        assert_eq!(observers("a"), [false, true, false]);
+        assert_eq!(observers("c"), [true, true, false]);
+        assert!(is_observer(&[], "c", "a"));
+    }
+}

@@ -5,7 +5,7 @@ use super::command::{Command, Request};
 use super::faults::Direction;
 use super::player::StartSignals;
 use super::stage::CurrentScene;
-use super::status_counts::StatusCounts;
+use super::status_counts::{StatusCounts, is_observer};
 use super::text;
 use anyhow::Result;
 use bruit_api::demo::SceneResult;
@@ -39,6 +39,8 @@ const WAITING_HELP: &str = "Enter start  q quit";
 pub(super) struct Inputs {
     pub(super) observer: Observer,
     pub(super) now: watch::Receiver<CurrentScene>,
+    /// The names of the nodes on each side of the partitions.
+    pub(super) sides: watch::Receiver<Vec<Vec<String>>>,
     pub(super) commands: mpsc::Sender<Request>,
     pub(super) signals: Arc<StartSignals>,
     /// The address of the web page.
@@ -48,6 +50,7 @@ pub(super) struct Inputs {
 pub(super) struct Table {
     observer: Observer,
     now: watch::Receiver<CurrentScene>,
+    sides: watch::Receiver<Vec<Vec<String>>>,
     commands: mpsc::Sender<Request>,
     signals: Arc<StartSignals>,
     page: SocketAddr,
@@ -65,10 +68,11 @@ pub(super) struct Table {
 }
 
 impl Table {
-    pub(super) fn new(Inputs { observer, now, commands, signals, page }: Inputs) -> Table {
+    pub(super) fn new(Inputs { observer, now, sides, commands, signals, page }: Inputs) -> Table {
         Table {
             observer,
             now,
+            sides,
             commands,
             signals,
             page,
@@ -180,12 +184,14 @@ impl Table {
         let views = self.observer.views(&watched).await;
         let mut nodes = Vec::new();
         let mut changed = BTreeMap::<String, Vec<String>>::new();
+        let names: Vec<String> = watched.iter().map(|one| one.name.clone()).collect();
+        let sides = self.sides.borrow().clone();
         for (i, one) in watched.into_iter().enumerate() {
             let others = views
                 .iter()
-                .enumerate()
-                .filter(|(j, _)| *j != i)
-                .filter_map(|(_, view)| view.as_ref());
+                .zip(&names)
+                .filter(|(_, peer)| is_observer(&sides, peer, &one.name))
+                .filter_map(|(view, _)| view.as_ref());
             let seen = StatusCounts::by(others, &one.name);
             if self
                 .nodes

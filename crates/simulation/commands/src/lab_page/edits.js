@@ -104,7 +104,7 @@ export function ineffectiveSettings(settings) {
   }
   if (settings.layout === "infection") {
     const unaffected = names.filter((name) => !VIEWS[protocolOf(name).view ?? "epidemic"].arrows);
-    if (Number(settings.nodes) > MAX_INFECTION_NODES) unaffected.push(`more than ${MAX_INFECTION_NODES} nodes`);
+    if (Number(settings.nodes) > MAX_INFECTION_NODES) notes.push(`Above ${MAX_INFECTION_NODES} nodes, the layout does not show who infected whom.`);
     notes.push(...listing("The layout by infection does not apply to", unaffected));
   }
   if (settings.topology === "file" && settings.nodes !== DEFAULTS.nodes) {

@@ -75,12 +75,12 @@ function milestones(t50, t99, state) {
 
 /** @param {Outcome} outcome */
 function disseminationSummary({ residue, traffic, messages, bytes, origin_copies: origin, t50, t99 }) {
-  const copies = traffic > 0 ? `${traffic.toFixed(1)} copies and ` : "";
+  const copies = traffic > 0 ? `${traffic.toFixed(1)} copies sent and ` : "";
   const size = bytes === undefined ? "" : ` (${Math.round(bytes).toLocaleString("en")} bytes)`;
   return [
     `${percent(residue)} missed`,
     ...(origin ? [`the sender sent ${origin.sent} of ${origin.planned} copies`] : []),
-    `${copies}${messages.toFixed(1)} messages per node${size}`,
+    `${copies}${messages.toFixed(1)} messages received per node${size}`,
     ...milestones(t50, t99),
   ];
 }
