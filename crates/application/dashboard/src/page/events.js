@@ -161,6 +161,7 @@ export const watchesAll = (world) => running(world).every(({ watched }) => watch
  * @param {Reach} reach
  */
 export function spread({ got, of, all, hops, deliveryMs, forwardingMs, sending }) {
+  if (got === 0) return ["about to be sent"];
   if (!all) return [`received after ${count(hops, "hop")}`, sending ? "still forwarding" : "no longer forwarding"];
   return [
     `${got} of ${of} nodes in ${count(hops, "hop")}`,

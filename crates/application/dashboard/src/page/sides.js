@@ -33,13 +33,12 @@ function side(world, { x, y, radius }, index) {
   return s("g", { "data-side": index }, s("circle", { cx: x, cy: y, r: radius }), ...(radius < MIN_LABELLED_RADIUS ? [] : texts));
 }
 
-/** Counts a side's running nodes, and the other nodes that are dead in most of their views. @param {World} world @param {string[]} names */
+/** Counts a side's running nodes, and the nodes that are dead in most of their views. @param {World} world @param {string[]} names */
 function describe({ moment, names: all }, names) {
   const views = names.flatMap((name) => moment.views.get(name) ?? []);
   const running = `${views.length} running`;
   if (moment.partial || views.length === 0) return [running];
-  const others = all.filter((name) => !names.includes(name));
-  const dead = others.filter((name) => 2 * views.filter((view) => view.get(name)?.status === "dead").length > views.length);
+  const dead = all.filter((name) => 2 * views.filter((view) => view.get(name)?.status === "dead").length > views.length);
   return [running, `${views.length === 1 ? "sees" : "see"} ${dead.length || "none"} as dead`];
 }
 
