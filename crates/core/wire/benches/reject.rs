@@ -1,13 +1,21 @@
 //! Measures the cost of rejecting invalid packets: `cargo bench -p bruit-wire`. The target is at
 //! most 1.5 µs for any packet.
+#![allow(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    clippy::disallowed_macros,
+    reason = "a benchmark reads the clock and prints"
+)]
 
 use bruit_proto::{PeerId, Rng, Time};
 use bruit_wire::{EncryptionConfig, Envelope, KeyRing, Mode};
-use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use std::hint::black_box;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+const SAMPLES: usize = 31;
+const CALLS_PER_SAMPLE: u32 = 10_000;
 const ALICE: PeerId = PeerId(1);
 const BOB: PeerId = PeerId(2);
 
@@ -40,11 +48,23 @@ fn random(size: usize) -> Vec<u8> {
     (0..size).map(|_| rng.bits() as u8).collect()
 }
 
-fn reject(c: &mut Criterion) {
-    let mut group = c.benchmark_group("reject");
+/// Returns the median duration of a call.
+fn measure(mut call: impl FnMut()) -> Duration {
+    let mut samples = [Duration::ZERO; SAMPLES];
+    for sample in &mut samples {
+        let start = Instant::now();
+        for _ in 0..CALLS_PER_SAMPLE {
+            call();
+        }
+        *sample = start.elapsed() / CALLS_PER_SAMPLE;
+    }
+    samples.sort_unstable();
+    samples[SAMPLES / 2]
+}
+
+fn main() {
     let from = SocketAddr::from(([10, 0, 0, 1], 1));
     for size in [60, 1_200] {
-        group.throughput(Throughput::Elements(1));
         let with = |first: fn(u8) -> u8, mut packet: Vec<u8>| {
             packet[0] = first(packet[0]);
             packet
@@ -63,12 +83,8 @@ fn reject(c: &mut Criterion) {
             for _ in 0..8 {
                 drop(bob.open(Time(1), from, &packet));
             }
-            group.bench_function(format!("{name}, {size} B"), |b| {
-                b.iter(|| assert!(bob.open(Time(1), from, black_box(&packet)).is_err()))
-            });
+            let time = measure(|| assert!(bob.open(Time(1), from, black_box(&packet)).is_err()));
+            println!("{:>6} ns  {name}, {size} B", time.as_nanos());
         }
     }
 }
-
-criterion_group!(benches, reject);
-criterion_main!(benches);
