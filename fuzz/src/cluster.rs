@@ -5,12 +5,10 @@ use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{
     CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall,
 };
-use bruit_stacks::aggregate::Aggregate;
 use bruit_stacks::composite::Mailbox;
-use bruit_stacks::kv::{self, Kv};
 use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
-use bruit_stacks::{CoreConfig, Full, Membership, Spread, history};
+use bruit_stacks::{CoreConfig, Full, Membership, Spread, history, lifecycle};
 use bruit_wire::{Envelope, Hello, MAX_FRAME};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -123,27 +121,16 @@ impl Cluster {
             Record::new(NAMES[index], seed, vec![address(index)], Tags::default())
                 .expect("a valid record"),
         );
-        let mut restored = Restored::new(self.disks[index].clone());
+        let restored = Restored::new(self.disks[index].clone());
         let core = CoreConfig { spread: self.spread.clone(), ..CoreConfig::default() };
-        let database = kv::Config {
-            alone: if index == 0 { Duration::ZERO } else { Duration::from_secs(2) },
-            ..Default::default()
-        };
-        let full =
-            Full::full(seed, core, history::Config::default(), Arc::clone(&record), &restored)
-                .with_membership(self.membership, Arc::default())
-                .with_mailbox(Box::new(AcceptAll))
-                .with_queries(Box::new(AcceptAll))
-                .with_state(Arc::default(), &restored)
-                .with_aggregate(
-                    Aggregate::new(record, Arc::default()).expect("valid settings"),
-                    Box::new(drop),
-                )
-                .with_kv(
-                    Kv::new(id(index), Arc::new(database), Full::take_kv(&mut restored))
-                        .expect("valid settings"),
-                    Box::new(drop),
-                );
+        let mut lifecycle = lifecycle::Config::default();
+        lifecycle.has_seeds = index != 0;
+        let full = Full::full(seed, core, history::Config::default(), record, &restored)
+            .with_membership(self.membership, Arc::default())
+            .into_agent(lifecycle, &restored, |parts| {
+                parts.mailbox = Some(Box::new(AcceptAll));
+                parts.queries = Some(Box::new(AcceptAll));
+            });
         let mut node = Node::new(Settings::new(id(index), seed), full, Box::new(NoPeers));
         node.start(self.now());
         node

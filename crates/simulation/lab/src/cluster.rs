@@ -114,6 +114,13 @@ pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
     World::new(n, seed, links, make)
 }
 
+/// Returns the lifecycle settings of a host in a cluster that [`form`] starts.
+pub(crate) fn seeded_by_first(host: u32) -> bruit_stacks::lifecycle::Config {
+    let mut config = bruit_stacks::lifecycle::Config::default();
+    config.has_seeds = host != 0;
+    config
+}
+
 /// Starts the first `n` hosts and joins them all through host 0 at once.
 ///
 /// Returns the time until every node has all members in its view (with partial membership, at least

@@ -148,7 +148,7 @@ pub(crate) struct QueryBenchOptions {
     #[arg(long, default_value_t = 64, default_value_if("simulated", "true", "1000"))]
     #[arg(value_parser = clap::value_parser!(u16).range(2..=5_000))]
     pub(crate) nodes: u16,
-    /// Measure library nodes in the simulator instead, also at 20 % packet loss. Exits 1 if a
+    /// Measure agents in the simulator instead, also at 20 % packet loss. Exits 1 if a
     /// measurement exceeds its bound.
     #[arg(long = "virtual", conflicts_with_all = ["trials", "queries"])]
     pub(crate) simulated: bool,

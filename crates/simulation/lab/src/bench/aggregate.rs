@@ -170,7 +170,8 @@ impl FullStackCluster {
     fn new(seed: u64) -> FullStackCluster {
         let make = nodes(CoreConfig::default(), None, |full, start| {
             let part = gauge(&full, LOAD, load(start.node.into()));
-            full.with_aggregate(part.protocol, part.listener)
+            let lifecycle = crate::cluster::seeded_by_first(start.node);
+            full.into_agent(lifecycle, &start.disk.restored(), |parts| parts.aggregate = Some(part))
         });
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120))

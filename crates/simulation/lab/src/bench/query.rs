@@ -1,4 +1,4 @@
-//! The time until all members of a cluster of encrypted library nodes have answered a query.
+//! The time until all members of a cluster of encrypted agents have answered a query.
 
 use crate::cluster::{self, form};
 use bruit_node::Mode;
@@ -39,9 +39,14 @@ impl Responders {
     /// Forms a cluster of `nodes` on lossless links. Returns `None` if it does not form.
     pub fn new(nodes: u32, seed: u64) -> Option<Responders> {
         let (sender, replies) = channel();
-        let make = cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |full, _| {
-            full.with_queries(Box::new(Echo(sender.clone())))
-        });
+        let make =
+            cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |full, start| {
+                full.into_agent(
+                    cluster::seeded_by_first(start.node),
+                    &start.disk.restored(),
+                    |parts| parts.queries = Some(Box::new(Echo(sender.clone()))),
+                )
+            });
         let mut world = World::new(nodes, seed, Links::default(), make);
         form(&mut world, nodes, JOIN_TIMEOUT)?;
         Some(Responders { world, replies })

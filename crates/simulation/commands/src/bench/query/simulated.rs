@@ -1,4 +1,4 @@
-//! Measures queries to many library nodes in the simulator.
+//! Measures queries to many agents in the simulator.
 
 use crate::bench::bound::{self, Bound};
 use crate::cli::{Format, QueryBenchOptions};
