@@ -52,6 +52,7 @@ fn fleets_are_counted_and_one_is_replayed() {
     );
     let replay: Value = serde_json::from_slice(&check("fleet", "1").stdout).unwrap();
     assert!(replay["timeline"][0]["text"].as_str().unwrap().starts_with("a fleet of"), "{replay}");
+    assert!(replay["excused"].is_object(), "{replay}");
     assert_eq!(check("pairs", "3").status.code(), Some(2), "scenarios have one seed");
 }
 

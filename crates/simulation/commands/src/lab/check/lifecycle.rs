@@ -35,6 +35,9 @@ pub(super) fn run(selection: &Selection, seed: u64, format: Format) -> ExitCode 
 
 pub(super) fn run_fleets(first_seed: u64, count: u64, format: Format) -> anyhow::Result<ExitCode> {
     if count == 1 {
+        if format == Format::Text {
+            println!("1 fleet from seed {first_seed}");
+        }
         let (verdict, plan) = fleet::record(first_seed);
         let code = print_timeline(fleet::NAME, first_seed, &verdict, format);
         if verdict.violation.is_some() {
@@ -156,6 +159,7 @@ fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) 
             "scenario": scenario,
             "seed": seed,
             "timeline": timeline,
+            "excused": by_name(&verdict.excuses.iter().map(|excuse| (*excuse, 1)).collect()),
             "violation": violation,
         }));
     } else {
