@@ -16,6 +16,8 @@ const SYNC_TIME: Duration = Duration::from_millis(500);
 pub(super) struct DiskRecord {
     /// The time at which the first process since the last loss of the disk joined the cluster.
     member_since: Option<Duration>,
+    /// Whether the record of that join must be synced by now.
+    is_join_synced: bool,
     delivered: BTreeSet<EventId>,
     /// The deliveries whose record a fault may have erased.
     erased: BTreeMap<EventId, Excuse>,
@@ -45,7 +47,7 @@ pub(super) fn has_state(case: &Case) -> bool {
 }
 
 impl Run<'_> {
-    /// Forgets the deliveries that must be synced by now.
+    /// Records which joins and deliveries must be synced by now.
     pub(super) fn track_syncs(&mut self) {
         let now = self.world.now();
         for (disk, node) in self.disks.iter_mut().zip(0..) {
@@ -53,7 +55,10 @@ impl Run<'_> {
             if is_slow || self.world.is_paused(node) || self.progress.full_disks.contains(&node) {
                 disk.hindered_at = now;
             }
-            disk.unsynced.retain(|delivery| now < delivery.at.max(disk.hindered_at) + SYNC_TIME);
+            let is_synced = |at: Duration| now >= at.max(disk.hindered_at) + SYNC_TIME;
+            disk.unsynced.retain(|delivery| !is_synced(delivery.at));
+            let process = self.processes[node as usize].as_ref();
+            disk.is_join_synced |= process.and_then(|it| it.member_since).is_some_and(is_synced);
         }
     }
 
@@ -62,6 +67,7 @@ impl Run<'_> {
         let disk = &mut self.disks[node as usize];
         disk.erased.extend(disk.delivered.iter().map(|id| (*id, Excuse::LostDisk)));
         disk.member_since = None;
+        disk.is_join_synced = false;
         disk.missed = 0;
     }
 
@@ -86,9 +92,8 @@ impl Run<'_> {
         let unwritten = disk.unsynced.iter().filter(|delivery| delivery.was_disk_full);
         disk.erased.extend(unwritten.map(|delivery| (delivery.id, Excuse::FullDisk)));
         // A full disk may also lack the record of the join.
-        if disk.member_since.is_none()
-            && !self.excuses.grant(Excuse::FullDisk, self.progress.full_disks.contains(&node))
-        {
+        let may_lack_join = !disk.is_join_synced && self.progress.full_disks.contains(&node);
+        if disk.member_since.is_none() && !self.excuses.grant(Excuse::FullDisk, may_lack_join) {
             disk.member_since = process.member_since;
         }
         disk.missed += self.world.protocol(node).events().missed();
@@ -111,6 +116,7 @@ impl Run<'_> {
     pub(super) fn on_power_cut(&mut self, node: u32) {
         let disk = &mut self.disks[node as usize];
         disk.erased.extend(disk.unsynced.iter().map(|delivery| (delivery.id, Excuse::PowerCut)));
+        disk.member_since.take_if(|_| self.excuses.grant(Excuse::PowerCut, !disk.is_join_synced));
     }
 
     /// Checks that a restarted node does not deliver an event again (D5).
