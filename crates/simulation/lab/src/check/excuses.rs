@@ -12,7 +12,7 @@ pub(super) enum Excuse {
     NoHolder,
     /// A whole window of events is ordered after the event, which must be counted as missed.
     Evicted,
-    /// The power failed within half a second of the delivery, the first join or the end of a stall.
+    /// The power failed within half a second of the delivery, or of the end of a stall.
     PowerCut,
     /// The disk was full from the delivery until half a second before the process ended.
     FullDisk,

@@ -116,7 +116,6 @@ impl Run<'_> {
     pub(super) fn on_power_cut(&mut self, node: u32) {
         let disk = &mut self.disks[node as usize];
         disk.erased.extend(disk.unsynced.iter().map(|delivery| (delivery.id, Excuse::PowerCut)));
-        disk.member_since.take_if(|_| self.excuses.grant(Excuse::PowerCut, !disk.is_join_synced));
     }
 
     /// Checks that a restarted node does not deliver an event again (D5).
