@@ -16,15 +16,15 @@ const REFUSED: &str = "the TCP connection was refused";
 const BROKEN: &str = "the connection broke";
 
 /// What the node knows when an exchange fails.
-pub(super) struct Circumstances<'a> {
+pub(super) struct FailureContext<'a> {
     pub(super) peer_name: Option<&'a str>,
     /// Whether this node or the peer has announced its leave.
     pub(super) has_left: bool,
     pub(super) uptime: Duration,
 }
 
-pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
-    let peer = circumstances.peer_name;
+pub(super) fn log(failure: &Failure, context: &FailureContext<'_>) {
+    let peer = context.peer_name;
     let address = failure.address.map(field::display);
     let reason = describe_reason(failure.reason);
     let suppressed = Some(failure.suppressed).filter(|n| *n > 0);
@@ -36,7 +36,7 @@ pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
             suppressed,
             "no node is listening at the address of a seed"
         );
-    } else if is_routine(failure.exchange, failure.reason, circumstances) {
+    } else if is_routine(failure.exchange, failure.reason, context) {
         debug!(
             target: LOG_TARGET,
             peer,
@@ -51,19 +51,19 @@ pub(super) fn log(failure: &Failure, circumstances: &Circumstances<'_>) {
     }
 }
 
-fn is_routine(exchange: &str, reason: &str, circumstances: &Circumstances<'_>) -> bool {
+fn is_routine(exchange: &str, reason: &str, context: &FailureContext<'_>) -> bool {
     match (exchange, reason) {
         // Members learn of a join or a leave at different times.
         (Failure::RECEIVE, _) => is_from_non_member(reason),
         // Requests also go to seeds and former members that may be stopped or starting. The
         // requester reports the outcome.
-        ("request", _) if circumstances.peer_name.is_none() => true,
+        ("request", _) if context.peer_name.is_none() => true,
         ("request", NO_ANSWER | REFUSED | BROKEN) => true,
         // The suspicion ends at the same time, and that is logged.
         ("check for a paused process", _) => true,
         // A join supersedes a sync in progress, whose stream then times out.
-        ("membership sync", NO_ANSWER) if circumstances.uptime < STARTUP => true,
-        _ => circumstances.has_left,
+        ("membership sync", NO_ANSWER) if context.uptime < STARTUP => true,
+        _ => context.has_left,
     }
 }
 
@@ -73,9 +73,9 @@ mod tests {
 
     #[test]
     fn only_failures_that_a_join_or_a_leave_explains_are_routine() {
-        let running = Circumstances { peer_name: Some("b"), has_left: false, uptime: STARTUP };
-        let starting = Circumstances { uptime: Duration::ZERO, ..running };
-        let left = Circumstances { has_left: true, ..running };
+        let running = FailureContext { peer_name: Some("b"), has_left: false, uptime: STARTUP };
+        let starting = FailureContext { uptime: Duration::ZERO, ..running };
+        let left = FailureContext { has_left: true, ..running };
         for (exchange, reason, expected) in [
             (Failure::RECEIVE, "digest of a stranger", [true, true, true]),
             (Failure::RECEIVE, "sealed by a key that is not ours", [false, false, false]),
@@ -85,8 +85,8 @@ mod tests {
             ("replication", BROKEN, [false, false, true]),
             ("probe", "no answer", [false, false, true]),
         ] {
-            let found = [&running, &starting, &left]
-                .map(|circumstances| is_routine(exchange, reason, circumstances));
+            let found =
+                [&running, &starting, &left].map(|context| is_routine(exchange, reason, context));
             assert_eq!(found, expected, "{exchange}: {reason}");
         }
     }

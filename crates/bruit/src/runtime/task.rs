@@ -9,7 +9,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
 use crate::runtime::disk::{Disk, Outcome};
 use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
-use crate::runtime::failures::{self, Circumstances};
+use crate::runtime::failures::{self, FailureContext};
 use crate::runtime::faults::{Direction, InjectedFaults, Partition};
 use crate::runtime::platform::Platform;
 use crate::runtime::subscribers::Subscribers;
@@ -459,7 +459,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             let has_left = (self.hooks.has_left)(self.node.protocol(), failure.peer);
             failures::log(
                 &failure,
-                &Circumstances { peer_name, has_left, uptime: self.clock.now().since(Time::ZERO) },
+                &FailureContext { peer_name, has_left, uptime: self.clock.now().since(Time::ZERO) },
             );
         }
     }

@@ -58,8 +58,8 @@ use crate::tunnels::{TunnelSink, Tunnels};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
-    Change, Context, Duration, Origin as From, Outlet, PeerId, PersistError, Protocol, Receipt,
-    Restored, Room, Sorted, StreamEvent, StreamId, Time, Wiring, mutant, part,
+    Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored,
+    Room, Sorted, StreamEvent, StreamId, Time, Wiring, mutant, part,
 };
 use std::collections::BTreeMap;
 use std::mem::{Discriminant, discriminant};
@@ -167,7 +167,7 @@ struct Reported {
 
 /// The replicas that anti-entropy may choose from.
 #[derive(Clone, Copy)]
-enum Among<'a> {
+enum PeerSelection<'a> {
     Active,
     ActiveAndPresumed,
     Only(&'a [PeerId]),
@@ -271,20 +271,20 @@ impl Kv {
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
-        self.in_repair_among(cx, Among::Active, f)
+        self.in_repair_among(cx, PeerSelection::Active, f)
     }
 
     /// Runs `f` on anti-entropy.
     fn in_repair_among<R>(
         &mut self,
         cx: Cx<'_, '_>,
-        among: Among<'_>,
+        among: PeerSelection<'_>,
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
         let peers = Sorted(match among {
-            Among::Active => self.replicas.active(),
-            Among::ActiveAndPresumed => self.replicas.all(self.id()),
-            Among::Only(peers) => peers,
+            PeerSelection::Active => self.replicas.active(),
+            PeerSelection::ActiveAndPresumed => self.replicas.all(self.id()),
+            PeerSelection::Only(peers) => peers,
         });
         let mut rng = cx.rng.clone();
         let now = cx.now;
@@ -492,7 +492,7 @@ impl Protocol for Kv {
         self.flush(cx);
     }
 
-    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: From, message: Message) {
+    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         self.expire(cx);
         self.receive(cx, from, message);
         self.flush(cx);
@@ -504,13 +504,13 @@ impl Protocol for Kv {
             // An exchange opens with a summary, so a presumed replica may be chosen. Data follows
             // only after a handshake.
             Timer::Repair(antientropy::Timer::Cycle) if self.state().is_readable() => {
-                self.in_repair_among(cx, Among::ActiveAndPresumed, |repair, cx| {
+                self.in_repair_among(cx, PeerSelection::ActiveAndPresumed, |repair, cx| {
                     repair.on_timer(cx, antientropy::Timer::Cycle)
                 });
             }
             Timer::Repair(timer @ antientropy::Timer::Fetch) => {
                 let donors = self.donors();
-                self.in_repair_among(cx, Among::Only(&donors), |repair, cx| {
+                self.in_repair_among(cx, PeerSelection::Only(&donors), |repair, cx| {
                     repair.on_timer(cx, timer)
                 });
             }

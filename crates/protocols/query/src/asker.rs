@@ -1,6 +1,6 @@
 //! The asking side: gives each member its turn, and collects the outcomes.
 
-mod greetings;
+mod hello_cache;
 mod turn;
 
 use crate::query::Member;
@@ -10,7 +10,7 @@ use crate::{
     Queries, Query, QueryId, Reply, Request, Timer, Transfer,
 };
 use bruit_proto::{Context, Duration, PeerId, Record, Time, mutant};
-use greetings::{Greeting, Greetings};
+use hello_cache::{CachedHello, HelloCache};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use turn::{Stage, Step, Turn};
 
@@ -39,7 +39,7 @@ pub(crate) struct Asker {
     /// The turns that wait for one of the [`MAX_IN_FLIGHT`] slots.
     queue: VecDeque<TurnId>,
     in_flight: usize,
-    greetings: Greetings,
+    hello_cache: HelloCache,
 }
 
 #[derive(Debug)]
@@ -66,7 +66,7 @@ impl Asker {
             next_batch: Time::ZERO,
             queue: VecDeque::new(),
             in_flight: 0,
-            greetings: Greetings::default(),
+            hello_cache: HelloCache::default(),
         }
     }
 
@@ -145,7 +145,7 @@ impl Asker {
         if let Some(round_trip_ms) =
             probing.iter().filter_map(|id| Some(self.turns.get(id)?.round_trip_ms)).max()
         {
-            self.greetings.insert(now, member, Greeting { hello, round_trip_ms });
+            self.hello_cache.insert(now, member, CachedHello { hello, round_trip_ms });
         }
         self.advance(cx, counters);
     }
@@ -157,7 +157,7 @@ impl Asker {
         member: PeerId,
         sighting: Sighting,
     ) {
-        self.greetings.forget(member);
+        self.hello_cache.forget(member);
         if self.queries.is_empty() {
             return;
         }
@@ -195,7 +195,7 @@ impl Asker {
         let now = cx.now;
         self.in_flight -= 1;
         if delivery != Delivery::Accepted {
-            self.greetings.forget(id.0);
+            self.hello_cache.forget(id.0);
         }
         self.update(cx, counters, id, |turn| turn.on_sent(now, delivery));
         self.advance(cx, counters);
@@ -209,7 +209,7 @@ impl Asker {
     ) {
         let now = cx.now;
         self.in_flight -= 1;
-        self.greetings.forget(id.0);
+        self.hello_cache.forget(id.0);
         self.update(cx, counters, id, |turn| turn.on_unsent(now));
         self.advance(cx, counters);
     }
@@ -274,8 +274,8 @@ impl Asker {
             Step::Wait(due) => self.schedule.set(id, due),
             Step::Probe(_) if id.0 == self.last.asker => self.greet_locally(cx, counters, id),
             Step::Probe(due) => {
-                match self.greetings.get(cx.now, id.0).filter(|greeting| turn.can_reuse(greeting)) {
-                    Some(greeting) => self.reuse(cx, counters, id, greeting),
+                match self.hello_cache.get(cx.now, id.0).filter(|cached| turn.can_reuse(cached)) {
+                    Some(cached) => self.reuse(cx, counters, id, cached),
                     None => {
                         cx.notify(Event::Probe(id.0));
                         self.schedule.set(id, due);
@@ -305,11 +305,11 @@ impl Asker {
         cx: &mut Context<'_, Queries>,
         counters: &mut Counters,
         id: TurnId,
-        greeting: Greeting,
+        cached: CachedHello,
     ) {
         let now = cx.now;
         let wall = cx.wall;
-        self.update(cx, counters, id, |turn| turn.reuse(now, wall, greeting));
+        self.update(cx, counters, id, |turn| turn.reuse(now, wall, cached));
     }
 
     /// Takes the place of the probe and its reply if the member is this node.

@@ -29,10 +29,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Notifies a searching lifecycle of a ping, unless its sender is a live member.
-    pub(super) fn report_ping_of_stranger(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+    pub(super) fn report_ping_of_unknown_peer(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         let is_searching = self.lifecycle.get().is_some_and(Lifecycle::is_searching);
         if is_searching && from.peer.is_none_or(|peer| !self.core.swim.contains(peer)) {
-            self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_ping_of_stranger(from, cx.now));
+            self.call_lifecycle(cx, |lifecycle, cx| {
+                lifecycle.on_ping_of_unknown_peer(from, cx.now)
+            });
         }
     }
 

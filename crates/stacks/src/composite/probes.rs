@@ -79,7 +79,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
             // To a node without queries, their probe is an ordinary ping.
             Incoming::Ping | Incoming::QueryProbe if runs_lifecycle => {
-                self.report_ping_of_stranger(cx, from);
+                self.report_ping_of_unknown_peer(cx, from);
                 self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message));
             }
             _ => self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message)),

@@ -70,7 +70,7 @@ impl Evidence {
     /// Returns what keeps a new node from starting a cluster, apart from the agreement of its
     /// seeds.
     pub(super) fn obstacle_to_founding(&self) -> Option<Wait> {
-        if self.listening.has(Reason::Confirmation) || self.listening.has(Reason::Stranger) {
+        if self.listening.has(Reason::Confirmation) || self.listening.has(Reason::UnknownPeer) {
             return Some(Wait::Confirmation);
         }
         let too_few = (self.met < self.expected)
@@ -207,7 +207,7 @@ mod tests {
         let new = Link::default();
         let crashed = Link::returning([PeerId(1)].into());
         let stopped_last = Link::returning([].into());
-        let met_stranger = after(stopped_last.clone(), Input::Up(PeerId(2)));
+        let met_unknown_peer = after(stopped_last.clone(), Input::Up(PeerId(2)));
         let met_all = after(crashed.clone(), Input::Up(PeerId(1)));
         let gave_up = after(stopped_last.clone(), Input::GaveUp);
         let stranded = after(stopped_last.clone(), Input::Waits(Wait::Members));
@@ -232,9 +232,9 @@ mod tests {
             (&crashed, "witness-agrees listens", Some(Wait::Listening)),
             (&crashed, "witness-agrees silent-seeds expects-3", None),
             (&met_all, "witness-agrees listens", None),
-            (&met_stranger, "witness-agrees listens", Some(Wait::Listening)),
-            (&met_stranger, "witness-agrees", None),
-            (&met_stranger, "member-agrees listens", None),
+            (&met_unknown_peer, "witness-agrees listens", Some(Wait::Listening)),
+            (&met_unknown_peer, "witness-agrees", None),
+            (&met_unknown_peer, "member-agrees listens", None),
             (&stopped_last, "witness-agrees listens", None),
             (&stopped_last, "witness-agrees called member-answered", Some(Wait::Confirmation)),
             (&stopped_last, "witness-agrees listens still-calling", Some(Wait::Listening)),

@@ -1,7 +1,7 @@
 //! Turns what membership, the seeds and the peers report into inputs of the [`Link`].
 
 use super::decision::Evidence;
-use super::link::{Company, Input, Link, Witness};
+use super::link::{Input, Link, MembershipView, Witness};
 use super::message::ClusterStatus;
 use super::{Cx, Lifecycle, Phase, Request, Seed, Wait, earliest};
 use bruit_proto::{Change, PeerId, Peers, Time, mutant};
@@ -227,7 +227,7 @@ impl Lifecycle {
             }
         }
         self.listening.stop();
-        self.link.apply(Input::Confirmed(Company {
+        self.link.apply(Input::Confirmed(MembershipView {
             has_met_peer: self.has_met_peer,
             is_alone: swim.is_empty(),
             is_joining: swim.is_joining(),

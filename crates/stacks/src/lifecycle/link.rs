@@ -102,12 +102,12 @@ pub(super) enum Input {
     /// The node may not be a member, for this reason.
     Waits(Wait),
     /// The node may be a member, and has its peers on disk.
-    Confirmed(Company),
+    Confirmed(MembershipView),
 }
 
 /// What membership reports about a node that is confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Company {
+pub(super) struct MembershipView {
     pub(super) has_met_peer: bool,
     pub(super) is_alone: bool,
     pub(super) is_joining: bool,
@@ -182,13 +182,13 @@ impl Link {
         match (self, input) {
             (
                 New(Search { is_overridden, .. }) | Founder { is_overridden, .. },
-                Input::Confirmed(company),
-            ) if !company.has_met_peer => Founder { is_joining: company.is_joining, is_overridden },
-            (link, Input::Confirmed(company)) => {
-                let concerns_former_peers = company.is_alone
+                Input::Confirmed(view),
+            ) if !view.has_met_peer => Founder { is_joining: view.is_joining, is_overridden },
+            (link, Input::Confirmed(view)) => {
+                let concerns_former_peers = view.is_alone
                     || (!link.has_found_cluster() && !mutant("outdated probes cut a joiner off"))
                     || link.is_isolation_outdated();
-                Member { is_isolation_outdated: company.is_isolated && concerns_former_peers }
+                Member { is_isolation_outdated: view.is_isolated && concerns_former_peers }
             }
             (Founder { is_joining: true, .. }, Input::Up(_)) => Link::default(),
             (Founder { .. }, Input::Up(_)) => Member { is_isolation_outdated: false },
@@ -283,9 +283,14 @@ mod tests {
 
     const A: PeerId = PeerId(1);
     const B: PeerId = PeerId(2);
-    const ALONE: Company =
-        Company { has_met_peer: false, is_alone: true, is_joining: false, is_isolated: false };
-    const WITH_PEERS: Company = Company { has_met_peer: true, is_alone: false, ..ALONE };
+    const ALONE: MembershipView = MembershipView {
+        has_met_peer: false,
+        is_alone: true,
+        is_joining: false,
+        is_isolated: false,
+    };
+    const WITH_PEERS: MembershipView =
+        MembershipView { has_met_peer: true, is_alone: false, ..ALONE };
 
     fn new_node(peer: PeerId) -> Witness {
         Witness { peer, status: ClusterStatus::New { clearance: 0 }, digest: 0 }
@@ -309,7 +314,7 @@ mod tests {
 
     #[test]
     fn every_transition() {
-        let joining = Input::Confirmed(Company { is_joining: true, ..ALONE });
+        let joining = Input::Confirmed(MembershipView { is_joining: true, ..ALONE });
         let states = [
             Link::default(),
             Link::returning([A].into()),
@@ -372,8 +377,9 @@ mod tests {
 
     #[test]
     fn isolation_from_peers_that_were_given_up_does_not_count_once_others_join() {
-        let isolated =
-            |is_alone| Input::Confirmed(Company { is_alone, is_isolated: true, ..WITH_PEERS });
+        let isolated = |is_alone| {
+            Input::Confirmed(MembershipView { is_alone, is_isolated: true, ..WITH_PEERS })
+        };
         assert!(!member().next(isolated(false)).is_isolation_outdated());
         assert!(Link::default().next(isolated(false)).is_isolation_outdated());
         let link = member().next(isolated(true)).next(isolated(false));

@@ -27,10 +27,10 @@ pub(super) enum Reason {
     /// in their absence.
     MemberList,
     /// The cluster of an unknown node that has pinged this one.
-    Stranger,
+    UnknownPeer,
 }
 
-const REASONS: usize = Reason::Stranger as usize + 1;
+const REASONS: usize = Reason::UnknownPeer as usize + 1;
 
 /// The reasons whose deadlines have not passed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,7 +57,7 @@ pub(super) struct Listening {
     expects_calls: bool,
     deadlines: [Time; REASONS],
     /// The last unknown node that has pinged this one, if its packet named it.
-    stranger: Option<PeerId>,
+    unknown_peer: Option<PeerId>,
     has_had_stray_packet: bool,
 }
 
@@ -136,10 +136,10 @@ impl Listening {
 
     /// Notes that a new node was pinged by one that is not a live member, and so has known an
     /// earlier process at this address.
-    pub(super) fn on_ping_of_stranger(&mut self, peer: Option<PeerId>, now: Time) {
+    pub(super) fn on_ping_of_unknown_peer(&mut self, peer: Option<PeerId>, now: Time) {
         if self.expects_calls {
-            self.stranger = peer;
-            self.set(Reason::Stranger, now + self.duration * 2);
+            self.unknown_peer = peer;
+            self.set(Reason::UnknownPeer, now + self.duration * 2);
         }
     }
 
@@ -152,9 +152,12 @@ impl Listening {
     }
 
     pub(super) fn on_member_up(&mut self, peer: PeerId, now: Time) {
-        if self.stranger.is_none_or(|stranger| stranger == peer) {
+        if self.unknown_peer.is_none_or(|unknown_peer| unknown_peer == peer) {
             // The rest of its cluster follows with the sync.
-            self.set(Reason::Stranger, self.deadline(Reason::Stranger).min(now + CALL_INTERVAL));
+            self.set(
+                Reason::UnknownPeer,
+                self.deadline(Reason::UnknownPeer).min(now + CALL_INTERVAL),
+            );
         }
     }
 
@@ -229,13 +232,13 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_awaited_until_it_is_a_member() {
+    fn an_unknown_peer_is_awaited_until_it_is_a_member() {
         let mut listening = started(1, true);
-        listening.on_ping_of_stranger(Some(PeerId(1)), at(1));
+        listening.on_ping_of_unknown_peer(Some(PeerId(1)), at(1));
         listening.on_member_up(PeerId(2), at(2));
-        assert!(listening.reasons(at(4)).has(Reason::Stranger));
+        assert!(listening.reasons(at(4)).has(Reason::UnknownPeer));
         listening.on_member_up(PeerId(1), at(3));
-        assert!(!listening.reasons(at(4)).has(Reason::Stranger));
+        assert!(!listening.reasons(at(4)).has(Reason::UnknownPeer));
     }
 
     #[test]

@@ -64,12 +64,12 @@ pub(crate) struct Offer {
 
 /// A newcomer's attempt to reach the missing members of a peer.
 #[derive(Debug)]
-struct RollCall {
+struct MissingProbeRound {
     offer: Offer,
     /// The number of intervals without an answer.
-    rounds: usize,
-    /// When the next round is due. `None` once the members count as unreachable.
-    next_round: Option<Time>,
+    intervals: usize,
+    /// When the next interval begins. `None` once the members count as unreachable.
+    next_interval: Option<Time>,
 }
 
 /// The lists of missing members that a node gets from its peers.
@@ -86,7 +86,7 @@ pub(super) struct MissingLists {
     next_fetch: Time,
     /// The list that has arrived in this turn.
     pub(super) arrived: Vec<MissingMember>,
-    roll_call: Option<RollCall>,
+    probe_round: Option<MissingProbeRound>,
     refresh: Option<Refresh>,
 }
 
@@ -140,7 +140,7 @@ impl MissingLists {
 
     /// Handles the answer of a missing member, which is evidently not gone.
     pub(super) fn on_member_found(&mut self) {
-        self.roll_call = None;
+        self.probe_round = None;
     }
 
     /// Requests the next list if that is due. Returns when it is otherwise.
@@ -224,15 +224,15 @@ impl Lifecycle {
 
     /// Starts calling the members of a list that this node has, or repeats the result.
     fn act_as_witness(&mut self, cx: Cx<'_, '_>, offer: Offer) {
-        match &self.missing.roll_call {
+        match &self.missing.probe_round {
             _ if !offer.needs_witness || self.link.knows_cluster() => {}
-            Some(RollCall { next_round: Some(_), .. }) => {}
+            Some(MissingProbeRound { next_interval: Some(_), .. }) => {}
             Some(done) if done.offer.digest == offer.digest => {
                 cx.notify(Request::ConfirmMissing { to: offer.peer, digest: offer.digest });
             }
             _ => {
-                self.missing.roll_call =
-                    Some(RollCall { offer, rounds: 0, next_round: Some(cx.now) })
+                self.missing.probe_round =
+                    Some(MissingProbeRound { offer, intervals: 0, next_interval: Some(cx.now) })
             }
         }
     }
@@ -251,37 +251,39 @@ impl Lifecycle {
     /// Fetches lists and calls their members, as far as that is due. Returns the next deadline.
     pub(super) fn advance_missing(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
         if self.link.knows_cluster() {
-            self.missing.roll_call = None;
+            self.missing.probe_round = None;
         }
         let next_request =
             earliest(self.missing.advance_refresh(cx, swim), self.missing.fetch(cx, swim));
-        earliest(next_request, self.advance_roll_call(cx, swim))
+        earliest(next_request, self.advance_probe_round(cx, swim))
     }
 
-    fn advance_roll_call(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
-        let roll_call = self.missing.roll_call.as_mut()?;
-        if cx.now < roll_call.next_round? {
-            return roll_call.next_round;
+    fn advance_probe_round(&mut self, cx: Cx<'_, '_>, swim: &Swim) -> Option<Time> {
+        let probe_round = self.missing.probe_round.as_mut()?;
+        if cx.now < probe_round.next_interval? {
+            return probe_round.next_interval;
         }
         let members = swim.missing_to_call(cx.now);
         let has_called_all =
-            roll_call.rounds * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
-        if has_called_all && CALL_INTERVAL * roll_call.rounds as u32 >= self.listening.duration() {
-            roll_call.next_round = None;
+            probe_round.intervals * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
+        if has_called_all
+            && CALL_INTERVAL * probe_round.intervals as u32 >= self.listening.duration()
+        {
+            probe_round.next_interval = None;
             cx.notify(Request::ConfirmMissing {
-                to: roll_call.offer.peer,
-                digest: roll_call.offer.digest,
+                to: probe_round.offer.peer,
+                digest: probe_round.offer.digest,
             });
             return None;
         }
         let count = members.len().min(CALLS_PER_INTERVAL);
         for (index, peer) in
-            members.iter().cycle().skip(roll_call.rounds * count).take(count).enumerate()
+            members.iter().cycle().skip(probe_round.intervals * count).take(count).enumerate()
         {
             send(cx, *peer, Probe { token: 0, knows_cluster: false }, index < MAX_CALLS);
         }
-        roll_call.rounds += 1;
-        roll_call.next_round = Some(cx.now + CALL_INTERVAL);
-        roll_call.next_round
+        probe_round.intervals += 1;
+        probe_round.next_interval = Some(cx.now + CALL_INTERVAL);
+        probe_round.next_interval
     }
 }

@@ -95,9 +95,9 @@ impl Lifecycle {
         self.probes.received.push((from, probe));
     }
 
-    pub(crate) fn on_ping_of_stranger(&mut self, from: Origin, now: Time) {
+    pub(crate) fn on_ping_of_unknown_peer(&mut self, from: Origin, now: Time) {
         if !self.link.knows_cluster() {
-            self.listening.on_ping_of_stranger(from.peer, now);
+            self.listening.on_ping_of_unknown_peer(from.peer, now);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The progress of one query on one member.
 
-use super::greetings::Greeting;
+use super::hello_cache::CachedHello;
 use crate::query::Member;
 use crate::transfer::retry_delay;
 use crate::{Cause, Deadline, Delivery, Hello, Outcome, Query, RESTART_GRACE};
@@ -202,13 +202,13 @@ impl Turn {
 
     /// Returns whether the reply to an earlier turn's probe can take the place of this turn's
     /// first.
-    pub(super) fn can_reuse(&self, greeting: &Greeting) -> bool {
-        self.attempts == 0 && greeting.hello.session == self.first_session
+    pub(super) fn can_reuse(&self, cached: &CachedHello) -> bool {
+        self.attempts == 0 && cached.hello.session == self.first_session
     }
 
-    pub(super) fn reuse(&mut self, now: Time, wall: Wall, greeting: Greeting) -> Step {
-        let step = self.on_hello(now, wall, greeting.hello);
-        self.round_trip_ms = greeting.round_trip_ms;
+    pub(super) fn reuse(&mut self, now: Time, wall: Wall, cached: CachedHello) -> Step {
+        let step = self.on_hello(now, wall, cached.hello);
+        self.round_trip_ms = cached.round_trip_ms;
         step
     }
 

@@ -12,21 +12,21 @@ const LIFETIME: Duration = Duration::from_millis(100);
 
 /// A member's reply to a probe.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Greeting {
+pub(super) struct CachedHello {
     pub(super) hello: Hello,
     pub(super) round_trip_ms: u16,
 }
 
-/// At most one greeting for each member that has been probed.
+/// At most one hello for each member that has been probed.
 #[derive(Debug, Default)]
-pub(super) struct Greetings {
-    by_member: BTreeMap<PeerId, (Time, Greeting)>,
+pub(super) struct HelloCache {
+    by_member: BTreeMap<PeerId, (Time, CachedHello)>,
     /// The members in the order of their replies.
     arrivals: VecDeque<(Time, PeerId)>,
 }
 
-impl Greetings {
-    pub(super) fn insert(&mut self, now: Time, member: PeerId, greeting: Greeting) {
+impl HelloCache {
+    pub(super) fn insert(&mut self, now: Time, member: PeerId, cached: CachedHello) {
         while let Some((at, old)) =
             self.arrivals.front().copied().filter(|(at, _)| now.since(*at) >= LIFETIME)
         {
@@ -35,20 +35,20 @@ impl Greetings {
                 self.by_member.remove(&old);
             }
         }
-        self.by_member.insert(member, (now, greeting));
+        self.by_member.insert(member, (now, cached));
         self.arrivals.push_back((now, member));
     }
 
-    /// Returns a recent greeting, with the times that the member's clocks have at least reached
+    /// Returns a recent hello, with the times that the member's clocks have at least reached
     /// since.
-    pub(super) fn get(&self, now: Time, member: PeerId) -> Option<Greeting> {
-        let (at, greeting) = self.by_member.get(&member)?;
+    pub(super) fn get(&self, now: Time, member: PeerId) -> Option<CachedHello> {
+        let (at, cached) = self.by_member.get(&member)?;
         let age = Some(now.since(*at)).filter(|age| *age < LIFETIME)?;
         let clocks =
-            Deadline::after(greeting.hello.now, greeting.hello.wall, age - age / DRIFT_DIVISOR);
-        Some(Greeting {
-            hello: Hello { now: clocks.monotonic, wall: clocks.wall, ..greeting.hello },
-            ..*greeting
+            Deadline::after(cached.hello.now, cached.hello.wall, age - age / DRIFT_DIVISOR);
+        Some(CachedHello {
+            hello: Hello { now: clocks.monotonic, wall: clocks.wall, ..cached.hello },
+            ..*cached
         })
     }
 
