@@ -12,6 +12,7 @@ mod downtime;
 mod expiry;
 mod fallback;
 mod follow;
+mod follower;
 mod generations;
 mod handover;
 mod identity;
@@ -19,9 +20,11 @@ mod invariants;
 mod merge;
 mod progress;
 mod purge;
+mod purger;
 mod read;
 mod replicate;
 mod transfer;
+mod turn;
 mod write;
 
 pub use acks::Durability;
@@ -34,11 +37,11 @@ use self::contacts::Contacts;
 use self::discovery::Discovery;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
-use self::follow::Follower;
+use self::follower::Follower;
 use self::generations::PeerGenerations;
 use self::handover::Handover;
 use self::progress::Progress;
-use self::purge::Purges;
+use self::purger::Purger;
 use self::replicate::Dissemination;
 use self::transfer::Transfer;
 use crate::changes::Cursor;
@@ -59,10 +62,10 @@ use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored,
-    Room, Sorted, StreamEvent, StreamId, Time, Wiring, mutant, part,
+    Room, Sorted, StreamEvent, StreamId, Time, Wiring, part,
 };
 use std::collections::BTreeMap;
-use std::mem::{Discriminant, discriminant};
+use std::mem::Discriminant;
 use std::sync::Arc;
 
 /// The interval at which handshakes and a failed disk are retried.
@@ -134,7 +137,8 @@ pub struct Kv {
     handover: Option<Handover>,
     generations: PeerGenerations,
     follower: Follower,
-    purges: Purges,
+    /// The last purge that this process has started.
+    purger: Option<Purger>,
     /// The writes to shared keys that wait for the replica to settle in a generation.
     deferred_writes: BTreeMap<String, LastWrite>,
 
@@ -150,6 +154,8 @@ struct Schedule {
     /// Node time in milliseconds at the start, and the monotonic time at that moment.
     epoch: (u64, Time),
     last_tick: Time,
+    /// No survey is answered before this time, because each answer scans the table.
+    next_report: Time,
     /// When [`Timer::Wake`] fires.
     armed: Option<Time>,
     /// The state that was last reported to the application.
@@ -208,7 +214,7 @@ impl Kv {
             progress: Progress::default(),
             handover: None,
             generations: PeerGenerations::new(),
-            purges: Purges::default(),
+            purger: None,
             deferred_writes: BTreeMap::new(),
             expiry: Expiry::default(),
             downtime: Downtime::default(),
@@ -334,126 +340,6 @@ impl Kv {
             _ => Accept::WithData,
         });
     }
-
-    /// Runs everything that is due, emits the resulting messages, batches and events, and sets the
-    /// timer. Every turn ends here.
-    fn flush(&mut self, cx: Cx<'_, '_>) {
-        self.replicas.set_peer_count(cx.peers.len() as usize);
-        self.handle_repair_events(cx);
-        if cx.now.since(self.schedule.last_tick) >= TICK {
-            self.tick(cx);
-        }
-        self.advance_admission();
-        let purge = self.advance_purge(cx);
-        let following = self.advance_following(cx);
-        let sync = if self.is_following() { None } else { self.advance_sync(cx) };
-        let handover = self.advance_handover(cx);
-        let audit = self.audit_expiry(cx);
-        self.announce(cx);
-        self.save(cx);
-        self.send_updates(cx);
-        self.advance_writes(cx);
-        let contacts = self.advance_contacts(cx);
-        let requested_sync = self.run_requested_sync(cx);
-        self.acks.answer_requests(
-            cx,
-            &self.tunnels,
-            self.repair.ledger(),
-            self.saver.persisted(),
-            self.config.disk,
-        );
-        self.report(cx);
-        let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
-        let deadlines = [
-            purge,
-            following,
-            sync,
-            handover,
-            audit,
-            contacts,
-            requested_sync,
-            self.dissemination.next_send(),
-            self.acks.next_timeout(),
-            expiry,
-        ];
-        let next = deadlines.into_iter().flatten().fold(self.schedule.last_tick + TICK, Time::min);
-        if self.schedule.armed.replace(next) != Some(next) {
-            cx.set(Timer::Wake, next.since(cx.now));
-        }
-    }
-
-    fn handle_repair_events(&mut self, cx: Cx<'_, '_>) {
-        // Check this before accepting the end of a transfer, whose last entries may not have
-        // fitted.
-        if self.table_mut().take_overflow() {
-            self.on_out_of_room(cx);
-        }
-        while let Some(Said::Repair(event)) = self.wiring.next_event() {
-            match event {
-                antientropy::Event::NewItem(item) => self.on_repaired(&item),
-                antientropy::Event::Progress { permille, .. } => {
-                    self.transfer.on_progress(permille)
-                }
-                antientropy::Event::FetchComplete => self.on_transferred(cx),
-            }
-        }
-    }
-
-    /// Runs the step that the current sync state requires. Returns the next deadline.
-    fn advance_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        // Anti-entropy starts a transfer automatically when a peer holds more than twice as many
-        // entries.
-        if self.repair.is_fetching() {
-            self.apply(cx, Input::FellBehind);
-        }
-        match self.state() {
-            SyncState::Discovering => return self.discover(cx),
-            SyncState::CatchingUp => return self.advance_catch_up(cx),
-            SyncState::Bootstrapping | SyncState::Degraded(_) => self.find_donor(cx),
-            SyncState::Synced => {}
-        }
-        None
-    }
-
-    fn tick(&mut self, cx: Cx<'_, '_>) {
-        self.schedule.last_tick = cx.now;
-        self.saver.resume();
-        self.follower.request_review();
-        if self.saver.detect_clock_step(self.repair.ledger()) {
-            self.expiry.on_clock_step();
-        }
-        self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
-        self.advance_downtime(cx.now);
-        self.abort_stalled_transfer(cx.now);
-        self.retry_handshakes(cx);
-        self.maintain_tunnels(cx);
-        self.review_differences(cx);
-    }
-
-    fn save(&mut self, cx: Cx<'_, '_>) {
-        while let Some((batch, pending)) =
-            self.saver.next_batch(self.repair.ledger_mut(), || self.discovery.stored_origin())
-        {
-            let position = self.saver.begin(pending, cx.persist(batch));
-            if mutant("write acknowledged before the disk has it") {
-                self.acks.on_persisted(position, self.config.disk);
-            }
-        }
-    }
-
-    fn report(&mut self, cx: Cx<'_, '_>) {
-        let now = Reported {
-            cursor: self.table().cursor(),
-            status: Some((self.state(), self.is_ready(), self.handover())),
-            purge: self.purge_status().map(|status| (status.id, discriminant(&status.stage))),
-            is_following: self.is_following(),
-            lost: self.lost_total(),
-        };
-        let before = std::mem::replace(&mut self.schedule.reported, now);
-        if before != now {
-            cx.notify(Event::Changed(before.cursor));
-        }
-    }
 }
 
 impl Protocol for Kv {
@@ -525,7 +411,9 @@ impl Protocol for Kv {
         match change {
             Change::Up => self.on_peer_up(cx, peer),
             Change::Down => {
-                self.purges.on_peer_failed(peer);
+                if let Some(purger) = &mut self.purger {
+                    purger.on_peer_failed(peer);
+                }
                 self.on_peer_gone(cx, peer);
             }
             Change::Left => {

@@ -16,7 +16,7 @@
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a
 //!    timeout (`sync`, driven by `discovery`, `transfer` and `catch_up`).
 //! 6. **A leaving node hands its data over** first (`handover`).
-//! 7. **Independently created databases** stay separate until the operator merges them (`origin`),
+//! 7. **Independently created databases** stay separate until the operator merges them (`meeting`),
 //!    unless one is young and yields to the other (`merge`). Data flows only between nodes that
 //!    have compared theirs in a handshake (`contacts`). A node that brings another database to a
 //!    cluster is not ready (`admission`, driven by `identity`).
@@ -35,16 +35,17 @@ mod config;
 mod counters;
 mod deferred;
 mod deprecated;
-mod extension;
 mod generation;
 mod item;
 mod key_hash;
 mod keys;
 mod kv;
+mod meeting;
 mod message;
 mod origin;
 mod outbox;
 mod purge;
+mod purge_message;
 mod push;
 mod reassembly;
 mod receipts;

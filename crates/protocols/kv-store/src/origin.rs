@@ -27,7 +27,7 @@ fn automatic_mark(id: u64) -> u64 {
 }
 
 /// Returns `true` unless the mutant is enabled that merges all databases by last write wins.
-fn protects_established() -> bool {
+pub(crate) fn protects_established() -> bool {
     !mutant("younger database overwrites the established one")
 }
 
@@ -64,22 +64,6 @@ pub(crate) enum Claim {
     },
 }
 
-/// The result of comparing the local database with a peer's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// Both nodes have the same database.
-    Same,
-    /// The local node adopts the peer's database.
-    Adopt,
-    /// The peer adopts the local database.
-    Wait,
-    /// The peer's database is younger but has the lower id. It adopts the local one once that lists
-    /// it as merged.
-    Absorb,
-    /// The databases were created independently, and only the operator can merge them.
-    Conflict,
-}
-
 impl Origin {
     /// The origin of a node without a database.
     pub(crate) const NONE: Origin =
@@ -108,34 +92,6 @@ impl Origin {
             searched_ms: self.age,
             is_declining: self.whole,
             data_exists: self.filled,
-        }
-    }
-
-    /// Decides which side adopts the other's database. The two sides reach matching verdicts, at
-    /// the latest in the next handshake.
-    pub(crate) fn compare(&self, other: &Origin) -> Verdict {
-        let was_merged = other.merged.contains(&self.id);
-        let has_merged = self.merged.contains(&other.id);
-        if self.id == other.id {
-            Verdict::Same
-        } else if was_merged || has_merged {
-            // If both sides were merged at once, a complete copy and then the ids break the tie.
-            // Otherwise each would follow the other forever.
-            let loses_tie = (self.whole, other.id) < (other.whole, self.id);
-            if was_merged && (!has_merged || loses_tie) { Verdict::Adopt } else { Verdict::Wait }
-        } else {
-            // A database with data wins, then an established one, then the one with the lower id,
-            // as in all releases. Only the side that would lose compares the ages, so latency
-            // cannot make both sides wait.
-            let priority = |origin: &Origin| (origin.filled, !origin.is_young(), !origin.id);
-            match (self.is_young(), other.is_young()) {
-                (false, false) => Verdict::Conflict,
-                _ if priority(self) > priority(other) => Verdict::Wait,
-                _ if self.filled && self.age > other.age && protects_established() => {
-                    Verdict::Absorb
-                }
-                _ => Verdict::Adopt,
-            }
         }
     }
 
@@ -281,50 +237,6 @@ mod tests {
     }
 
     #[test]
-    fn at_most_one_side_adopts_the_other() {
-        let all: Vec<Origin> =
-            [(0, false), (AUTO_MERGE_AGE_MS, false), (0, true), (AUTO_MERGE_AGE_MS, true)]
-                .iter()
-                .flat_map(|(age, filled)| [1, 2].map(|id| origin(id, *age, *filled)))
-                .collect();
-        for a in &all {
-            for b in all.iter().filter(|b| b.id != a.id) {
-                let expected = match a.compare(b) {
-                    Verdict::Adopt => Verdict::Wait,
-                    Verdict::Wait => Verdict::Adopt,
-                    same => same,
-                };
-                assert_eq!(b.compare(a), expected, "{a:?} {b:?}");
-            }
-        }
-        assert_eq!(
-            origin(1, AUTO_MERGE_AGE_MS, true).compare(&origin(2, AUTO_MERGE_AGE_MS, true)),
-            Verdict::Conflict
-        );
-        assert_eq!(
-            origin(1, AUTO_MERGE_AGE_MS, false).compare(&origin(2, 0, true)),
-            Verdict::Adopt,
-            "an empty database yields at any age"
-        );
-    }
-
-    #[test]
-    fn older_of_two_young_databases_wins_whatever_its_id() {
-        for (older_id, younger_id) in [(10, 20), (20, 10)] {
-            let mut older = origin(older_id, 30_000, true);
-            let younger = origin(younger_id, 29_000, true);
-            if older.compare(&younger) == Verdict::Absorb {
-                older.absorb(&younger);
-            }
-            assert_eq!(
-                (older.compare(&younger), younger.compare(&older)),
-                (Verdict::Wait, Verdict::Adopt)
-            );
-            assert!(younger.yields_to(&older));
-        }
-    }
-
-    #[test]
     fn late_node_yields_only_after_an_automatic_merge() {
         let established = origin(10, 2 * AUTO_MERGE_AGE_MS, true);
         for (age, is_automatic) in [(0, true), (AUTO_MERGE_AGE_MS, false)] {
@@ -350,18 +262,9 @@ mod tests {
     }
 
     #[test]
-    fn remaining_nodes_follow_a_merge() {
+    fn adopting_lists_the_former_database() {
         let (mut a, b) = (origin(1, AUTO_MERGE_AGE_MS, true), origin(2, AUTO_MERGE_AGE_MS, true));
         a.adopt(&b);
         assert_eq!((a.id, a.merged.as_slice()), (2, &[1][..]));
-        assert_eq!(origin(1, AUTO_MERGE_AGE_MS, true).compare(&a), Verdict::Adopt);
-        assert_eq!(a.compare(&origin(1, AUTO_MERGE_AGE_MS, true)), Verdict::Wait);
-        let mut other = origin(2, AUTO_MERGE_AGE_MS, true);
-        other.adopt(&origin(1, AUTO_MERGE_AGE_MS, true));
-        assert_eq!(
-            (a.compare(&other), other.compare(&a)),
-            (Verdict::Adopt, Verdict::Wait),
-            "both sides merged at once"
-        );
     }
 }

@@ -5,8 +5,10 @@ mod creation;
 use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
 use crate::admission::{Admission, Standing};
+use crate::generation::{Generation, Part};
+use crate::meeting::{Decision, Join, Meeting};
 use crate::message::Message;
-use crate::origin::{Claim, Origin, Verdict};
+use crate::origin::{Claim, Origin};
 use crate::replicas::Role;
 use crate::sync::{Input, SyncState};
 use bruit_kit::Backoff;
@@ -130,10 +132,6 @@ impl Discovery {
 
     pub(super) fn merged(&self) -> &[u64] {
         &self.origin.merged
-    }
-
-    pub(super) fn is_merge_requested(&self) -> bool {
-        self.merge_requested
     }
 
     pub(super) fn end_merge_request(&mut self) {
@@ -310,15 +308,14 @@ impl Kv {
     }
 
     fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, claim: Claim) {
-        let mine = self.own_origin(cx.now);
-        let is_new = !mine.has_database();
+        let is_new = !self.discovery.has_database();
         let is_discovering = self.state() == SyncState::Discovering;
         let role = match claim {
             Claim::NoDatabase { is_declining: true, .. } if self.replicas.is_active(peer) => return,
             Claim::NoDatabase { is_declining: false, data_exists: false, .. } => Role::New,
             Claim::NoDatabase { .. } => Role::Unsettled,
             Claim::Database if is_new && (theirs.filled || (theirs.whole && !is_discovering)) => {
-                return self.adopt_database(cx, peer, mine, theirs);
+                self.adopt_database(cx, theirs, false)
             }
             Claim::Database if is_new && theirs.whole => {
                 let first = self.discovery.offer.as_ref().map_or(cx.now, |(_, first)| *first);
@@ -326,41 +323,58 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             Claim::Database if is_new => Role::Unsettled,
-            Claim::Database => match self.verdict_with_purges(peer, &mine, theirs) {
-                Verdict::Same => {
-                    self.detect_newcomer(peer, &mine, theirs);
-                    self.learn_merged(theirs);
-                    self.compare_age(cx, peer, theirs.age);
-                    replica(theirs)
-                }
-                Verdict::Adopt if self.may_adopt(cx.now, peer, &mine, theirs) => {
-                    return self.adopt_database(cx, peer, mine, theirs);
-                }
-                Verdict::Conflict
-                    if self.discovery.merge_requested
-                        && self.may_adopt(cx.now, peer, &mine, theirs) =>
-                {
-                    self.discovery.merge_requested = false;
-                    return self.adopt_database(cx, peer, mine, theirs);
-                }
-                Verdict::Conflict => {
-                    Role::Conflicting { database: theirs.id, readable: theirs.whole }
-                }
-                Verdict::Adopt => Role::Unsettled,
-                verdict @ (Verdict::Wait | Verdict::Absorb) => {
-                    if verdict == Verdict::Absorb {
-                        self.discovery.origin.absorb(theirs);
-                        self.saver.save_metadata();
-                        self.discovery.announce();
-                    }
-                    if theirs.yields_to(&self.discovery.origin) {
-                        self.table_mut().add_newcomer(peer);
-                    }
-                    Role::Unsettled
-                }
-            },
+            Claim::Database => self.meet(cx, peer, theirs),
         };
         self.set_role(cx, peer, role);
+    }
+
+    /// Carries out the [decision](Meeting::decide) about a peer's database, and returns its role.
+    fn meet(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin) -> Role {
+        let mine = self.own_origin(cx.now);
+        let unpurged = Generation::default();
+        let generation = self.generations.get(&peer).map(|known| &known.progress.generation);
+        // Each adoption is announced to all contacts, so nodes that follow each other in a cycle
+        // would do nothing else.
+        let has_just_adopted = self.discovery.adopted_at.is_some_and(|at| cx.now.since(at) < TICK);
+        let meeting = Meeting {
+            mine: Part { origin: &mine, generation: self.generation() },
+            theirs: Part { origin: theirs, generation: generation.unwrap_or(&unpurged) },
+            admission: self.admission(),
+            has_data: self.has_data(),
+            is_merge_requested: self.discovery.merge_requested,
+            is_busy: has_just_adopted || self.is_following(),
+        };
+        let conflicting = Role::Conflicting { database: theirs.id, readable: theirs.whole };
+        match meeting.decide() {
+            Decision::Same => {
+                self.detect_newcomer(peer, &mine, theirs);
+                self.learn_merged(theirs);
+                self.compare_age(cx, peer, theirs.age);
+                replica(theirs)
+            }
+            Decision::Adopt { yields } => self.adopt_database(cx, theirs, yields),
+            Decision::Merge { yields } => {
+                self.discovery.end_merge_request();
+                self.adopt_database(cx, theirs, yields)
+            }
+            Decision::Follow(join) => {
+                self.generations.entry(peer).and_modify(|known| known.join = Some(join));
+                if join == Join::Unite { conflicting } else { Role::Unsettled }
+            }
+            Decision::Defer => Role::Unsettled,
+            decision @ (Decision::Lead | Decision::Absorb) => {
+                if decision == Decision::Absorb {
+                    self.discovery.origin.absorb(theirs);
+                    self.saver.save_metadata();
+                    self.discovery.announce();
+                }
+                if theirs.yields_to(&self.discovery.origin) {
+                    self.table_mut().add_newcomer(peer);
+                }
+                Role::Unsettled
+            }
+            Decision::Conflict => conflicting,
+        }
     }
 
     /// Records the merges that a replica knows of, so that any replica can tell a node that has
@@ -408,37 +422,10 @@ impl Kv {
         }
     }
 
-    fn may_adopt(&self, now: Time, peer: PeerId, mine: &Origin, theirs: &Origin) -> bool {
-        // Each adoption is announced to all contacts, so nodes that follow each other in a cycle
-        // would do nothing else.
-        let too_soon = self.discovery.adopted_at.is_some_and(|at| now.since(at) < TICK);
-        // Another database cannot supply the data that an incomplete copy lacks, unless it has
-        // absorbed this one.
-        let is_supplied = mine.whole || !mine.filled || theirs.merged.contains(&mine.id);
-        // A node that yields stops serving until it has copied the data, so it waits for a peer
-        // that can donate. So does a member of a cluster whose database is empty.
-        let is_empty_member = mine.whole && !mine.filled && self.admission().is_replicated;
-        let must_copy = self.must_yield(mine, theirs) || (is_empty_member && theirs.filled);
-        let has_donor = !must_copy || (theirs.whole && theirs.filled);
-        !too_soon
-            && is_supplied
-            && has_donor
-            && !self.is_following()
-            && !self.must_follow(peer, mine, theirs)
-    }
-
-    pub(super) fn must_yield(&self, mine: &Origin, theirs: &Origin) -> bool {
-        let fills_empty_database =
-            self.admission().is_withheld() && !theirs.filled && !theirs.merged.contains(&mine.id);
-        self.has_data()
-            && mine.yields_to(theirs)
-            && !self.generation().is_purged()
-            && !fills_empty_database
-    }
-
-    /// Switches to a peer's database, keeping the local data unless it yields to the peer's.
-    fn adopt_database(&mut self, cx: Cx<'_, '_>, peer: PeerId, mut mine: Origin, theirs: &Origin) {
-        let yields = self.must_yield(&mine, theirs);
+    /// Switches to a peer's database, keeping the local data unless it `yields` to the peer's.
+    /// Returns the peer's role.
+    fn adopt_database(&mut self, cx: Cx<'_, '_>, theirs: &Origin, yields: bool) -> Role {
+        let mut mine = self.own_origin(cx.now);
         if yields {
             self.hold_entries(cx);
         }
@@ -450,7 +437,7 @@ impl Kv {
         if theirs.filled {
             self.apply(cx, input);
         }
-        self.set_role(cx, peer, replica(theirs));
+        replica(theirs)
     }
 
     pub(super) fn set_origin(&mut self, now: Time, origin: Origin) {

@@ -3,11 +3,11 @@
 use super::{Cx, Kv};
 use crate::codec::{self, Channel, END, Incoming};
 use crate::compare;
-use crate::extension::{self, Extension, GenerationProgress};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
 use crate::origin;
+use crate::purge_message::{self, GenerationProgress, PurgeMessage};
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Origin, PeerId, Protocol};
@@ -22,8 +22,8 @@ struct Handshake {
 impl Kv {
     /// Decodes and handles a message from the network.
     pub(super) fn receive(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
-        match extension::payload(&message).map(Extension::decode) {
-            Some(Ok(Some(extension))) => return self.on_extension(cx, from, extension),
+        match purge_message::payload(&message).map(PurgeMessage::decode) {
+            Some(Ok(Some(decoded))) => return self.on_purge_message(cx, from, decoded),
             Some(Ok(None)) => return,
             Some(Err(malformed)) => return cx.reject(from, malformed.0),
             None => {}
@@ -100,22 +100,26 @@ impl Kv {
         }
     }
 
-    fn on_extension(&mut self, cx: Cx<'_, '_>, from: Origin, extension: Extension) {
+    fn on_purge_message(&mut self, cx: Cx<'_, '_>, from: Origin, decoded: PurgeMessage) {
         let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
-        match (extension, peer, from.path.stream()) {
-            (Extension::Handshake { origin, is_request, progress }, _, stream) => {
+        match (decoded, peer, from.path.stream()) {
+            (PurgeMessage::Handshake { origin, is_request, progress }, _, stream) => {
                 self.tunnels.on_handshake(cx, from, is_request);
                 let path = if stream.is_some() { TUNNEL_PATH } else { from.path };
                 let handshake = Handshake { origin, is_request, progress: Some(progress) };
                 self.dispatch_handshake(cx, Origin { path, ..from }, handshake);
             }
-            (Extension::Donation(source), _, Some(stream)) => {
+            (PurgeMessage::Donation(source), _, Some(stream)) => {
                 self.on_donation(cx, stream, peer, source)
             }
-            (Extension::Survey { id, horizon }, Some(peer), _) => {
+            (PurgeMessage::Survey { id, horizon }, Some(peer), _) => {
                 self.on_survey(cx, peer, id, horizon)
             }
-            (Extension::Report(report), Some(peer), _) => self.purges.on_report(cx, peer, &report),
+            (PurgeMessage::Report(report), Some(peer), _) => {
+                if let Some(purger) = &mut self.purger {
+                    purger.on_report(peer, &report, cx.now, cx.wall);
+                }
+            }
             _ => self.counters.strangers += 1,
         }
     }
@@ -212,7 +216,7 @@ impl Kv {
             self.table_mut().transit =
                 self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
-        let is_copy = self.follower.is_copying_on(from.path);
+        let is_copy = self.follower.is_copying() && self.follower.is_verified(from.path);
         self.table_mut().set_receiving_copy(is_copy);
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
         self.table_mut().set_receiving_copy(false);

@@ -1,108 +1,25 @@
-//! Moves a replica to a later generation, while it keeps serving.
-//!
-//! 1. **Copy** the data of a settled donor, and note the keys that it has.
-//! 2. **Drop** the old values of other keys. Each is saved as lost, and leaves a tombstone.
-//! 3. **Commit** the generation.
-//! 4. **Sweep** the old tombstones, except those that the donor still needs.
-//! 5. **Settle**, and offer the generation to others.
-//!
-//! Each of the last three starts once the previous step is on disk. A crash before the commit
-//! leaves a valid copy of the earlier generation, and after it the sweep resumes. The node that
-//! purges starts at the commit.
+//! Moves a replica to a later generation, while it keeps serving: chooses the donors, and carries
+//! out the actions of the [follower](super::follower).
 
-use super::generations::{Join, PeerGeneration};
+use super::follower::{Action, STEP_INTERVAL};
+use super::generations::PeerGeneration;
 use super::{Cx, Kv, TICK};
 use crate::compare::Repair;
-use crate::extension::Extension;
 use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
+use crate::meeting::Join;
 use crate::origin::Origin;
+use crate::purge_message::PurgeMessage;
 use crate::sync::Input;
 use crate::table::{SCAN_STEP, Table};
 use bruit_kit::Span;
 use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time, mutant};
 use std::collections::BTreeSet;
 
-/// The pause between the steps of a scan, in which the node serves its clients.
-const STEP_INTERVAL: Duration = Duration::from_millis(1);
-
-#[derive(Debug, Default)]
-pub(super) struct Follower {
-    phase: Option<Phase>,
-    /// The other database that the replica joins at the commit, and when it had that age.
-    database: Option<(Origin, Time)>,
-    /// The stream on which a donor has announced the copy that this node has asked for.
-    verified_stream: Option<StreamId>,
-    /// Whether the choice of donors may have changed.
-    needs_review: bool,
-    /// No copy or scan step starts before this time.
-    not_before: Time,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Phase {
-    Copy(Source),
-    Drop(Span),
-    Commit { has_copied: bool },
-    Sweep(Span),
-    EndSweep,
-    Settle,
-}
-
-impl Follower {
-    /// Creates the state of a starting replica, whose log may have an unfinished sweep.
-    pub(super) fn new(is_sweeping: bool) -> Follower {
-        Follower { phase: is_sweeping.then_some(Phase::Sweep(Span::ALL)), ..Follower::default() }
-    }
-
-    pub(super) fn check_invariants(&self, table: &Table) {
-        let is_sweeping = matches!(self.phase, Some(Phase::Sweep(_) | Phase::EndSweep));
-        let is_uncommitted =
-            matches!(self.phase, Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }));
-        assert_eq!(table.is_in_transition(), self.phase.is_some(), "a follower has a transition");
-        assert_eq!(table.is_sweeping(), is_sweeping, "the table records an unfinished sweep");
-        assert!(is_uncommitted || !self.is_joining(), "the commit joins the other database");
-    }
-
-    pub(super) fn request_review(&mut self) {
-        self.needs_review = true;
-    }
-
-    fn source(&self) -> Option<Source> {
-        match self.phase {
-            Some(Phase::Copy(source)) => Some(source),
-            _ => None,
-        }
-    }
-
-    pub(super) fn is_copying(&self) -> bool {
-        self.source().is_some()
-    }
-
-    /// Returns `true` if the entries of another database are arriving.
-    pub(super) fn is_joining(&self) -> bool {
-        self.database.is_some()
-    }
-
-    /// Returns `true` if `path` is the stream of the donor's copy.
-    pub(super) fn is_copying_on(&self, path: Path) -> bool {
-        self.is_copying() && path.stream().is_some() && path.stream() == self.verified_stream
-    }
-
-    /// Returns the progress of the sweep, in thousandths.
-    pub(super) fn swept_permille(&self) -> u16 {
-        match self.phase {
-            Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }) => 0,
-            Some(Phase::Sweep(rest)) => ((u128::from(rest.from.0) * 1000) >> 64) as u16,
-            Some(Phase::EndSweep | Phase::Settle) | None => 1000,
-        }
-    }
-}
-
 impl Kv {
     /// Returns `true` while the replica moves to the generation of a purge, its own or a peer's.
     pub fn is_following(&self) -> bool {
-        self.follower.phase.is_some()
+        self.follower.is_active()
     }
 
     /// Returns the peers that can supply the copy that this node would fetch, sorted by id.
@@ -154,12 +71,13 @@ impl Kv {
             self.table_mut().spare(spared);
         }
         self.end_transfers(cx);
-        self.enter_when_stored(Phase::Commit { has_copied: false });
+        self.follower.begin_own_purge();
+        self.await_disk();
     }
 
     /// Starts following the latest generation that is on offer, if any.
     fn begin_following(&mut self, cx: Cx<'_, '_>) {
-        if cx.now < self.follower.not_before || !self.may_start_transfer(cx.now) {
+        if !self.may_start_transfer(cx.now) {
             return;
         }
         let offers = self
@@ -187,69 +105,55 @@ impl Kv {
             }
             None => {}
         }
-        self.follower.database = offer.join.map(|_| (origin, offer.received_at));
-        self.follower.phase = Some(Phase::Copy(offer.source()));
+        self.follower.begin_copy(offer.source(), offer.join.map(|_| (origin, offer.received_at)));
         self.table_mut().begin_transition(target, keeps_all);
         self.end_transfers(cx);
         self.apply(cx, Input::FellBehind);
         self.discovery.announce();
+        self.review_donors(cx);
     }
 
     /// Ends the transfers in both directions, since each is valid for one generation only.
     fn end_transfers(&mut self, cx: Cx<'_, '_>) {
         self.abort_transfer();
-        self.follower.verified_stream = None;
+        self.follower.set_verified_stream(None);
         self.in_repair(cx, |repair, cx| repair.end_sessions(cx));
     }
 
-    fn enter_when_stored(&mut self, phase: Phase) {
+    /// Delays the follower's next step until the changes so far are on disk.
+    fn await_disk(&mut self) {
         self.saver.set_barrier(self.repair.ledger());
-        self.follower.phase = Some(phase);
     }
 
     /// Takes the next step towards a later generation. Returns the next deadline.
     pub(super) fn advance_following(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let needs_review = std::mem::take(&mut self.follower.needs_review);
-        if needs_review && !self.is_following() {
-            self.begin_following(cx);
-        }
-        match self.follower.phase? {
-            Phase::Copy(_) => {
-                if needs_review {
-                    self.review_donors(cx);
-                }
-                return None;
+        let action = self.follower.next(cx.now, self.saver.has_passed_barrier());
+        let awaits_donor = matches!(action, Action::ChooseOffer | Action::ReviewDonors);
+        match action {
+            Action::Wait(until) => return until,
+            Action::ChooseOffer => self.begin_following(cx),
+            Action::ReviewDonors => self.review_donors(cx),
+            Action::Drop(span) => self.scan(span, Table::drop_old_values),
+            Action::Commit { has_copied, database } => {
+                self.commit_generation(cx, has_copied, database)
             }
-            // The end of a batch causes the next turn.
-            _ if !self.saver.has_passed_barrier() => return None,
-            _ if cx.now < self.follower.not_before => return Some(self.follower.not_before),
-            Phase::Drop(span) => {
-                let rest = self.table_mut().drop_old_values(span);
-                self.continue_scan(rest.map(Phase::Drop), Phase::Commit { has_copied: true });
-            }
-            Phase::Commit { has_copied } => self.commit_generation(cx, has_copied),
-            Phase::Sweep(span) => {
-                let rest = self.table_mut().sweep(span);
-                self.continue_scan(rest.map(Phase::Sweep), Phase::EndSweep);
-            }
-            Phase::EndSweep => {
+            Action::Sweep(span) => self.scan(span, Table::sweep),
+            Action::EndSweep => {
                 self.table_mut().end_sweep();
                 self.saver.save_generation();
-                self.enter_when_stored(Phase::Settle);
+                self.await_disk();
             }
-            Phase::Settle => self.end_following(),
+            Action::Settle => self.end_following(),
         }
-        self.follower.not_before = cx.now + STEP_INTERVAL;
-        Some(self.follower.not_before)
+        (!awaits_donor).then_some(cx.now + STEP_INTERVAL)
     }
 
-    /// Proceeds with the `rest` of a scan, or else with `next`. A scan keeps to the pace of the
-    /// disk, so that writes do not queue behind it.
-    fn continue_scan(&mut self, rest: Option<Phase>, next: Phase) {
-        if rest.is_some() && self.table().unsaved.len() < 2 * SCAN_STEP {
-            self.follower.phase = rest;
-        } else {
-            self.enter_when_stored(rest.unwrap_or(next));
+    /// Takes a step of a scan, at the pace of the disk, so that writes do not queue behind it.
+    fn scan(&mut self, span: Span, step: fn(&mut Table, Span) -> Option<Span>) {
+        let rest = step(self.table_mut(), span);
+        self.follower.on_scanned(rest);
+        if rest.is_none() || self.table().unsaved.len() >= 2 * SCAN_STEP {
+            self.await_disk();
         }
     }
 
@@ -273,11 +177,10 @@ impl Kv {
         self.end_transfers(cx);
         self.end_following();
         // At random, because two nodes that merge with each other give up at the same time.
-        self.follower.not_before = cx.now + cx.rng.between(Duration::ZERO, 2 * TICK);
+        self.follower.abandon(cx.now + cx.rng.between(Duration::ZERO, 2 * TICK));
     }
 
     fn end_following(&mut self) {
-        self.follower = Follower::default();
         self.table_mut().end_transition();
         self.repair.resume_full_rate();
         self.discovery.announce();
@@ -289,17 +192,16 @@ impl Kv {
         let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
         if self.table().has_lost_delete() || is_incomplete_merge {
             self.abandon_following(cx);
-        } else if self.follower.is_copying() {
-            self.follower.phase = Some(Phase::Drop(Span::ALL));
+        } else {
+            self.follower.on_copied();
         }
     }
 
-    fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool) {
+    fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool, database: Option<Origin>) {
         let is_partial = has_copied && self.transfer.has_overflowed();
         self.table_mut().commit_transition();
         self.table_mut().set_partial(is_partial);
-        if let Some((mut origin, at)) = self.follower.database.take() {
-            origin.age = origin.age.saturating_add(cx.now.since(at).as_millis() as u64);
+        if let Some(origin) = database {
             self.discovery.end_merge_request();
             self.set_origin(cx.now, origin);
         }
@@ -313,7 +215,7 @@ impl Kv {
         }
         self.restart_handover();
         self.saver.save_generation();
-        self.enter_when_stored(Phase::Sweep(Span::ALL));
+        self.await_disk();
     }
 
     /// Tells the receiver of a transfer which copy it gets. Returns `false` if it may not get one.
@@ -321,7 +223,7 @@ impl Kv {
         if !self.is_settled() || !self.generations.contains_key(&peer) {
             return self.shares_generation(peer);
         }
-        cx.reply(path, Extension::Donation(self.source()).into_message());
+        cx.reply(path, PurgeMessage::Donation(self.source()).into_message());
         true
     }
 
@@ -336,7 +238,7 @@ impl Kv {
             return;
         }
         if source == self.follower.source().unwrap_or(self.source()) {
-            self.follower.verified_stream = Some(stream);
+            self.follower.set_verified_stream(Some(stream));
         } else {
             self.reject_donor(cx, peer);
         }
@@ -364,7 +266,7 @@ impl Kv {
         match message {
             Repair::Upto { .. } => {
                 let is_open = path.stream().is_some_and(|stream| self.repair.has_stream(stream));
-                let is_verified = path.stream() == self.follower.verified_stream
+                let is_verified = self.follower.is_verified(path)
                     || !self.table().target_generation().is_purged();
                 if is_open && !is_verified && self.repair.is_fetching() {
                     self.reject_donor(cx, peer);

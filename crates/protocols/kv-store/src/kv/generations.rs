@@ -4,10 +4,11 @@
 //! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
 
 use super::{Cx, Kv};
-use crate::extension::{Extension, GenerationProgress};
 use crate::generation::{Generation, Source};
+use crate::meeting::Join;
 use crate::message::Message;
-use crate::origin::{Origin, Verdict};
+use crate::origin::Origin;
+use crate::purge_message::{GenerationProgress, PurgeMessage};
 use crate::replicas::Role;
 use bruit_kit::Hlc;
 use bruit_proto::{PeerId, Time, mutant};
@@ -24,15 +25,6 @@ pub(super) struct PeerGeneration {
     pub(super) progress: GenerationProgress,
     /// How this node is to join the peer's database, if that is another one.
     pub(super) join: Option<Join>,
-}
-
-/// The ways of joining another database if either has been purged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Join {
-    /// The local database has been merged into it.
-    Adopt,
-    /// This node merges the two into a new database.
-    Unite,
 }
 
 impl PeerGeneration {
@@ -119,7 +111,7 @@ impl Kv {
             is_readable: self.state().is_readable(),
             is_stalled: self.progress.is_copy_stalled(),
         };
-        Extension::Handshake { origin, is_request, progress }.into_message()
+        PurgeMessage::Handshake { origin, is_request, progress }.into_message()
     }
 
     pub(super) fn handshake_request(&self, now: Time, peer: PeerId) -> Message {
@@ -151,49 +143,5 @@ impl Kv {
             PeerGeneration { origin: origin.clone(), received_at: cx.now, progress, join: None };
         self.generations.insert(peer, known);
         true
-    }
-
-    /// Compares two databases like [`verdict`](Kv::verdict), and takes their purges into account.
-    /// A purged database gives way only to one whose generation includes its purges. Also decides
-    /// whether this node joins the other database by following it.
-    pub(super) fn verdict_with_purges(
-        &mut self,
-        peer: PeerId,
-        mine: &Origin,
-        theirs: &Origin,
-    ) -> Verdict {
-        let plain = self.verdict(mine, theirs);
-        let Some(known) = self.purged_with(peer).filter(|_| plain != Verdict::Same) else {
-            return plain;
-        };
-        let may_follow = known.progress.generation.descends_from(self.generation());
-        let may_lead = self.generation().descends_from(&known.progress.generation)
-            && !self.admission().is_withheld();
-        let verdict = match plain {
-            _ if may_follow && theirs.merged.contains(&mine.id) => Verdict::Adopt,
-            _ if may_lead && mine.merged.contains(&theirs.id) => Verdict::Wait,
-            Verdict::Adopt if may_follow => plain,
-            Verdict::Wait | Verdict::Absorb if may_lead => plain,
-            _ => Verdict::Conflict,
-        };
-        let fills_empty_database = plain == Verdict::Adopt && !theirs.filled;
-        let join = match verdict {
-            Verdict::Adopt if self.must_follow(peer, mine, theirs) => Some(Join::Adopt),
-            Verdict::Conflict
-                if (self.discovery.is_merge_requested() || fills_empty_database)
-                    && mine.whole
-                    && !mine.is_related_to(theirs) =>
-            {
-                Some(Join::Unite)
-            }
-            _ => None,
-        };
-        self.generations.entry(peer).and_modify(|known| known.join = join);
-        verdict
-    }
-
-    /// Returns `true` if the local entries can enter the database of `peer` only by following it.
-    pub(super) fn must_follow(&self, peer: PeerId, mine: &Origin, theirs: &Origin) -> bool {
-        self.purged_with(peer).is_some() && self.has_data() && !self.must_yield(mine, theirs)
     }
 }

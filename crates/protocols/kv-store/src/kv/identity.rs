@@ -8,7 +8,6 @@
 
 use super::{Cx, Kv};
 use crate::admission::{Admission, Evidence, Standing};
-use crate::origin::{Origin, Verdict};
 use crate::replicas::Role;
 use crate::sync::{Awaiting, Input};
 use bruit_kit::{Ledger, Order, Span};
@@ -62,24 +61,6 @@ impl Kv {
         self.apply(cx, Input::JoinedCluster);
         // The log remains a complete copy of the vacant database.
         self.saver.set_complete_at(Some(0));
-    }
-
-    /// Compares the local database with a peer's. The peer never adopts one that is withheld, so
-    /// that one has to move.
-    pub(super) fn verdict(&self, mine: &Origin, theirs: &Origin) -> Verdict {
-        match mine.compare(theirs) {
-            Verdict::Same => Verdict::Same,
-            verdict if !self.admission().is_withheld() => verdict,
-            _ if theirs.merged.contains(&mine.id) => Verdict::Adopt,
-            _ if theirs.whole && theirs.filled && mine.is_young() => Verdict::Adopt,
-            _ if theirs.whole
-                && !theirs.filled
-                && self.admission().standing == Standing::Copied =>
-            {
-                Verdict::Adopt
-            }
-            _ => Verdict::Conflict,
-        }
     }
 
     /// Returns `true` if the admission can still change.

@@ -1,6 +1,8 @@
 //! The messages of purges, which share one tag.
 //!
-//! [`Message`] is stable API and cannot gain a variant, so in memory it carries them as an
+//! The set is closed, like that of the [reserved values](bruit_proto::reserved): a new message
+//! belongs to the stack's `Extension`. These four cannot move there, because a [`Kv`](crate::Kv)
+//! outside that stack must keep understanding them. In memory, [`Message`] carries them as an
 //! anti-entropy piece with an impossible offset.
 
 use crate::compare::{RangeChecksums, Repair};
@@ -16,7 +18,7 @@ const SURVEY: u8 = 2;
 const REPORT: u8 = 3;
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum Extension {
+pub(crate) enum PurgeMessage {
     /// Replaces [`Message::Meet`] if either side has been purged.
     Handshake {
         origin: Origin,
@@ -57,12 +59,12 @@ pub(crate) struct Report {
     pub(crate) checksums: RangeChecksums,
 }
 
-/// Returns the message that carries an encoded extension.
+/// Returns the message that carries an encoded purge message.
 pub(crate) fn wrap(bytes: Vec<u8>) -> Message {
     Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes })
 }
 
-/// Returns the encoded extension that a message carries, if any.
+/// Returns the encoded purge message that a message carries, if any.
 pub(crate) fn payload(message: &Message) -> Option<&[u8]> {
     match message {
         Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes }) => Some(bytes),
@@ -70,11 +72,11 @@ pub(crate) fn payload(message: &Message) -> Option<&[u8]> {
     }
 }
 
-impl Extension {
+impl PurgeMessage {
     pub(crate) fn into_message(self) -> Message {
         let mut out = Vec::new();
         match self {
-            Extension::Handshake { origin, is_request, progress } => {
+            PurgeMessage::Handshake { origin, is_request, progress } => {
                 out.push(HANDSHAKE);
                 origin.encode(&mut out);
                 out.push(is_request.into());
@@ -83,16 +85,16 @@ impl Extension {
                 out.push(progress.is_readable.into());
                 out.push(progress.is_stalled.into());
             }
-            Extension::Donation(source) => {
+            PurgeMessage::Donation(source) => {
                 out.push(DONATION);
                 source.encode(&mut out);
             }
-            Extension::Survey { id, horizon } => {
+            PurgeMessage::Survey { id, horizon } => {
                 out.push(SURVEY);
                 out.extend_from_slice(&id.to_be_bytes());
                 out.extend_from_slice(&horizon.0.to_be_bytes());
             }
-            Extension::Report(report) => {
+            PurgeMessage::Report(report) => {
                 out.push(REPORT);
                 out.extend_from_slice(&report.id.to_be_bytes());
                 report.source.encode(&mut out);
@@ -106,11 +108,11 @@ impl Extension {
         wrap(out)
     }
 
-    /// Decodes an extension. Later releases may add kinds, which yield `None`, and append fields.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<Extension>, Malformed> {
+    /// Decodes a message. An unknown kind yields `None`, and later releases may append fields.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<PurgeMessage>, Malformed> {
         let input = &mut Reader::new(bytes);
         Ok(Some(match input.u8()? {
-            HANDSHAKE => Extension::Handshake {
+            HANDSHAKE => PurgeMessage::Handshake {
                 origin: Origin::decode(input)?,
                 is_request: take_bool(input)?,
                 progress: GenerationProgress {
@@ -120,8 +122,8 @@ impl Extension {
                     is_stalled: take_bool(input)?,
                 },
             },
-            DONATION => Extension::Donation(Source::decode(input)?),
-            SURVEY => Extension::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
+            DONATION => PurgeMessage::Donation(Source::decode(input)?),
+            SURVEY => PurgeMessage::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
             REPORT => {
                 let mut report = Report {
                     id: input.u64()?,
@@ -133,7 +135,7 @@ impl Extension {
                 for checksum in &mut report.checksums {
                     *checksum = input.u64()?;
                 }
-                Extension::Report(report)
+                PurgeMessage::Report(report)
             }
             _ => return Ok(None),
         }))

@@ -1,0 +1,180 @@
+//! The stages of the operator's purge: it checks the live replicas, starts a generation, and waits
+//! until they have [followed](super::follower).
+//!
+//! No guarantee depends on the checks. They spare the replicas from having to drop and save values
+//! that this node merely has not received yet.
+
+use crate::compare::{RangeChecksums, Ranges};
+use crate::generation::{Generation, Source};
+use crate::key_hash::KeyHash;
+use crate::purge::{PurgeError, PurgeStage, PurgeStatus};
+use crate::purge_message::Report;
+use bruit_proto::{Duration, PeerId, Time, Wall};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// The checks fail when no further key range has matched for this long.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// The difference between two clocks, in milliseconds, above which one is known to be wrong.
+const MAX_SKEW_MS: u64 = 60_000;
+
+#[derive(Debug)]
+pub(super) struct Purger {
+    status: PurgeStatus,
+    plan: Plan,
+    /// The local checksums in the last survey; `None` before the first.
+    checksums: Option<RangeChecksums>,
+    /// The ranges that have matched, for each replica that has answered.
+    matched: BTreeMap<PeerId, Ranges>,
+    wrong_clocks: BTreeSet<PeerId>,
+    deadline: Time,
+    next_round: Time,
+}
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// The copy that is being checked.
+    pub(super) source: Source,
+    /// The generation that the purge starts. Its id also identifies the survey.
+    pub(super) generation: Generation,
+    /// The keys whose tombstones stay.
+    pub(super) spared: BTreeSet<KeyHash>,
+}
+
+/// What the node knows at the start of a round.
+pub(super) struct Evidence {
+    /// The local copy, or why it cannot be purged.
+    pub(super) source: Result<Source, PurgeError>,
+    /// The progress of this purge's sweep in thousandths, while that runs.
+    pub(super) swept: Option<u16>,
+    /// Whether every member is known to run the store, or not to run it.
+    pub(super) knows_members: bool,
+    /// The live peers that may be replicas.
+    pub(super) replicas: Vec<PeerId>,
+    /// Those that have not settled in this purge's generation or a later one.
+    pub(super) behind: BTreeSet<PeerId>,
+    /// Those whose release cannot follow.
+    pub(super) too_old: BTreeSet<PeerId>,
+}
+
+/// What the node has to do in a round.
+pub(super) enum Action {
+    /// Ask the awaited replicas for reports, and call [`Purger::on_surveyed`].
+    Survey,
+    /// Start the generation.
+    Commit,
+    /// Ask the awaited replicas for their generations.
+    AskFollowers,
+}
+
+impl Purger {
+    pub(super) fn new(status: PurgeStatus, plan: Plan, now: Time) -> Purger {
+        Purger {
+            status,
+            plan,
+            checksums: None,
+            matched: BTreeMap::new(),
+            wrong_clocks: BTreeSet::new(),
+            deadline: now + CHECK_TIMEOUT,
+            next_round: now,
+        }
+    }
+
+    pub(super) fn status(&self) -> &PurgeStatus {
+        &self.status
+    }
+
+    pub(super) fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    pub(super) fn next_round(&self) -> Option<Time> {
+        (!self.status.is_finished()).then_some(self.next_round)
+    }
+
+    pub(super) fn on_peer_failed(&mut self, peer: PeerId) {
+        if self.status.stage == PurgeStage::Checking && !self.status.options.force {
+            self.status.stage = PurgeStage::Refused(PurgeError::LostMembers(vec![peer]));
+        }
+    }
+
+    pub(super) fn on_surveyed(&mut self, checksums: RangeChecksums) {
+        self.checksums = Some(checksums);
+    }
+
+    pub(super) fn on_report(&mut self, peer: PeerId, report: &Report, now: Time, wall: Wall) {
+        let is_awaited =
+            self.status.stage == PurgeStage::Checking && self.plan.generation.id() == report.id;
+        let Some(checksums) = self.checksums.as_ref().filter(|_| is_awaited) else { return };
+        let matched = self.matched.entry(peer).or_default();
+        let matching = Ranges::matching(checksums, &report.checksums);
+        let can_follow = report.can_follow && report.source == self.plan.source;
+        if report.wall.0.abs_diff(wall.0) > MAX_SKEW_MS {
+            self.wrong_clocks.insert(peer);
+        } else if can_follow && !matched.contains(matching) {
+            matched.add(matching);
+            self.deadline = now + CHECK_TIMEOUT;
+        }
+    }
+
+    pub(super) fn run_round(&mut self, now: Time, evidence: Evidence) -> Option<Action> {
+        self.next_round = now + ROUND_INTERVAL;
+        let (stage, action) = match (&self.status.stage, evidence.swept) {
+            (PurgeStage::Checking, _) => match self.check(now, evidence) {
+                Ok(Action::Commit) if self.status.options.dry_run => (PurgeStage::Done, None),
+                Ok(Action::Commit) => (PurgeStage::Removing, Some(Action::Commit)),
+                Ok(action) => (PurgeStage::Checking, Some(action)),
+                Err(error) => (PurgeStage::Refused(error), None),
+            },
+            (PurgeStage::Removing, Some(progress)) => {
+                self.status.progress = progress;
+                (PurgeStage::Removing, None)
+            }
+            _ => {
+                self.status.progress = 1000;
+                self.status.waiting_for.retain(|peer| evidence.behind.contains(peer));
+                let is_done = self.status.waiting_for.is_empty();
+                let stage = if is_done { PurgeStage::Done } else { PurgeStage::Replicating };
+                (stage, Some(Action::AskFollowers))
+            }
+        };
+        self.status.stage = stage;
+        action
+    }
+
+    fn check(&mut self, now: Time, evidence: Evidence) -> Result<Action, PurgeError> {
+        if evidence.source? != self.plan.source {
+            return Err(PurgeError::Running);
+        }
+        if !self.wrong_clocks.is_empty() {
+            return Err(PurgeError::Clocks(self.wrong_clocks.iter().copied().collect()));
+        }
+        let is_pending =
+            |peer: &PeerId| self.matched.get(peer).is_none_or(|ranges| !ranges.is_all());
+        self.status.replicas = evidence.replicas.len();
+        self.status.waiting_for = evidence.replicas.iter().copied().filter(is_pending).collect();
+        // What the node knows of its members is current from the second round.
+        let knows_members = self.checksums.is_some() && evidence.knows_members;
+        if knows_members && self.status.waiting_for.is_empty() {
+            if !self.status.options.dry_run {
+                self.status.waiting_for = evidence.replicas;
+            }
+            return Ok(Action::Commit);
+        }
+        if now < self.deadline {
+            return Ok(Action::Survey);
+        }
+        let (differing, silent): (Vec<PeerId>, Vec<PeerId>) =
+            self.status.waiting_for.iter().partition(|peer| self.matched.contains_key(peer));
+        let is_too_old = |peer: &PeerId| evidence.too_old.contains(peer);
+        Err(if silent.iter().any(is_too_old) {
+            PurgeError::TooOld(silent.into_iter().filter(is_too_old).collect())
+        } else if !silent.is_empty() {
+            PurgeError::Unanswered(silent)
+        } else if !differing.is_empty() {
+            PurgeError::Differing(differing)
+        } else {
+            PurgeError::NotSynced
+        })
+    }
+}
