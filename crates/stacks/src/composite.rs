@@ -3,6 +3,7 @@
 
 mod announcements;
 mod arrival;
+mod endpoint_state;
 mod hooks;
 mod kv_store;
 mod lifecycle;
@@ -13,9 +14,9 @@ mod queries;
 mod routing;
 pub(crate) mod shared;
 
-pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 #[cfg(feature = "state")]
-pub(crate) use announcements::{REVISION_KEY, StateHooks};
+pub(crate) use announcements::REVISION_KEY;
+pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 pub(crate) use hooks::TurnHook;
 
 pub use crate::deprecated::Beside;
@@ -69,7 +70,9 @@ pub struct Composite<Q: Protocol, R: Protocol = Never> {
     pub(crate) lifecycle: Slot<Lifecycle>,
     extensions: Extensions,
     hooks: hooks::Hooks<Self>,
-    pub(crate) state_hooks: Option<announcements::StateHooks<R>>,
+    as_state: Option<endpoint_state::AsState<R>>,
+    /// Whether the node announces its wire revision even without an optional protocol.
+    pub(crate) announces_revision: bool,
     has_announced: bool,
     /// Present if a feature depends on the endpoint state of all members.
     arrivals: Option<Arrivals>,
@@ -267,7 +270,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             lifecycle: Slot::empty(rng("lifecycle")),
             extensions: Extensions,
             hooks: hooks::Hooks::default(),
-            state_hooks: None,
+            as_state: None,
+            announces_revision: false,
             has_announced: false,
             arrivals: None,
             next_outlook: Time::ZERO,
@@ -325,13 +329,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self
     }
 
-    /// Installs endpoint state and the hooks that access it. Call this before the node starts.
-    #[cfg(feature = "state")]
-    pub(crate) fn install_state(&mut self, state: R, state_hooks: StateHooks<R>) {
-        self.optional.protocol = Some(state);
-        self.state_hooks = Some(state_hooks);
-    }
-
     /// Returns the membership and event protocols.
     pub fn core(&self) -> &Core {
         &self.core
@@ -374,7 +371,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
         };
         self.wiring.adopt(&mut self.core.wiring, lane);
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 
@@ -385,7 +382,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut Q, &mut Context<'_, Q>) -> T,
     ) -> T {
         let result = self.call_required(cx, f);
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 
@@ -396,7 +393,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut R, &mut Context<'_, R>) -> T,
     ) -> Option<T> {
         let result = self.call_optional(cx, f);
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 
@@ -410,7 +407,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         P: Protocol<Message: bruit_proto::Wire> + 'static,
     {
         let result = self.call_custom(cx, |custom, cx| custom.command(cx, f)).flatten();
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 
@@ -431,7 +428,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut Aggregate, &mut Context<'_, Aggregate>) -> T,
     ) -> Option<T> {
         let result = self.call_aggregate(cx, f);
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 

@@ -2,12 +2,9 @@
 //! with the feature `state`, endpoint state.
 
 use crate::catch_up::CatchUp;
-use crate::composite::{Composite, Event, InCore, at};
 #[cfg(feature = "state")]
-use crate::composite::{
-    KV_KEY, StateHooks,
-    shared::{SharedKeyHooks, path},
-};
+use crate::composite::shared::path;
+use crate::composite::{Composite, Event, InCore, at};
 use crate::core::{Core, CoreConfig, Membership};
 use crate::removal::RecordedRemovals;
 use bruit_events::{self as events, EventId, Events, Filter};
@@ -278,63 +275,21 @@ impl Full {
     #[must_use]
     pub fn with_state(mut self, config: Arc<state::Config>, restored: &Restored) -> Full {
         let me = self.swim().me().id();
-        let state_hooks = StateHooks {
-            announce: |state: &mut State, cx, (key, name)| _ = state.advertise(cx, key, name),
-            value: |state, peer, key| state.get(peer, key).map(|current| &*current.value),
-            announce_revision: None,
-            revision: State::revision,
-            set_runs_state: State::set_runs_state,
-            received: crate::arrival::endpoint::received,
-            affected_peer: |event, keys| match event {
-                state::Event::Changed { node, key, .. } => {
-                    (key.namespace.is_empty() && keys.contains(&&*key.name)).then_some(*node)
-                }
-                state::Event::Restarted(node) | state::Event::Removed(node) => Some(*node),
-                _ => None,
-            },
-            shared_keys: SharedKeyHooks {
-                take_writes: |state| {
-                    (
-                        state.take_shared_writes().into_iter().map(path::to_store).collect(),
-                        state.take_reload_request(),
-                    )
-                },
-                apply_changes: |state, cx, writes, is_reload| {
-                    state.apply_store_changes(
-                        cx,
-                        writes.into_iter().filter_map(path::from_store),
-                        is_reload,
-                    )
-                },
-                set_horizon: |state, kv| state.set_store_horizon(kv.version_floor()),
-                published_keys: |state| state.published_shared_keys().map(path::encode).collect(),
-                set_store_status: |state, cx, without, full, settled| {
-                    state.set_store_status(
-                        cx,
-                        state::StoreStatus { without, mark: KV_KEY, full, settled },
-                    )
-                },
-            },
-        };
         self.core.swim.enable_state_streams();
         let state = State::new(me, config).with_session(self.swim().me().record.session());
         self.install_state(
             state
                 .with_internal_values(crate::internal_keys::is_internal)
                 .with_persistence(&restored.part::<at::Also<Full>>()),
-            state_hooks,
         );
         self
     }
 
     /// Announces the wire revision even without an optional protocol, so that peers do not take the
-    /// node for one of the first release, and finds the members that have no endpoint state. Call
-    /// this after [`with_state`](Full::with_state).
+    /// node for one of the first release, and finds the members that have no endpoint state.
     #[must_use]
     pub fn announcing_revision(mut self) -> Full {
-        if let Some(hooks) = &mut self.state_hooks {
-            hooks.announce_revision = Some(State::announce_revision);
-        }
+        self.announces_revision = true;
         self.track_arrivals();
         self
     }

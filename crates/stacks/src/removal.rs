@@ -99,7 +99,7 @@ impl RecordedRemovals {
 
 fn mark_left_locally(full: &mut Full, cx: &mut Context<'_, Full>, peer: PeerId, prune: bool) {
     full.with_swim(cx, |swim, cx| swim.note_missing_member_left(cx, peer, prune));
-    full.drain(cx);
+    full.request_pass();
 }
 
 fn is_leave(entry: &Entry) -> bool {
@@ -136,7 +136,7 @@ impl Full {
             !last.is_some_and(|entry| is_removal(entry) && missing.age > entry_age(entry, cx.wall))
         });
         self.with_swim(cx, |swim, cx| swim.learn_missing(cx, list));
-        self.drain(cx);
+        self.request_pass();
     }
 
     /// Returns the sorted names of all members that [have left](Full::has_left).

@@ -2,12 +2,9 @@
 //! it understands.
 
 use super::Composite;
-use super::shared::SharedKeyHooks;
-use crate::arrival::Received;
 use crate::participants::{Capability, Participants};
 use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
 use bruit_proto::{Change, Context, PeerId, Peers, Protocol};
-use bruit_swim::Member;
 use bruit_wire::REVISION;
 
 /// The keys under which a node announces its custom protocol, aggregation and the key-value store.
@@ -20,27 +17,6 @@ pub(crate) const REVISION_KEY: &str = bruit_proto::reserved::STATE_REVISION_KEY;
 
 const KEYS: [&str; 5] =
     [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, STATE_REVISION_MARKER_KEY];
-
-/// The operations that the stack needs from endpoint state. They are function pointers because the
-/// stack is generic over `R`.
-pub(crate) struct StateHooks<R: Protocol> {
-    /// Publishes an announcement of this node.
-    pub(crate) announce: fn(&mut R, &mut Context<'_, R>, &Capability),
-    /// Publishes the wire revision of a node that has no other announcement.
-    pub(crate) announce_revision: Option<fn(&mut R, &mut Context<'_, R>, u8)>,
-    /// Returns the wire revision that a peer has announced.
-    pub(crate) revision: fn(&R, PeerId) -> Option<u8>,
-    /// Reports whether a member runs endpoint state.
-    pub(crate) set_runs_state: fn(&mut R, &mut Context<'_, R>, PeerId, bool),
-    /// Returns the value that a peer has published under a key.
-    pub(crate) value: for<'a> fn(&'a R, PeerId, &str) -> Option<&'a str>,
-    /// Returns how much of a member's endpoint state has arrived.
-    pub(crate) received: fn(&R, &Member) -> Received,
-    /// Returns the peer whose value for one of the given keys may have changed with an event.
-    pub(crate) affected_peer: fn(&R::Event, &[&'static str]) -> Option<PeerId>,
-    /// The operations that synchronise shared keys with the key-value store.
-    pub(crate) shared_keys: SharedKeyHooks<R>,
-}
 
 /// A protocol of the stack `W` whose peers are the members that announce it.
 struct Announced<W: Protocol> {
@@ -72,7 +48,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if std::mem::replace(&mut self.has_announced, true) {
             return;
         }
-        let Some(StateHooks { announce, announce_revision, .. }) = self.state_hooks else { return };
         let mut capabilities: Vec<_> = Self::ANNOUNCED
             .iter()
             .filter_map(|it| (it.peers)(self).capability().cloned())
@@ -80,19 +55,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol.
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
-        } else if let Some(announce_revision) = announce_revision {
-            self.call_optional(cx, |state, cx| announce_revision(state, cx, REVISION));
+        } else if self.announces_revision {
+            self.call_state(cx, |state, cx| state.announce_revision(cx, REVISION));
         }
         for capability in capabilities {
-            self.call_optional(cx, |state, cx| announce(state, cx, &capability));
+            self.call_state(cx, |state, cx| state.announce(cx, &capability));
         }
     }
 
     /// Updates the participants when the endpoint state of a peer may have added or withdrawn an
     /// announcement.
     pub(super) fn on_state_event(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
-        let Some(peer) =
-            self.state_hooks.as_ref().and_then(|hooks| (hooks.affected_peer)(event, &KEYS))
+        let Some(peer) = self.endpoint_state().and_then(|state| state.affected_peer(event, &KEYS))
         else {
             return;
         };
@@ -113,10 +87,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Copies the wire revision that `peer` has announced to the peer tables, where protocols read
     /// it.
     pub(super) fn update_revision(&mut self, peer: PeerId) {
-        let Some((state, hooks)) = self.optional.get().zip(self.state_hooks.as_ref()) else {
+        let Some(state) = self.endpoint_state() else {
             return;
         };
-        let revision = (hooks.revision)(state, peer).unwrap_or(1);
+        let revision = state.revision(peer).unwrap_or(1);
         self.core.swim.set_revision(peer, revision);
         for protocol in &Self::ANNOUNCED {
             (protocol.peers)(self).set_revision(peer, revision);
@@ -175,14 +149,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Returns whether `peer` has announced `capability`. Without endpoint state, every member is
     /// assumed to have it.
     pub(super) fn has_capability(&self, peer: PeerId, (key, value): &Capability) -> bool {
-        let state = self.optional.get().zip(self.state_hooks.as_ref());
         match self.without_state(peer) {
             Some(runs) => {
                 (*key == KV_KEY && runs.kv) || (*key == AGGREGATE_KEY && runs.aggregation)
             }
-            None => {
-                state.is_none_or(|(state, hooks)| (hooks.value)(state, peer, key) == Some(value))
-            }
+            None => self.endpoint_state().is_none_or(|state| state.value(peer, key) == Some(value)),
         }
     }
 

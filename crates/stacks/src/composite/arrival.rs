@@ -1,6 +1,6 @@
 //! Connects [`Arrivals`] to membership and endpoint state, and sends and answers its queries.
 
-use super::announcements::StateHooks;
+use super::endpoint_state::EndpointState;
 use super::{Composite, Message};
 use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources};
 use crate::extension::Extension;
@@ -22,14 +22,13 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 struct Parts<'a, R: Protocol> {
     swim: &'a Swim,
     lifecycle: &'a Lifecycle,
-    state: &'a R,
-    hooks: &'a StateHooks<R>,
+    state: &'a dyn EndpointState<R>,
 }
 
 impl<R: Protocol> Sources for Parts<'_, R> {
     fn evidence(&self, peer: PeerId) -> Option<Evidence> {
         let member = self.swim.member(peer)?;
-        let received = (self.hooks.received)(self.state, member);
+        let received = self.state.received(member);
         Some(Evidence { session: member.record.session(), is_live: member.is_live(), received })
     }
 
@@ -77,12 +76,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     fn parts(&self) -> Option<Parts<'_, R>> {
-        let hooks = self.state_hooks.as_ref()?;
         Some(Parts {
             swim: self.core.swim(),
             lifecycle: self.lifecycle.get()?,
-            state: self.optional.get()?,
-            hooks,
+            state: self.endpoint_state()?,
         })
     }
 
@@ -120,7 +117,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
         }
         if let Some(deadline) = self.arrivals.as_ref().and_then(Arrivals::deadline) {
-            self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(deadline)));
+            self.wake_at(cx, deadline);
         }
     }
 
@@ -156,9 +153,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Tells endpoint state whether to gossip with a member.
     pub(super) fn update_state_partner(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        let Some(StateHooks { set_runs_state, .. }) = self.state_hooks else { return };
         let runs_state = self.without_state(peer).is_none();
-        self.call_optional(cx, |state, cx| set_runs_state(state, cx, peer, runs_state));
+        self.call_state(cx, |state, cx| state.set_runs_state(cx, peer, runs_state));
     }
 
     /// Asks a member that datagrams do not reach whether it has endpoint state, if that is awaited.

@@ -53,13 +53,13 @@ pub(super) struct Hooks<W> {
     all: Vec<Box<dyn TurnHook<W>>>,
     /// Whether the hooks are running, and are therefore not in `all`.
     pub(super) are_running: bool,
-    /// Whether one of them has run a command whose effects have not been passed on.
-    pub(super) have_acted: bool,
+    /// Whether one of them has made a change that the others have not seen.
+    pub(super) needs_pass: bool,
 }
 
 impl<W: Protocol> Default for Hooks<W> {
     fn default() -> Self {
-        Hooks { all: Vec::new(), are_running: false, have_acted: false }
+        Hooks { all: Vec::new(), are_running: false, needs_pass: false }
     }
 }
 
@@ -95,7 +95,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut H, &mut Self, &mut Context<'_, Self>) -> T,
     ) -> Option<T> {
         let result = self.run_hooks(|hooks, stack| Some(f(find(hooks)?, stack, cx)));
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 

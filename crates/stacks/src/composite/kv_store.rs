@@ -39,7 +39,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T,
     ) -> Option<T> {
         let result = self.call_kv(cx, f);
-        self.drain(cx);
+        self.end_command(cx);
         result
     }
 

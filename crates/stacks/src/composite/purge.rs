@@ -30,10 +30,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// keeps their tombstones, because a member with another database takes such a value as its own,
     /// and a merge would bring it back.
     pub fn published_shared_keys(&self) -> Vec<String> {
-        match (self.optional.get(), &self.state_hooks) {
-            (Some(state), Some(hooks)) => (hooks.shared_keys.published_keys)(state),
-            _ => Vec::new(),
-        }
+        self.endpoint_state().map(|state| state.published_keys()).unwrap_or_default()
     }
 
     /// Returns the sorted names of the members that have failed and were not force-left, including

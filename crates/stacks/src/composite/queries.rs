@@ -90,13 +90,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// to start it.
     pub fn cancel_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId) {
         self.call_queries(cx, |queries, cx| queries.cancel(cx, id));
-        self.drain(cx);
+        self.end_command(cx);
     }
 
     /// Answers a query that the listener has received. Only the first answer counts.
     pub fn answer_query(&mut self, cx: &mut Context<'_, Self>, id: QueryId, outcome: Outcome) {
         self.call_queries(cx, |queries, cx| queries.answer(cx, id, outcome));
-        self.drain(cx);
+        self.end_command(cx);
     }
 
     /// Measures by how many milliseconds a member's wall clock is ahead of the local one. Call
@@ -104,7 +104,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// arrives.
     pub fn clock_lead(&mut self, cx: &mut Context<'_, Self>, member: PeerId) -> Poll<Option<i64>> {
         let lead = self.call_queries(cx, |queries, cx| queries.clock_lead(cx, member));
-        self.drain(cx);
+        self.end_command(cx);
         lead.unwrap_or(Poll::Ready(None))
     }
 

@@ -5,48 +5,67 @@ use crate::arrival::Runs;
 use crate::core::{self, CoreWiring};
 use crate::extension::Extension;
 use bruit_aggregate as aggregate;
-use bruit_proto::{Change, Context, Origin, PeerId, Protocol};
+use bruit_proto::{Change, Context, Origin, PeerId, Protocol, Time};
 use bruit_unicast as unicast;
 
 /// How many of the members that an aggregate lacks are asked whether they still have state.
 const MAX_STATE_QUERIES: usize = 4;
+/// A turn takes a few passes, and 66 if it copies all shared keys. Any more would never end.
+const MAX_PASSES: usize = 1024;
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
-    /// Synchronises the protocols with each other and processes their queued events in order. Every
-    /// entry point calls this last.
-    pub(crate) fn drain(&mut self, cx: &mut Context<'_, Self>) {
-        if self.hooks.are_running {
-            self.hooks.have_acted = true;
-            return;
-        }
-        // Hooks send and persist, which `fill` must not. They act on its events in a turn of their
-        // own.
-        if cx.is_filling() {
-            if !self.wiring.is_drained() {
-                self.dispatch(cx);
-                self.in_lifecycle(cx, |lifecycle, cx, _| lifecycle.arm(cx, Some(cx.now)));
-            }
-            return;
-        }
-        loop {
-            self.synchronise_core(cx);
-            self.announce_capabilities(cx);
-            self.synchronise_kv(cx);
-            if let Some(aggregate) = self.aggregate.get_mut() {
-                aggregate.set_record(&self.core.swim().me().record);
-            }
-            self.dispatch(cx);
-            self.advance_arrivals(cx);
-            self.advance_kv(cx);
-            self.run_hooks(|hooks, stack| {
-                for hook in hooks {
-                    hook.advance(stack, cx);
-                }
-            });
-            if !std::mem::take(&mut self.hooks.have_acted) && self.wiring.is_drained() {
+    /// Ends a turn: passes all queued events on, and lets the parts and hooks react to them.
+    pub(super) fn drain(&mut self, cx: &mut Context<'_, Self>) {
+        assert!(!self.hooks.are_running, "a hook cannot end the turn");
+        for _ in 0..MAX_PASSES {
+            if !self.run_pass(cx) {
                 return;
             }
         }
+        panic!("the parts of the stack keep reacting to each other");
+    }
+
+    /// Ends a command. That of a driver is a turn of its own, and that of a hook is part of a pass.
+    pub(crate) fn end_command(&mut self, cx: &mut Context<'_, Self>) {
+        if self.hooks.are_running { self.request_pass() } else { self.drain(cx) }
+    }
+
+    /// Requests a further pass of this turn, for a change that no event reports.
+    pub(crate) fn request_pass(&mut self) {
+        self.hooks.needs_pass = true;
+    }
+
+    /// Requests a turn no later than `at`. The stack cannot add a timer to its public enum, so it
+    /// uses that of the lifecycle. Every caller checks its own deadline in each turn.
+    pub(crate) fn wake_at(&mut self, cx: &mut Context<'_, Self>, at: Time) {
+        self.call_lifecycle(cx, |lifecycle, cx| lifecycle.arm(cx, Some(at)));
+    }
+
+    /// Returns whether the turn needs another pass.
+    fn run_pass(&mut self, cx: &mut Context<'_, Self>) -> bool {
+        // Hooks send and persist, which `fill` must not. They react in a turn of their own.
+        if cx.is_filling() {
+            if !self.wiring.is_drained() {
+                self.dispatch(cx);
+                self.wake_at(cx, cx.now);
+            }
+            return false;
+        }
+        self.synchronise_core(cx);
+        self.announce_capabilities(cx);
+        self.synchronise_kv(cx);
+        if let Some(aggregate) = self.aggregate.get_mut() {
+            aggregate.set_record(&self.core.swim().me().record);
+        }
+        self.dispatch(cx);
+        self.advance_arrivals(cx);
+        self.advance_kv(cx);
+        self.run_hooks(|hooks, stack| {
+            for hook in hooks {
+                hook.advance(stack, cx);
+            }
+        });
+        std::mem::take(&mut self.hooks.needs_pass) || !self.wiring.is_drained()
     }
 
     /// Passes the events of the protocols on, to each other and to the application.

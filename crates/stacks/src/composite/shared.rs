@@ -3,6 +3,7 @@
 //! endpoint state.
 
 use super::Composite;
+use super::endpoint_state::StoreStatus;
 use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX, Stage};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
@@ -31,29 +32,12 @@ pub(crate) struct SharedKeySync {
     coverage: (bool, Time),
 }
 
-/// The operations on shared keys in endpoint state. They are function pointers because the stack is
-/// generic over `R`.
-pub(crate) struct SharedKeyHooks<R: Protocol> {
-    /// Takes the writes to shared keys since the last call, and whether endpoint state requests a
-    /// full reload.
-    pub(crate) take_writes: fn(&mut R) -> (Vec<LastWrite>, bool),
-    /// Applies changes from the store. The flag marks a full reload, in which keys that are not
-    /// listed have been deleted.
-    pub(crate) apply_changes: fn(&mut R, &mut Context<'_, R>, Vec<LastWrite>, bool),
-    /// Keeps the timestamps of later writes above the store's purge horizon.
-    pub(crate) set_horizon: fn(&mut R, &Kv),
-    /// Returns the store keys of the values that nodes publish in their own state.
-    pub(crate) published_keys: fn(&R) -> Vec<String>,
-    /// Reports the members that lack the store, whether the store is full, and whether it is
-    /// synced, persisted and stable.
-    pub(crate) set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
-}
-
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
     pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        let (Some(_), Some(state_hooks)) = (self.kv.get(), &self.state_hooks) else { return };
-        let SharedKeyHooks { apply_changes, set_store_status, .. } = state_hooks.shared_keys;
+        if self.kv.get().is_none() || self.as_state.is_none() {
+            return;
+        }
         if self.submit_shared_writes(cx) {
             // Endpoint state repeats a command that has lost to a tombstone.
             self.submit_shared_writes(cx);
@@ -61,51 +45,41 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if let Some((changes, is_reload)) =
             self.kv.get().and_then(|kv| self.shared.next_changes(kv))
         {
-            self.call_optional(cx, |state, cx| apply_changes(state, cx, changes, is_reload));
+            self.call_state(cx, |state, cx| state.apply_changes(cx, changes, is_reload));
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
-            self.report_store_status(cx, set_store_status);
+            self.report_store_status(cx);
         }
     }
 
     /// Passes new writes to the store. Returns `true` if it has answered with later versions.
     fn submit_shared_writes(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let (Some(kv), Some(state), Some(state_hooks)) =
-            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
-        else {
-            return false;
-        };
-        let SharedKeyHooks { take_writes, apply_changes, .. } = state_hooks.shared_keys;
-        let (written, needs_reload) = take_writes(state);
+        let Some(state) = self.endpoint_state_mut() else { return false };
+        let (written, needs_reload) = state.take_writes();
         if needs_reload {
             self.shared.change_count = None;
         }
-        if written.is_empty() && !kv.has_deferred_writes() {
+        if written.is_empty() && !self.kv.get().is_some_and(Kv::has_deferred_writes) {
             return false;
         }
         let newer = self.call_kv(cx, |kv, cx| kv.adopt(cx, written)).unwrap_or_default();
         if newer.is_empty() {
             return false;
         }
-        self.call_optional(cx, |state, cx| apply_changes(state, cx, newer, false));
+        self.call_state(cx, |state, cx| state.apply_changes(cx, newer, false));
         true
     }
 
     /// Passes the store's purge horizon to endpoint state. Call this after the store's last work in
     /// a turn, because the next turn may begin with a write.
     pub(super) fn share_horizon(&mut self) {
-        if let (Some(kv), Some(state), Some(state_hooks)) =
-            (self.kv.get(), self.optional.get_mut(), &self.state_hooks)
-        {
-            (state_hooks.shared_keys.set_horizon)(state, kv);
+        let horizon = self.kv.get().map(Kv::version_floor);
+        if let Some((state, horizon)) = self.endpoint_state_mut().zip(horizon) {
+            state.set_horizon(horizon);
         }
     }
 
-    fn report_store_status(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        set_store_status: fn(&mut R, &mut Context<'_, R>, Vec<PeerId>, bool, bool),
-    ) {
+    fn report_store_status(&mut self, cx: &mut Context<'_, Self>) {
         self.shared.last_report = Some(cx.now);
         let (Some(kv), members) = (self.kv.get(), self.core.swim()) else { return };
         let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
@@ -120,8 +94,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
         let settled =
             kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
-        let is_full = kv.table().bytes() >= kv.max();
-        self.call_optional(cx, |state, cx| set_store_status(state, cx, without, is_full, settled));
+        let status = StoreStatus { without, full: kv.table().bytes() >= kv.max(), settled };
+        self.call_state(cx, |state, cx| state.set_store_status(cx, status));
     }
 }
 

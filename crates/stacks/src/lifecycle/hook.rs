@@ -78,7 +78,7 @@ impl TurnHook<Full> for LifecycleHook {
             leave_unconfirmed,
         };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
-            full.drain(cx);
+            full.request_pass();
             if let Some(listener) = &mut self.listener {
                 listener(status);
             }
@@ -146,14 +146,14 @@ impl Full {
     /// for its cluster.
     pub fn bootstrap(&mut self, cx: &mut Context<'_, Self>) {
         self.lifecycle_mut().link.apply(Input::Overridden);
-        self.drain(cx);
+        self.end_command(cx);
     }
 
     /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect
     /// its cluster behind them.
     pub(crate) fn give_up_silent_seeds(&mut self, cx: &mut Context<'_, Self>) {
         self.lifecycle_mut().link.apply(Input::GaveUp);
-        self.drain(cx);
+        self.end_command(cx);
     }
 
     /// Calls [`Kv::merge`](bruit_kv::Kv::merge). If that accepts the local copy as complete, the
@@ -186,7 +186,7 @@ impl Full {
     /// not a live member.
     pub fn add_seed(&mut self, cx: &mut Context<'_, Self>, seed: SeedAddress) {
         self.in_lifecycle(cx, |lifecycle, _, swim| lifecycle.seeds.add_joined(seed, swim));
-        self.drain(cx);
+        self.end_command(cx);
     }
 
     /// Returns whether a restart would find this node's peers on disk. If not, starts writing them.
@@ -196,7 +196,7 @@ impl Full {
             is_stored =
                 swim.next(swim.me().id()).is_none_or(|peer| lifecycle.is_on_disk(cx, swim, peer));
         });
-        self.drain(cx);
+        self.end_command(cx);
         is_stored
     }
 

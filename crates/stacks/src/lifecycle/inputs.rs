@@ -2,6 +2,7 @@
 
 use super::decision::Evidence;
 use super::link::{Input, Link, MembershipView, Witness};
+use super::listening::Reason;
 use super::message::ClusterStatus;
 use super::{Cx, Lifecycle, Phase, Request, Seed, Wait, earliest};
 use bruit_proto::{Change, PeerId, Peers, Time, mutant};
@@ -226,7 +227,7 @@ impl Lifecycle {
                 return;
             }
         }
-        self.listening.stop();
+        self.listening.stop(Reason::Callers);
         self.link.apply(Input::Confirmed(MembershipView {
             has_met_peer: self.has_met_peer,
             is_alone: swim.is_empty(),

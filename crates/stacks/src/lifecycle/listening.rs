@@ -14,7 +14,7 @@ const MAX_LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// are pinged every two periods.
 const RETURN_TIME: Duration = Duration::from_secs(5);
 
-/// What a node listens for. Each reason has a deadline of its own.
+/// What a node listens for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     /// Members that know this node, and have not called it yet.
@@ -31,6 +31,35 @@ pub(super) enum Reason {
 }
 
 const REASONS: usize = Reason::UnknownPeer as usize + 1;
+
+/// The causes of listening. A reason lasts while any of its timers runs.
+#[derive(Clone, Copy)]
+enum Timer {
+    /// The process has started, or has met a part of a cluster whose rest may follow.
+    FirstCalls,
+    /// One of the members that a running node had lost has returned.
+    LostMembers,
+    /// The node was paused, or has just resolved a seed.
+    NextCall,
+    /// The peers have to look up a name that may lead to this node.
+    Lookups,
+    /// A packet for an earlier process has arrived.
+    StrayPacket,
+    HiddenMembers,
+    Confirmation,
+    MemberList,
+    UnknownPeer,
+}
+
+/// The reason that each [`Timer`] serves.
+const TIMERS: [Reason; Timer::UnknownPeer as usize + 1] = {
+    let mut reasons = [Reason::Callers; _];
+    reasons[Timer::HiddenMembers as usize] = Reason::HiddenMembers;
+    reasons[Timer::Confirmation as usize] = Reason::Confirmation;
+    reasons[Timer::MemberList as usize] = Reason::MemberList;
+    reasons[Timer::UnknownPeer as usize] = Reason::UnknownPeer;
+    reasons
+};
 
 /// The reasons whose deadlines have not passed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,7 +84,7 @@ pub(super) struct Listening {
     duration: Duration,
     /// Whether other nodes can know the address of this new node.
     expects_calls: bool,
-    deadlines: [Time; REASONS],
+    timers: [Time; TIMERS.len()],
     /// The last unknown node that has pinged this one, if its packet named it.
     unknown_peer: Option<PeerId>,
     has_had_stray_packet: bool,
@@ -79,7 +108,7 @@ impl Listening {
         self.started = now;
         self.expects_calls = expects_calls;
         if expects_calls {
-            self.set(Reason::Callers, now + self.duration);
+            self.start(Timer::FirstCalls, now + self.duration);
         }
     }
 
@@ -91,47 +120,50 @@ impl Listening {
     /// Gives every side of a cluster time to reach a returning node, counted from now.
     pub(super) fn restart_as_returning(&mut self, now: Time) {
         self.restart(now);
-        self.set(Reason::HiddenMembers, now + CALL_TIME);
+        self.start(Timer::HiddenMembers, now + CALL_TIME);
     }
 
     /// Gives the rest of a cluster time to call, counted from now.
     pub(super) fn restart(&mut self, now: Time) {
-        self.set(Reason::Callers, now + LISTEN_TIME);
+        self.stop(Reason::Callers);
+        self.start(Timer::FirstCalls, now + LISTEN_TIME);
     }
 
     /// Handles the return of one of the members that a running node has lost.
     pub(super) fn await_other_lost_members(&mut self, now: Time) {
-        self.set(Reason::Callers, now + RETURN_TIME);
+        self.start(Timer::LostMembers, now + RETURN_TIME);
     }
 
     /// Listens for at least one more interval between calls.
     pub(super) fn await_one_call(&mut self, now: Time) {
-        self.extend(Reason::Callers, now + CALL_INTERVAL);
+        self.start(Timer::NextCall, now + CALL_INTERVAL);
     }
 
     /// Gives the peers time to look up a name that may lead to this node. Their lookups fail for as
     /// long as this node's, and are as slow: `resolved` is when that has succeeded, if it counts.
     pub(super) fn await_lookups(&mut self, resolved: Option<Time>) {
         let delay = resolved.map_or(Duration::ZERO, |at| at.since(self.started));
-        self.extend(
-            Reason::Callers,
+        self.start(
+            Timer::Lookups,
             self.started + delay + delay.min(MAX_LOOKUP_TIME) + MIN_LOOKUP_INTERVAL + LISTEN_TIME,
         );
     }
 
-    /// Stops listening for callers, because the node is a member.
-    pub(super) fn stop(&mut self) {
-        self.set(Reason::Callers, Time::ZERO);
+    /// Stops all timers of a reason.
+    pub(super) fn stop(&mut self, reason: Reason) {
+        for (timer, _) in self.timers.iter_mut().zip(TIMERS).filter(|(_, of)| *of == reason) {
+            *timer = Time::ZERO;
+        }
     }
 
     /// Notes that a cluster is running and knows of this node.
     pub(super) fn on_called(&mut self, now: Time) {
-        self.set(Reason::Confirmation, now + LISTEN_TIME);
+        self.start(Timer::Confirmation, now + LISTEN_TIME);
     }
 
     pub(super) fn on_answer_of_member(&mut self, now: Time) {
         self.on_called(now);
-        self.set(Reason::MemberList, now + LISTEN_TIME);
+        self.start(Timer::MemberList, now + LISTEN_TIME);
     }
 
     /// Notes that a new node was pinged by one that is not a live member, and so has known an
@@ -139,7 +171,7 @@ impl Listening {
     pub(super) fn on_ping_of_unknown_peer(&mut self, peer: Option<PeerId>, now: Time) {
         if self.expects_calls {
             self.unknown_peer = peer;
-            self.set(Reason::UnknownPeer, now + self.duration * 2);
+            self.start(Timer::UnknownPeer, now + self.duration * 2);
         }
     }
 
@@ -147,17 +179,15 @@ impl Listening {
     /// packet is no proof of a cluster, so this happens only once.
     pub(super) fn on_stray_packet(&mut self, now: Time) {
         if self.expects_calls && !std::mem::replace(&mut self.has_had_stray_packet, true) {
-            self.extend(Reason::Callers, now + self.duration * 3);
+            self.start(Timer::StrayPacket, now + self.duration * 3);
         }
     }
 
     pub(super) fn on_member_up(&mut self, peer: PeerId, now: Time) {
         if self.unknown_peer.is_none_or(|unknown_peer| unknown_peer == peer) {
             // The rest of its cluster follows with the sync.
-            self.set(
-                Reason::UnknownPeer,
-                self.deadline(Reason::UnknownPeer).min(now + CALL_INTERVAL),
-            );
+            let timer = &mut self.timers[Timer::UnknownPeer as usize];
+            *timer = (*timer).min(now + CALL_INTERVAL);
         }
     }
 
@@ -174,29 +204,34 @@ impl Listening {
     /// may be reachable than are listed.
     pub(super) fn await_hidden_members_if_late(&mut self, now: Time) {
         if now >= self.started + LISTEN_TIME {
-            self.set(Reason::HiddenMembers, now + CALL_TIME);
+            self.start(Timer::HiddenMembers, now + CALL_TIME);
         }
     }
 
     pub(super) fn reasons(&self, now: Time) -> Reasons {
-        Reasons(self.deadlines.map(|deadline| now < deadline))
+        Reasons(self.deadlines().map(|deadline| now < deadline))
     }
 
     /// Returns when the [reasons](Listening::reasons) next change.
     pub(super) fn next_deadline(&self, now: Time) -> Option<Time> {
-        self.deadlines.into_iter().filter(|deadline| now < *deadline).min()
+        self.deadlines().into_iter().filter(|deadline| now < *deadline).min()
     }
 
     fn deadline(&self, reason: Reason) -> Time {
-        self.deadlines[reason as usize]
+        self.deadlines()[reason as usize]
     }
 
-    fn set(&mut self, reason: Reason, until: Time) {
-        self.deadlines[reason as usize] = until;
+    fn deadlines(&self) -> [Time; REASONS] {
+        let mut deadlines = [Time::ZERO; REASONS];
+        for (timer, reason) in self.timers.into_iter().zip(TIMERS) {
+            deadlines[reason as usize] = timer.max(deadlines[reason as usize]);
+        }
+        deadlines
     }
 
-    fn extend(&mut self, reason: Reason, until: Time) {
-        self.set(reason, self.deadline(reason).max(until));
+    /// Lets a timer run at least `until` then.
+    fn start(&mut self, timer: Timer, until: Time) {
+        self.timers[timer as usize] = until.max(self.timers[timer as usize]);
     }
 }
 

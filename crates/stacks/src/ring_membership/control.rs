@@ -149,7 +149,7 @@ impl Full {
             return Ok(wanted);
         }
         self.with_ring_control(cx, Control::withdraw);
-        self.drain(cx);
+        self.end_command(cx);
         Err(if self.state().is_some_and(|state| state.is_running()) {
             Refused::Full
         } else {
