@@ -7,6 +7,7 @@ mod history;
 mod kv_model;
 pub mod marks;
 mod members;
+pub(crate) mod purge_log;
 mod purge_model;
 mod run;
 mod sums;

@@ -2,6 +2,7 @@
 
 use super::excuses::Excuse;
 use super::kv_model::KvModel;
+use super::purge_log::Commit;
 use super::violation::Invariant;
 use bruit_kv::{Generation, Kv, LossCause, PURGE_WRITER, Version};
 use std::collections::BTreeMap;
@@ -9,13 +10,10 @@ use std::collections::BTreeMap;
 type CheckResult = Result<(), (Invariant, String)>;
 type Versions = BTreeMap<String, Version>;
 
-/// A generation, with the data of the replica that defined it.
 struct Purge {
-    generation: Generation,
+    commit: Commit,
     /// Whether the replica has not purged, but is a damaged copy that the operator has accepted.
     is_accepted: bool,
-    /// The values without a TTL.
-    values: Versions,
     /// The deletes at or below the horizon.
     deletes: Versions,
 }
@@ -47,22 +45,19 @@ impl PurgeModel {
     /// Returns whether `generation` comes from a purge that has not been recorded.
     pub(super) fn is_new(&self, generation: &Generation) -> bool {
         generation.is_purged()
-            && self.purges.iter().all(|purge| purge.generation.id() != generation.id())
-    }
-
-    /// Returns whether a new generation was started in ignorance of a recorded one.
-    pub(super) fn is_fork(&self, generation: &Generation) -> bool {
-        self.purges.iter().any(|purge| !includes(generation, &purge.generation))
+            && self.purges.iter().all(|purge| purge.commit.generation.id() != generation.id())
     }
 
     /// Records that the data of `kv` defines its generation: it has purged, or the operator has
-    /// accepted its damaged copy.
-    pub(super) fn record(&mut self, host: u32, kv: &Kv) {
-        let generation = kv.generation().clone();
+    /// accepted its damaged copy. Returns whether that is a fork.
+    pub(super) fn record(&mut self, host: u32, kv: &Kv) -> bool {
+        let commit = Commit::of(kv);
+        let is_fork = commit.is_fork(self.purges.iter().map(|purge| &purge.commit));
         let mut deletes = self.replica(host, kv).deletes.clone();
-        deletes.retain(|_, version| version.at <= generation.horizon());
-        let is_accepted = !self.is_new(&generation);
-        self.purges.push(Purge { generation, is_accepted, values: permanent_values(kv), deletes });
+        deletes.retain(|_, version| version.at <= kv.generation().horizon());
+        let is_accepted = !self.is_new(kv.generation());
+        self.purges.push(Purge { commit, is_accepted, deletes });
+        is_fork
     }
 
     /// Returns the record of a host. It starts anew when a merge changes the database.
@@ -82,11 +77,9 @@ impl PurgeModel {
         }
         self.check_losses_permitted(kv, writes)?;
         let replica = self.replicas.entry(host).or_default();
-        for purge in self.purges.iter().filter(|purge| includes(kv.generation(), &purge.generation))
-        {
-            for (key, version) in &purge.deletes {
-                replica.record_delete(key, *version);
-            }
+        let is_known = |purge: &&Purge| kv.generation().descends_from(&purge.commit.generation);
+        for (key, version) in self.purges.iter().filter(is_known).flat_map(|purge| &purge.deletes) {
+            replica.record_delete(key, *version);
         }
         for key in writes.key_names().filter(|key| kv.table().row(key).is_none()) {
             if let Some(version) = written_version(kv, key) {
@@ -100,10 +93,7 @@ impl PurgeModel {
     /// Checks that each dropped value is at or below the horizon of a purger that lacked it (K8).
     fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel) -> CheckResult {
         for lost in kv.lost().filter(|lost| lost.cause == LossCause::Purge) {
-            let permits = |purge: &Purge| {
-                lost.version.at <= purge.generation.horizon()
-                    && purge.values.get(&lost.key) < Some(&lost.version)
-            };
+            let permits = |purge: &Purge| purge.commit.drops(&lost.key, lost.version);
             if !self.purges.iter().any(|purge| !purge.is_accepted && permits(purge))
                 && !writes.excuses.grant(Excuse::AcceptedCopy, self.purges.iter().any(permits))
             {
@@ -156,11 +146,6 @@ impl Replica {
         }
         Ok(())
     }
-}
-
-/// Returns whether `generation` is `other` or descends from it.
-fn includes(generation: &Generation, other: &Generation) -> bool {
-    generation.id() == other.id() || generation.descends_from(other)
 }
 
 /// Returns the version of a key's value or tombstone, if a client wrote it.

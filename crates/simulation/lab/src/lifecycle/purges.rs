@@ -9,9 +9,8 @@ use super::hosts::Hosts;
 use super::run::{Run, Step};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::check::Invariant::{N1, N2, N3};
-use bruit_kv::{
-    Generation, PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version,
-};
+use crate::check::purge_log::{self, Commit};
+use bruit_kv::{PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version};
 use bruit_proto::Peers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,27 +19,6 @@ use std::time::Duration;
 const PURGE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval at which a node that reaches no other checks one of its members.
 const SOLE_PROBE_INTERVAL: Duration = Duration::from_secs(8);
-
-/// A value that a purger had.
-struct Kept {
-    version: Version,
-    has_ttl: bool,
-}
-
-/// A purge that has started a generation.
-struct Commit {
-    generation: Generation,
-    values: BTreeMap<String, Kept>,
-}
-
-impl Commit {
-    /// Returns whether followers must take this value for deleted. An older value of the key shows
-    /// that it was not, unless that value has a TTL.
-    fn drops(&self, key: &str, version: Version) -> bool {
-        version.at <= self.generation.horizon()
-            && self.values.get(key).is_none_or(|kept| kept.has_ttl && kept.version < version)
-    }
-}
 
 /// A purge that has not ended.
 struct Request {
@@ -171,17 +149,11 @@ impl Run {
         if !is_new || self.purges.database != Some(kv.id()) {
             return;
         }
-        let mut values = BTreeMap::new();
-        for row in kv.table().scan("", None) {
-            let has_ttl = kv.table().remaining_ttl(row).is_some();
-            values.insert(row.key().to_owned(), Kept { version: row.version(), has_ttl });
-        }
-        let earlier = self.purges.commits.iter().map(|commit| &commit.generation);
-        let latest = earlier.max_by_key(|earlier| (earlier.horizon(), earlier.id()));
-        let is_fork = latest.is_some_and(|latest| !generation.descends_from(latest));
+        let commit = Commit::of(kv);
+        let is_fork = commit.is_fork(self.purges.commits.iter());
         let horizon = generation.horizon().0;
         self.purges.forks += u64::from(is_fork);
-        self.purges.commits.push(Commit { generation: generation.clone(), values });
+        self.purges.commits.push(commit);
         let kind = if is_fork { "forked purge" } else { "purge" };
         self.log(|| format!("n{node} commits a {kind} with the horizon {horizon:x}"));
     }
@@ -260,13 +232,8 @@ impl Run {
             self.hosts.kv(node).table().scan("", None).map(|row| (row.key(), row.version()))
         };
         for node in self.truth.running() {
-            let kv = self.hosts.kv(node);
-            if kv.is_following() || kv.purge_status().is_some_and(|status| !status.is_finished()) {
-                return Err(self.violation(N3, node, "still purges after the faults".into()));
-            }
-            if kv.generation().id() != self.hosts.kv(first).generation().id() {
-                return Err(self.violation(N3, node, format!("is not in n{first}'s generation")));
-            }
+            purge_log::check_ended(self.hosts.kv(node), self.hosts.kv(first))
+                .map_err(|message| self.violation(N3, node, message))?;
             if !values(node).eq(values(first)) {
                 return Err(self.violation(N1, node, format!("has other values than n{first}")));
             }

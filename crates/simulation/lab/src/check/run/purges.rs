@@ -2,9 +2,9 @@
 
 use super::Run;
 use crate::case::{Act, Case};
-use crate::check::marks;
 use crate::check::purge_model::PurgeModel;
 use crate::check::violation::{Invariant, Violation};
+use crate::check::{marks, purge_log};
 use bruit_kv::{Kv, LossCause, PurgeOptions, PurgeStage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -81,10 +81,9 @@ impl Run<'_> {
         for &(node, kv) in replicas.iter().filter(|(_, kv)| is_purger(kv)).chain(&replicas) {
             if self.purges.model.is_new(kv.generation()) {
                 self.marks.insert(marks::PURGED);
-                if self.purges.model.is_fork(kv.generation()) {
+                if self.purges.model.record(node, kv) {
                     self.marks.insert(marks::PURGE_FORKED);
                 }
-                self.purges.model.record(node, kv);
             }
         }
         for (node, kv) in replicas {
@@ -122,18 +121,10 @@ impl Run<'_> {
     /// Checks that all purges have ended, and have left the members in one generation (K9).
     pub(super) fn check_purges_ended(&self, members: &[u32]) -> Result<(), Violation> {
         let replicas = || members.iter().filter_map(|node| Some((*node, self.kv(*node)?)));
-        let Some((first, reference)) = replicas().next() else { return Ok(()) };
+        let Some((_, first)) = replicas().next() else { return Ok(()) };
         for (node, kv) in replicas() {
-            let message = if kv.generation().id() != reference.generation().id() {
-                format!("has a different generation than node {first}")
-            } else if kv.is_following() {
-                "is still following a purge".into()
-            } else if let Some(status) = kv.purge_status().filter(|status| !status.is_finished()) {
-                format!("has a purge in the stage {:?}", status.stage)
-            } else {
-                continue;
-            };
-            return Err(self.violation(Invariant::K9, Some(node), message));
+            purge_log::check_ended(kv, first)
+                .map_err(|message| self.violation(Invariant::K9, Some(node), message))?;
         }
         Ok(())
     }
