@@ -2,15 +2,12 @@
 
 use super::log::Log;
 use crate::api::Http;
-use crate::features::FEATURES;
-use crate::launch::Launch;
+use crate::features::{FEATURES, State};
 use crate::settings::{AgentOptions, Loaded, Settings};
-use crate::type_map::TypeMap;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Event, Events, Node, StateConfig, Stopped, lifecycle};
 use bruit_http::connections;
 use bruit_observer::{NameIndex, Observer};
-use std::any::Any;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
@@ -44,7 +41,7 @@ pub struct Agent {
     pub(super) started: Instant,
     pub(super) started_at: SystemTime,
     /// The state of the features.
-    pub(super) state: TypeMap,
+    pub(super) state: State,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
     /// The TCP listener for the HTTP API.
@@ -57,7 +54,8 @@ impl Agent {
         options: AgentOptions,
         loaded: Loaded,
         log: Log,
-        launch: &Launch,
+        http: Http,
+        state: State,
     ) -> Agent {
         let gossip_interval = loaded.settings.get::<StateConfig>().every;
         Agent {
@@ -77,15 +75,10 @@ impl Agent {
             phase: watch::Sender::new(Phase::Running),
             started: Instant::now(),
             started_at: SystemTime::now(),
-            state: launch.state.clone(),
+            state,
             reloading: Arc::default(),
-            http: launch.http.clone(),
+            http,
         }
-    }
-
-    /// Returns state that a feature adds in every start.
-    pub(super) fn state<T: Any + Send + Sync>(&self) -> Arc<T> {
-        self.state.get().expect("the feature's `start` hook adds its state")
     }
 
     /// Records the node's events until it stops. Shuts the agent down on a name conflict or when
@@ -96,7 +89,7 @@ impl Agent {
                 self.transition_to(Phase::NameTaken);
             }
             for feature in FEATURES {
-                (feature.on_event)(&self, event);
+                feature.on_event(&self, event);
             }
         };
         self.observer.follow(&self.node, source, on_event).await;

@@ -62,7 +62,7 @@ pub(crate) enum Rule {
 
 /// Returns the agent's route table. A test checks that the OpenAPI document describes every route.
 pub fn routes() -> Routes<Arc<Agent>> {
-    FEATURES.iter().flat_map(|feature| (feature.routes)()).collect()
+    FEATURES.iter().flat_map(|feature| feature.routes()).collect()
 }
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
@@ -85,7 +85,7 @@ async fn apply_budget(
     next: Next,
 ) -> Result<Response, Problem> {
     let is_listing = [Method::GET, Method::HEAD].contains(request.method())
-        && FEATURES.iter().any(|feature| feature.listings.contains(&route.as_str()));
+        && FEATURES.iter().any(|feature| feature.listings().contains(&route.as_str()));
     if is_listing {
         Box::pin(listing(budget, request, next)).await
     } else if route.as_str().starts_with("/v1/") {
@@ -105,7 +105,7 @@ fn is_below(path: &str, prefix: &str) -> bool {
 
 /// Returns the rules that the features declare for a path.
 fn rules(path: &str) -> Vec<Rule> {
-    let declared = FEATURES.iter().flat_map(|feature| feature.paths);
+    let declared = FEATURES.iter().flat_map(|feature| feature.paths());
     declared
         .filter(|(prefix, _)| is_below(path, prefix))
         .flat_map(|(_, rules)| *rules)

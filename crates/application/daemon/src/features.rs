@@ -1,6 +1,6 @@
 //! The agent's features. Each folder holds one feature's routes, settings, metrics, health checks
-//! and tasks, and describes them in a [`Feature`]. The modules are private, so the rest of the
-//! crate reaches them only through [`FEATURES`].
+//! and tasks, and implements [`Feature`]. The modules are private, so the rest of the crate reaches
+//! them only through this file.
 
 #![allow(
     clippy::ptr_arg,
@@ -38,12 +38,9 @@ use crate::health::{Freshness, Health};
 use crate::launch::Launch;
 use crate::metrics::Exposition;
 use crate::settings::{Fault, Setting, Settings, Values};
-use crate::type_map::TypeMap;
+use async_trait::async_trait;
 use bruit::{Builder, CallError, Event, Node, Stopped};
-use bruit_http::{Problem, Routes};
-use futures_util::future::{BoxFuture, LocalBoxFuture};
-use std::any::Any;
-use std::future::ready;
+use bruit_http::Problem;
 use std::sync::Arc;
 
 /// The items of features that the command line uses.
@@ -58,125 +55,206 @@ pub(crate) mod exports {
 
 /// All features. Hooks run in this order, which is also the order of the metrics and of the
 /// settings. A reload stops at the first failure, so features whose reload can fail come first.
-pub(crate) const FEATURES: &[Feature] = &[
-    membership::FEATURE,
-    lifecycle::FEATURE,
-    health::FEATURE,
-    failure_detection::FEATURE,
-    tags::FEATURE,
-    encryption::FEATURE,
-    events::FEATURE,
-    query::FEATURE,
-    history::FEATURE,
-    state::FEATURE,
-    aggregate::FEATURE,
-    kv::FEATURE,
-    ring::FEATURE,
-    service::FEATURE,
-    network::FEATURE,
-    clock::FEATURE,
-    dns::FEATURE,
-    consul::FEATURE,
-    dashboard::FEATURE,
-    http::FEATURE,
-    handlers::FEATURE,
-    storage::FEATURE,
-    process::FEATURE,
+pub(crate) const FEATURES: &[&dyn Feature] = &[
+    &membership::MembershipFeature,
+    &lifecycle::LifecycleFeature,
+    &health::HealthFeature,
+    &failure_detection::FailureDetectionFeature,
+    &tags::TagsFeature,
+    &encryption::EncryptionFeature,
+    &events::EventsFeature,
+    &query::QueryFeature,
+    &history::HistoryFeature,
+    &state::StateFeature,
+    &aggregate::AggregateFeature,
+    &kv::KvFeature,
+    &ring::RingFeature,
+    &service::ServiceFeature,
+    &network::NetworkFeature,
+    &clock::ClockFeature,
+    &dns::DnsFeature,
+    &consul::ConsulFeature,
+    &dashboard::DashboardFeature,
+    &http::HttpFeature,
+    &handlers::HandlersFeature,
+    &storage::StorageFeature,
+    &process::ProcessFeature,
     // Last, because new tokens may end the very request that asked for the reload.
-    access::FEATURE,
+    &access::AccessFeature,
 ];
 
-/// The future of an asynchronous hook.
-type Hook<'a, E> = BoxFuture<'a, Result<(), E>>;
-/// The future of a step of the start, whose failure ends the agent.
-type Step<'a> = LocalBoxFuture<'a, anyhow::Result<()>>;
+type Routes = bruit_http::Routes<Arc<Agent>>;
+type Paths = &'static [(&'static str, &'static [Rule])];
+type Outcome<E> = Result<(), E>;
 
-/// A feature's contributions to the agent. A feature takes those that it does not need from
-/// [`Feature::EMPTY`]. A start runs the hooks from `complete` to `spawn` in this order.
-pub(crate) struct Feature {
+/// A feature's contributions to the agent. A start runs the hooks from `complete` to `spawn` in
+/// this order, with [`Prepared::new`] before `prepare` and [`State::start`] before `spawn`.
+#[async_trait]
+pub(crate) trait Feature: Sync {
     /// Returns its HTTP routes.
-    pub(crate) routes: fn() -> Routes<Arc<Agent>>,
+    fn routes(&self) -> Routes {
+        Vec::new()
+    }
+
     /// The rules for the requests at or below each path. The segment `*` matches any segment.
-    pub(crate) paths: &'static [(&'static str, &'static [Rule])],
+    fn paths(&self) -> Paths {
+        &[]
+    }
+
     /// Its GET routes whose responses grow with the cluster or its data. They share responses and
     /// queue for memory, so they must meet the conditions of [`bruit_http::listing`].
-    pub(crate) listings: &'static [&'static str],
+    fn listings(&self) -> &'static [&'static str] {
+        &[]
+    }
+
     /// Its rows of the settings table.
-    pub(crate) settings: &'static [Setting],
+    fn settings(&self) -> &'static [Setting] {
+        &[]
+    }
+
     /// Reads the files that its settings name, once all layers are merged. On a reload, it also
     /// gets the settings in effect.
-    pub(crate) complete: fn(&mut Settings, &Values, Option<&Settings>) -> Result<(), Fault>,
+    fn complete(&self, _: &mut Settings, _: &Values, _: Option<&Settings>) -> Outcome<Fault> {
+        Ok(())
+    }
+
     /// Returns the conflicts between settings that prevent the agent from starting.
-    pub(crate) errors: fn(&Settings, &Values) -> Vec<Fault>,
+    fn errors(&self, _: &Settings, _: &Values) -> Vec<Fault> {
+        Vec::new()
+    }
+
     /// Returns the likely mistakes in the settings.
-    pub(crate) warnings: fn(&Settings, &Values) -> Vec<Fault>,
+    fn warnings(&self, _: &Settings, _: &Values) -> Vec<Fault> {
+        Vec::new()
+    }
+
     /// Returns the reasons that a start would fail on this machine as this user.
-    pub(crate) local_obstacles: fn(&Settings) -> Vec<String>,
+    fn local_obstacles(&self, _: &Settings) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Reads its files in the data directory, and may block. A failure counts as invalid settings.
-    pub(crate) restore: fn(&mut Launch) -> Result<(), String>,
+    fn restore(&self, _: &mut Launch) -> Outcome<String> {
+        Ok(())
+    }
+
     /// Checks, for `bruit config validate`, the files that a later hook than `restore` reads. It
     /// may block, but changes nothing.
-    pub(crate) check_data: fn(&Settings) -> Result<(), String>,
+    fn check_data(&self, _: &Settings) -> Outcome<String> {
+        Ok(())
+    }
+
     /// Binds its sockets.
-    pub(crate) listen: for<'a> fn(&'a mut Launch) -> Step<'a>,
+    async fn listen(&self, _: &mut Launch) -> anyhow::Result<()> {
+        Ok(())
+    }
+
     /// Does the work that must precede the node's first announcement and the first request.
-    pub(crate) prepare: for<'a> fn(&'a mut Launch) -> Step<'a>,
-    /// Configures the node, given the state of the launch. It runs once for each port that the
-    /// agent tries.
-    pub(crate) configure: fn(Builder, &Settings, &TypeMap) -> Builder,
+    fn prepare(&self, _: &Launch) {}
+
+    /// Configures the node. It runs once for each port that the agent tries.
+    fn configure(&self, node: Builder, _: &Launch, _: &Prepared) -> Builder {
+        node
+    }
+
     /// Subscribes to the node before it runs.
-    pub(crate) subscribe: fn(&Launch, &Node),
-    /// Takes over the started node and adds the state for [`Agent::state`], before the API is
-    /// served.
-    pub(crate) start: for<'a> fn(&'a mut Launch, &'a Node) -> Step<'a>,
+    fn subscribe(&self, _: &Launch, _: &Node) {}
+
     /// Starts its background tasks.
-    pub(crate) spawn: fn(&Arc<Agent>),
+    fn spawn(&self, _: &Arc<Agent>) {}
+
     /// Receives each event of the node, before the event stream does. It must not block.
-    pub(crate) on_event: fn(&Agent, &Event),
+    fn on_event(&self, _: &Agent, _: &Event) {}
+
     /// Returns the reasons that the running agent cannot take valid settings. It runs before any of
     /// them is applied.
-    pub(crate) reload_errors: fn(&Agent, &Settings) -> Vec<Fault>,
+    fn reload_errors(&self, _: &Agent, _: &Settings) -> Vec<Fault> {
+        Vec::new()
+    }
+
     /// Applies reloaded settings, given the names of those that changed.
-    pub(crate) reload:
-        for<'a> fn(&'a Agent, &'a Settings, &'a [&'static str]) -> Hook<'a, CallError>,
+    async fn reload(&self, _: &Agent, _: &Settings, _: &[&str]) -> Outcome<CallError> {
+        Ok(())
+    }
+
     /// Adds its health checks.
-    pub(crate) health: for<'a> fn(&'a mut Health, &'a Agent, Freshness) -> Hook<'a, Stopped>,
+    async fn health(&self, _: &mut Health, _: &Agent, _: Freshness) -> Outcome<Stopped> {
+        Ok(())
+    }
+
     /// Writes the metrics that it adds to those of the library's node.
-    pub(crate) metrics: for<'a> fn(&'a mut Exposition, &'a Agent) -> Hook<'a, Problem>,
+    async fn metrics(&self, _: &mut Exposition, _: &Agent) -> Outcome<Problem> {
+        Ok(())
+    }
+
     /// Saves what only the node's memory holds, after the leave and before the node stops.
-    pub(crate) finish: for<'a> fn(&'a Agent) -> Hook<'a, Stopped>,
+    async fn finish(&self, _: &Agent) -> Outcome<Stopped> {
+        Ok(())
+    }
 }
 
-impl Feature {
-    /// A feature that contributes nothing.
-    const EMPTY: Feature = Feature {
-        routes: Vec::new,
-        paths: &[],
-        listings: &[],
-        settings: &[],
-        complete: |_, _, _| Ok(()),
-        errors: |_, _| Vec::new(),
-        warnings: |_, _| Vec::new(),
-        local_obstacles: |_| Vec::new(),
-        restore: |_| Ok(()),
-        check_data: |_| Ok(()),
-        listen: |_| Box::pin(ready(Ok(()))),
-        prepare: |_| Box::pin(ready(Ok(()))),
-        configure: |node, _, _| node,
-        subscribe: |_, _| (),
-        start: |_, _| Box::pin(ready(Ok(()))),
-        spawn: |_| (),
-        on_event: |_, _| (),
-        reload_errors: |_, _| Vec::new(),
-        reload: |_, _, _| Box::pin(ready(Ok(()))),
-        health: |_, _, _| Box::pin(ready(Ok(()))),
-        metrics: |_, _| Box::pin(ready(Ok(()))),
-        finish: |_| Box::pin(ready(Ok(()))),
-    };
+/// What `restore` and `listen` leave for the later steps. A listener is `None` unless configured.
+#[derive(Default)]
+pub(crate) struct LaunchState {
+    tags: tags::Restored,
+    forward: Option<ring::ForwardListener>,
+    dns: Option<Arc<dns::DnsServer>>,
+    consul_keys: Option<consul::Keys>,
+    consul: Option<consul::Listening>,
 }
 
-/// The `start` hook of a feature whose state begins with its default.
-fn add_state<'a, T: Any + Default + Send + Sync>(launch: &'a mut Launch, _: &'a Node) -> Step<'a> {
-    launch.state.insert(Arc::<T>::default());
-    Box::pin(ready(Ok(())))
+/// The state that needs the bound listeners, and without which the node cannot start.
+pub(crate) struct Prepared {
+    services: service::Restored,
+}
+
+impl Prepared {
+    pub(crate) async fn new(launch: &Launch) -> anyhow::Result<Prepared> {
+        let listeners = launch.http_addresses.as_slice().into();
+        Ok(Prepared { services: service::Restored::start(&launch.settings, listeners).await? })
+    }
+}
+
+/// The state of the features of a running agent. Its fields are hidden from the core.
+pub(crate) struct State {
+    tags: tags::AgentTags,
+    pending_queries: query::PendingQueries,
+    standing_queries: aggregate::StandingQueries,
+    replica: kv::Replica,
+    forwarder: Option<ring::Forwarder>,
+    registry: Arc<service::Registry>,
+    clock_problem: clock::ClockProblem,
+    dns: Option<Arc<dns::DnsServer>>,
+    consul: Option<consul::Listening>,
+    recorder: Arc<dashboard::Recorder>,
+}
+
+impl State {
+    /// Takes over the started node, in the order of [`FEATURES`], before the API is served.
+    pub(crate) async fn start(
+        launch: &mut Launch,
+        prepared: Prepared,
+        node: &Node,
+    ) -> anyhow::Result<State> {
+        let tags = tags::AgentTags::start(launch, node).await;
+        bruit::rotation::agent::flush(node).await?;
+        aggregate::add_gauges(node).await?;
+        let forwarder = ring::start(launch, node);
+        let registry = service::Registry::start(prepared.services, node).await;
+        if let Some(server) = &launch.state.dns {
+            server.attach(node);
+        }
+        Ok(State {
+            tags,
+            pending_queries: Default::default(),
+            standing_queries: Default::default(),
+            replica: Default::default(),
+            forwarder,
+            registry,
+            clock_problem: Default::default(),
+            dns: launch.state.dns.take(),
+            consul: launch.state.consul.take(),
+            recorder: Default::default(),
+        })
+    }
 }

@@ -44,7 +44,7 @@ impl Health {
     pub(super) async fn with(agent: &Agent, freshness: Freshness) -> Result<Health, Stopped> {
         let mut health = Health { ready: true, ..Health::default() };
         for feature in FEATURES {
-            (feature.health)(&mut health, agent, freshness).await?;
+            feature.health(&mut health, agent, freshness).await?;
         }
         let is_leaving = health.is_leaving || *agent.phase.borrow() != Phase::Running;
         health.is_leaving = is_leaving;

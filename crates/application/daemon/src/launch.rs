@@ -2,8 +2,8 @@
 
 use crate::api::Http;
 use crate::control::SocketFile;
+use crate::features::LaunchState;
 use crate::settings::Settings;
-use crate::type_map::TypeMap;
 use anyhow::{Context, Result};
 use axum::Router;
 use bruit_http::{ConnectionLimit, Listener, Server};
@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 pub(crate) struct Launch {
     pub(crate) settings: Settings,
     /// The state of the features, which passes from one hook to the next and then to the agent.
-    pub(crate) state: TypeMap,
+    pub(crate) state: LaunchState,
     pub(crate) http: Http,
     /// The addresses that [`listen`](Self::listen) has bound.
     pub(crate) http_addresses: Vec<SocketAddr>,

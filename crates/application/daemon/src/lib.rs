@@ -34,7 +34,7 @@ use axum::middleware::from_fn_with_state;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
 use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections, paced};
-use features::FEATURES;
+use features::{FEATURES, Prepared, State};
 use futures_util::future::join_all;
 use launch::{Api, Launch, Permanent, bind_http};
 use monitoring::Monitoring;
@@ -116,9 +116,8 @@ pub fn check_data_dir(loaded: &Loaded) -> Result<(), Faults> {
     if !loaded.settings.data_dir.as_deref().is_some_and(socket_path::is_writable) {
         return Ok(());
     }
-    let checked = restore(loaded).and_then(|_| {
-        FEATURES.iter().try_for_each(|feature| (feature.check_data)(&loaded.settings))
-    });
+    let checked = restore(loaded)
+        .and_then(|_| FEATURES.iter().try_for_each(|feature| feature.check_data(&loaded.settings)));
     checked.map_err(|message| {
         let mut faults = Faults::default();
         faults
@@ -131,7 +130,7 @@ pub fn check_data_dir(loaded: &Loaded) -> Result<(), Faults> {
 fn restore(loaded: &Loaded) -> Result<Launch, String> {
     let mut launch = Launch { settings: loaded.settings.clone(), ..Launch::default() };
     for feature in FEATURES {
-        (feature.restore)(&mut launch)?;
+        feature.restore(&mut launch)?;
     }
     Ok(launch)
 }
@@ -157,11 +156,12 @@ fn run_on(
     // afterwards.
     let signals =
         runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
-    let (node, mut listening) = runtime.block_on(open(launch))?;
+    let (node, prepared, mut listening) = runtime.block_on(open(launch))?;
     let node = startup::load(runtime, node);
     runtime.block_on(async {
         let outcome =
-            async { serve(node?, &mut listening, signals, options, loaded, log).await }.await;
+            async { serve(node?, prepared, &mut listening, signals, options, loaded, log).await }
+                .await;
         drop(listening.routes);
         let monitoring = join_all(listening.monitoring.map(Monitoring::stop));
         tokio::join!(join_all(listening.launch.servers.into_iter().map(Server::stop)), monitoring);
@@ -171,18 +171,19 @@ fn run_on(
 }
 
 /// Binds all sockets, prepares the features, and starts responding to health probes.
-async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
+async fn open(mut launch: Launch) -> Result<(Starting, Prepared, Listening)> {
     let limit = ConnectionLimit::new(connections());
     let http = launch.listen(launch.settings.http.clone()).await?;
     launch.http.address = http.as_ref().map(TcpListener::local_addr).transpose()?;
     let metrics = bind_http(&launch.settings.metrics).await?;
     for feature in FEATURES {
-        (feature.listen)(&mut launch).await?;
+        feature.listen(&mut launch).await?;
     }
+    let prepared = Prepared::new(&launch).await?;
     for feature in FEATURES {
-        (feature.prepare)(&mut launch).await?;
+        feature.prepare(&launch);
     }
-    let node = bind(&launch).await?;
+    let node = bind(&launch, &prepared).await?;
     let socket = socket_path::socket(&socket_path::folder(), node.name());
     let (control, file) = control::bind(&socket, &control::CONTROL_SOCKET).await?;
     launch.socket_files.push(file);
@@ -198,11 +199,13 @@ async fn open(mut launch: Launch) -> Result<(Starting, Listening)> {
         let router = router.layer(from_fn_with_state(launch.http.budget.clone(), paced));
         launch.servers.push(Server::start(listener, limit, router, SHUTDOWN_GRACE_PERIOD));
     }
-    Ok((node, Listening { launch, socket, monitoring: metrics.map(Monitoring::start), routes }))
+    let monitoring = metrics.map(Monitoring::start);
+    Ok((node, prepared, Listening { launch, socket, monitoring, routes }))
 }
 
 async fn serve(
     node: Starting,
+    prepared: Prepared,
     listening: &mut Listening,
     signals: signals::Signals,
     options: AgentOptions,
@@ -211,15 +214,14 @@ async fn serve(
 ) -> Result<ExitCode> {
     let subscribe = |node: &Node| {
         for feature in FEATURES {
-            (feature.subscribe)(&listening.launch, node);
+            feature.subscribe(&listening.launch, node);
         }
         node.events()
     };
     let (node, events) = node.start_now_with(subscribe).await?;
-    for feature in FEATURES {
-        (feature.start)(&mut listening.launch, &node).await?;
-    }
-    let agent = Arc::new(Agent::new(node, options, loaded, log, &listening.launch));
+    let state = State::start(&mut listening.launch, prepared, &node).await?;
+    let http = listening.launch.http.clone();
+    let agent = Arc::new(Agent::new(node, options, loaded, log, http, state));
     // This copy would keep encryption keys in memory after a reload has replaced them.
     drop(std::mem::take(&mut listening.launch.settings));
     listening.routes.send_replace(Some(api::router(Arc::clone(&agent))));
@@ -238,7 +240,7 @@ async fn serve(
     );
     tokio::spawn(Arc::clone(&agent).record_events(events));
     for feature in FEATURES {
-        (feature.spawn)(&agent);
+        feature.spawn(&agent);
     }
     tokio::spawn(signals.handle(Arc::clone(&agent)));
     supervisor::notify(&[NotifyState::Ready]);
@@ -332,17 +334,22 @@ async fn stop(agent: &Agent) {
 
 async fn finish_and_stop(agent: &Agent) {
     for feature in FEATURES {
-        _ = (feature.finish)(agent).await;
+        _ = feature.finish(agent).await;
     }
     agent.node.stop().await;
 }
 
 /// Binds the node to the configured address, or to the first free port.
-async fn bind(launch: &Launch) -> Result<Starting> {
+async fn bind(launch: &Launch, prepared: &Prepared) -> Result<Starting> {
     let host = hostname();
+    let open_node = |address: String, name: &str| {
+        let name = launch.settings.node.as_deref().unwrap_or(name);
+        let node = Node::bind(address).name(name).label(&launch.settings.label);
+        FEATURES.iter().fold(node, |node, feature| feature.configure(node, launch, prepared)).open()
+    };
     let at = match &launch.settings.bind {
         Some((at, Some(port))) => {
-            return Ok(open_node(launch, format!("{at}:{port}"), &host).await?);
+            return Ok(open_node(format!("{at}:{port}"), &host).await?);
         }
         Some((at, None)) => at,
         None => "127.0.0.1",
@@ -351,7 +358,7 @@ async fn bind(launch: &Launch) -> Result<Starting> {
         // The first agent on a machine uses the host name. Later ones append their port to keep the
         // name unique.
         let name = if port == PORT { host.clone() } else { format!("{host}-{port}") };
-        match open_node(launch, format!("{at}:{port}"), &name).await {
+        match open_node(format!("{at}:{port}"), &name).await {
             Err(StartError::InUse { .. }) => {}
             started => return Ok(started?),
         }
@@ -360,20 +367,6 @@ async fn bind(launch: &Launch) -> Result<Starting> {
         "ports {PORT} to {} on {at} are all in use: specify a port with --bind",
         PORT + PORT_ATTEMPTS - 1
     ))
-}
-
-async fn open_node(
-    Launch { settings, state, .. }: &Launch,
-    bind: String,
-    name: &str,
-) -> Result<Starting, StartError> {
-    let node =
-        Node::bind(bind).name(settings.node.as_deref().unwrap_or(name)).label(&settings.label);
-    FEATURES
-        .iter()
-        .fold(node, |node, feature| (feature.configure)(node, settings, state))
-        .open()
-        .await
 }
 
 /// Returns the machine's host name.

@@ -11,7 +11,7 @@ pub use bruit::exposition::{Exposition, escaped};
 pub(super) async fn text(agent: &Agent) -> Result<String, Problem> {
     let mut page = agent.node.exposition().await?;
     for feature in FEATURES {
-        (feature.metrics)(&mut page, agent).await?;
+        feature.metrics(&mut page, agent).await?;
     }
     Ok(page.into_text())
 }

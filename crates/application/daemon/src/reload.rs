@@ -126,8 +126,7 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
     log_faults(&read.warnings);
     let warnings = read.warnings().collect();
     let mut faults = Faults::default();
-    for fault in FEATURES.iter().flat_map(|feature| (feature.reload_errors)(agent, &read.settings))
-    {
+    for fault in FEATURES.iter().flat_map(|feature| feature.reload_errors(agent, &read.settings)) {
         faults.add(fault);
     }
     if !faults.is_empty() {
@@ -144,7 +143,7 @@ async fn apply(agent: &Agent, mut read: Loaded) -> Result<Reloaded, Refused> {
     let changed = differs(true);
     let restart = differs(false);
     for feature in FEATURES {
-        (feature.reload)(agent, &read.settings, &changed).await.map_err(Refused::Node)?;
+        feature.reload(agent, &read.settings, &changed).await.map_err(Refused::Node)?;
     }
     agent.replace(merge_reloadable(&running, read));
     let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();

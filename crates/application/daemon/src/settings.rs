@@ -266,13 +266,13 @@ fn load_with(
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| effective.remove(key.name)).collect();
     for feature in FEATURES {
         if let Err(fault) =
-            (feature.complete)(&mut settings, &values, running.map(|running| &running.settings))
+            feature.complete(&mut settings, &values, running.map(|running| &running.settings))
         {
             faults.add(fault);
         }
     }
-    warnings.extend(FEATURES.iter().flat_map(|feature| (feature.warnings)(&settings, &values)));
-    for fault in FEATURES.iter().flat_map(|feature| (feature.errors)(&settings, &values)) {
+    warnings.extend(FEATURES.iter().flat_map(|feature| feature.warnings(&settings, &values)));
+    for fault in FEATURES.iter().flat_map(|feature| feature.errors(&settings, &values)) {
         faults.add(fault);
     }
     for fault in startable::conflicts(&settings, &values) {

@@ -1,4 +1,4 @@
-//! Lets features attach their settings and state to the core, which does not know their types.
+//! Lets features attach their settings to the core, which does not know their types.
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
@@ -15,11 +15,6 @@ impl TypeMap {
 
     pub(crate) fn get<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
         Arc::clone(self.0.get(&TypeId::of::<T>())?).downcast().ok()
-    }
-
-    /// Removes a value that is not shared.
-    pub(crate) fn take<T: Any + Send + Sync>(&mut self) -> Option<T> {
-        Arc::into_inner(self.0.remove(&TypeId::of::<T>())?.downcast().ok()?)
     }
 
     /// Replaces a value with an unshared copy, or adds the default, and returns it.

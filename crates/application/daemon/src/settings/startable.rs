@@ -133,7 +133,7 @@ pub(super) fn local_obstacles(settings: &Settings, values: &Values) -> Vec<Strin
         obstacles
             .extend(unwritable(directory, "data_dir").or_else(|| inaccessible_file(directory)));
     }
-    obstacles.extend(FEATURES.iter().flat_map(|feature| (feature.local_obstacles)(settings)));
+    obstacles.extend(FEATURES.iter().flat_map(|feature| feature.local_obstacles(settings)));
     obstacles
 }
 

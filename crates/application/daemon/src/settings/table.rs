@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     let mut all: Vec<Setting> = COMMON
         .iter()
-        .chain(FEATURES.iter().flat_map(|feature| feature.settings))
+        .chain(FEATURES.iter().flat_map(|feature| feature.settings()))
         .copied()
         .collect();
     all.sort_by_key(|setting| {

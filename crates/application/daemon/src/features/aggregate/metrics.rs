@@ -1,6 +1,5 @@
 //! Metrics for the standing queries that `aggregate.keep` configures.
 
-use super::StandingQueries;
 use crate::agent::Agent;
 use crate::metrics::{Exposition, escaped};
 use bruit_http::Problem;
@@ -11,7 +10,7 @@ use std::time::Duration;
 const MAX_RESULT_AGE: Duration = Duration::from_secs(5);
 
 pub(super) async fn write(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let results = agent.state::<StandingQueries>().results();
+    let results = agent.state.standing_queries.results();
     if results.is_empty() {
         return Ok(());
     }

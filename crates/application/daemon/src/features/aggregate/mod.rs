@@ -6,31 +6,51 @@ mod routes;
 mod settings;
 mod standing_queries;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::launch::Launch;
-use crate::settings::Settings;
+use super::{
+    Agent, Builder, CallError, Exposition, Feature, Launch, Node, Outcome, Prepared, Problem,
+    Routes, Setting, Settings, async_trait,
+};
 use crate::{cgroup, process};
-use bruit::{CallError, Node};
 use settings::AggregateSettings;
-use standing_queries::StandingQueries;
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    settings: settings::SETTINGS,
-    configure: |node, settings, _| {
-        node.aggregate(settings.get::<AggregateSettings>().config(settings.profile))
-    },
-    start: |launch, node| Box::pin(start(launch, node)),
-    spawn: |agent| run_standing_queries(agent, &agent.loaded().settings),
-    reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
-    ..Feature::EMPTY
-};
+pub(super) use standing_queries::StandingQueries;
 
-async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
-    launch.state.insert(Arc::<StandingQueries>::default());
+pub(super) struct AggregateFeature;
+
+#[async_trait]
+impl Feature for AggregateFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        node.aggregate(launch.settings.get::<AggregateSettings>().config(launch.settings.profile))
+    }
+
+    fn spawn(&self, agent: &Arc<Agent>) {
+        run_standing_queries(agent, &agent.loaded().settings);
+    }
+
+    async fn reload(&self, agent: &Agent, new: &Settings, changed: &[&str]) -> Outcome<CallError> {
+        if changed.contains(&"aggregate.schema") {
+            let schemas = new.get::<AggregateSettings>().schemas.clone();
+            agent.node.aggregate().set_schemas(schemas).await?;
+        }
+        run_standing_queries(agent, new);
+        Ok(())
+    }
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        metrics::write(page, agent).await
+    }
+}
+
+pub(super) async fn add_gauges(node: &Node) -> anyhow::Result<()> {
     // The built-in gauges are only available on Linux.
     if process::load().is_ok() {
         node.aggregate().set_with("load1", || process::load().unwrap_or(f64::NAN)).await?;
@@ -43,13 +63,5 @@ async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
 }
 
 fn run_standing_queries(agent: &Agent, settings: &Settings) {
-    agent.state::<StandingQueries>().set(&agent.node, &settings.get::<AggregateSettings>().keep);
-}
-
-async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
-    if changed.contains(&"aggregate.schema") {
-        agent.node.aggregate().set_schemas(new.get::<AggregateSettings>().schemas.clone()).await?;
-    }
-    run_standing_queries(agent, new);
-    Ok(())
+    agent.state.standing_queries.set(&agent.node, &settings.get::<AggregateSettings>().keep);
 }

@@ -1,12 +1,10 @@
 //! Compares the agent's wall clock with those of other members.
 
-use super::{Feature, add_state};
+use super::{Agent, Feature, Freshness, Health, Node, Outcome, Stopped, async_trait};
 use crate::LOG;
-use crate::agent::Agent;
 use bruit::proto::Peers;
-use bruit::{Full, Member, Node, PeerId, Stopped};
+use bruit::{Full, Member, PeerId};
 use bruit_api::health::HealthCheck;
-use std::future::ready;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -27,19 +25,23 @@ const SAMPLE_SIZE: u32 = 5;
 const REMEDY: &str = "of two concurrent writes to a key, the earlier one may win; check the time \
                       synchronisation (NTP)";
 
-pub(super) const FEATURE: Feature = Feature {
-    start: add_state::<ClockProblem>,
-    spawn: |agent| _ = tokio::spawn(compare_continually(Arc::clone(agent))),
-    health: |health, agent, _| {
+pub(super) struct ClockFeature;
+
+#[async_trait]
+impl Feature for ClockFeature {
+    fn spawn(&self, agent: &Arc<Agent>) {
+        tokio::spawn(compare_continually(Arc::clone(agent)));
+    }
+
+    async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
         health.report(HealthCheck::Clock, own_problem(agent));
-        Box::pin(ready(Ok(())))
-    },
-    ..Feature::EMPTY
-};
+        Ok(())
+    }
+}
 
 /// The result of the last comparison.
 #[derive(Default)]
-struct ClockProblem(watch::Sender<Option<String>>);
+pub(super) struct ClockProblem(watch::Sender<Option<String>>);
 
 /// By how much the clock of a member is ahead of this agent's.
 struct Reading {
@@ -49,7 +51,7 @@ struct Reading {
 
 /// Describes how this agent's clock differs from those of most members, if it does.
 fn own_problem(agent: &Agent) -> Option<String> {
-    agent.state::<ClockProblem>().0.borrow().clone()
+    agent.state.clock_problem.0.borrow().clone()
 }
 
 /// Measures a member's clock, and describes how it differs from this agent's, if it does.
@@ -69,7 +71,6 @@ pub(super) async fn member_problem(
 }
 
 async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
-    let state = agent.state::<ClockProblem>();
     agent.node.wait_for_lifecycle(|status| status.has_found_cluster).await?;
     loop {
         let start = getrandom::u32().unwrap_or_default();
@@ -91,7 +92,7 @@ async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
             _ => {}
         }
         let pause = if problem.is_some() || members.is_empty() { RETRY_INTERVAL } else { INTERVAL };
-        state.0.send_replace(problem);
+        agent.state.clock_problem.0.send_replace(problem);
         sleep(pause).await;
     }
 }

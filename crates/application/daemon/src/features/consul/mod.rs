@@ -25,24 +25,23 @@ mod settings;
 mod views;
 
 pub(super) use check::default_check_name;
+pub(super) use keys::Keys;
 pub use router::routes;
 pub(super) use settings::datacenter;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::launch::{Api, Launch};
-use crate::metrics::Exposition;
+use super::{
+    Agent, Event, Exposition, Fault, Feature, Launch, Node, Outcome, Problem, Setting, Settings,
+    Values, async_trait,
+};
+use crate::launch::Api;
 use crate::startup::{REQUEST_WAIT, delegate};
 use axum::Router;
 use axum::http::StatusCode;
 use blocking::Waiters;
-use bruit::{Event, Node};
-use bruit_http::{ConnectionLimit, Problem, ProblemCode, raise_descriptors};
+use bruit_http::{ConnectionLimit, ProblemCode, raise_descriptors};
 use contact::Contact;
 use events::Events;
-use keys::Keys;
 use settings::ConsulSettings;
-use std::future::ready;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use tracing::info;
@@ -51,23 +50,95 @@ const LOG: &str = "bruit::agent::consul";
 /// The maximum number of connections. They take at most a sixth of the file descriptors.
 const MAX_CONNECTIONS: usize = 2048;
 
-pub(super) const FEATURE: Feature = Feature {
-    settings: settings::SETTINGS,
-    errors: settings::errors,
-    warnings: settings::warnings,
-    restore,
-    listen: |launch| Box::pin(listen(launch)),
-    subscribe,
-    spawn,
-    metrics: |page, agent| {
-        write_metrics(page, agent);
-        Box::pin(ready(Ok(())))
-    },
-    ..Feature::EMPTY
-};
+pub(super) struct ConsulFeature;
+
+#[async_trait]
+impl Feature for ConsulFeature {
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        settings::errors(settings, values)
+    }
+
+    fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        settings::warnings(settings, values)
+    }
+
+    fn restore(&self, launch: &mut Launch) -> Outcome<String> {
+        if launch.settings.get::<ConsulSettings>().address.is_some() {
+            launch.state.consul_keys = Some(Keys::restore(launch.settings.data_dir.as_deref()));
+        }
+        Ok(())
+    }
+
+    async fn listen(&self, launch: &mut Launch) -> anyhow::Result<()> {
+        let Some(keys) = launch.state.consul_keys.take() else { return Ok(()) };
+        let address = launch.settings.get::<ConsulSettings>().address.clone();
+        let Some(socket) = launch.listen(address).await? else { return Ok(()) };
+        info!(target: LOG, address = %socket.local_addr()?, "serving Consul's API");
+        let connections = (raise_descriptors() / 6).clamp(2, MAX_CONNECTIONS);
+        let (router, routes) = delegate(router::loading(), REQUEST_WAIT);
+        let listener = launch.http.listener(socket);
+        launch.other_apis.push(Api { listener, limit: ConnectionLimit::new(connections), router });
+        // The other connections stay free for requests that do not wait.
+        launch.state.consul = Some(Listening {
+            keys: Arc::new(keys),
+            routes,
+            events: Mutex::default(),
+            waiters: Arc::new(Waiters::new(connections * 3 / 4)),
+        });
+        Ok(())
+    }
+
+    fn subscribe(&self, launch: &Launch, node: &Node) {
+        if let Some(listening) = &launch.state.consul {
+            *listening.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.events());
+        }
+    }
+
+    fn spawn(&self, agent: &Arc<Agent>) {
+        let Some(listening) = &agent.state.consul else { return };
+        let consul = Arc::new(Consul {
+            agent: Arc::clone(agent),
+            datacenter: datacenter(&agent.loaded().settings),
+            keys: Arc::clone(&listening.keys),
+            events: Events::default(),
+            contact: Contact::default(),
+            waiters: Arc::clone(&listening.waiters),
+        });
+        listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
+        let delivered = listening.events.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(delivered) = delivered else { return };
+        tokio::spawn(async move {
+            tokio::join!(
+                consul.keys.run(&consul.agent.node),
+                consul.events.follow(&consul.agent, delivered),
+                consul.contact.follow(&consul.agent.node)
+            )
+        });
+    }
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        let Some(listening) = &agent.state.consul else { return Ok(()) };
+        page.gauge(
+            "consul_waiting_requests",
+            "Blocking queries that are waiting for a change.",
+            listening.waiters.count(),
+        );
+        page.counter(
+            "consul_refused_waits_total",
+            "Blocking queries refused because too many were waiting.",
+            listening.waiters.refused(),
+        );
+        Ok(())
+    }
+}
 
 /// The listener, which answers 503 until it is given its routes.
-struct Listening {
+pub(super) struct Listening {
+    keys: Arc<Keys>,
     routes: watch::Sender<Option<Router>>,
     /// The node's events, until their task takes them.
     events: Mutex<Option<bruit::Events<Event>>>,
@@ -82,72 +153,6 @@ pub struct Consul {
     events: Events,
     contact: Contact,
     waiters: Arc<Waiters>,
-}
-
-fn restore(launch: &mut Launch) -> Result<(), String> {
-    if launch.settings.get::<ConsulSettings>().address.is_some() {
-        launch.state.insert(Arc::new(Keys::restore(launch.settings.data_dir.as_deref())));
-    }
-    Ok(())
-}
-
-async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
-    let address = launch.settings.get::<ConsulSettings>().address.clone();
-    let Some(socket) = launch.listen(address).await? else { return Ok(()) };
-    info!(target: LOG, address = %socket.local_addr()?, "serving Consul's API");
-    let connections = (raise_descriptors() / 6).clamp(2, MAX_CONNECTIONS);
-    let (router, routes) = delegate(router::loading(), REQUEST_WAIT);
-    let listener = launch.http.listener(socket);
-    launch.other_apis.push(Api { listener, limit: ConnectionLimit::new(connections), router });
-    // The other connections stay free for requests that do not wait.
-    launch.state.insert(Arc::new(Listening {
-        routes,
-        events: Mutex::default(),
-        waiters: Arc::new(Waiters::new(connections * 3 / 4)),
-    }));
-    Ok(())
-}
-
-fn subscribe(launch: &Launch, node: &Node) {
-    if let Some(listening) = launch.state.get::<Listening>() {
-        *listening.events.lock().unwrap_or_else(PoisonError::into_inner) = Some(node.events());
-    }
-}
-
-fn spawn(agent: &Arc<Agent>) {
-    let Some(listening) = agent.state.get::<Listening>() else { return };
-    let consul = Arc::new(Consul {
-        agent: Arc::clone(agent),
-        datacenter: datacenter(&agent.loaded().settings),
-        keys: agent.state(),
-        events: Events::default(),
-        contact: Contact::default(),
-        waiters: Arc::clone(&listening.waiters),
-    });
-    listening.routes.send_replace(Some(router::router(Arc::clone(&consul))));
-    let delivered = listening.events.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let delivered = delivered.expect("`subscribe` has run");
-    tokio::spawn(async move {
-        tokio::join!(
-            consul.keys.run(&consul.agent.node),
-            consul.events.follow(&consul.agent, delivered),
-            consul.contact.follow(&consul.agent.node)
-        )
-    });
-}
-
-fn write_metrics(page: &mut Exposition, agent: &Agent) {
-    let Some(listening) = agent.state.get::<Listening>() else { return };
-    page.gauge(
-        "consul_waiting_requests",
-        "Blocking queries that are waiting for a change.",
-        listening.waiters.count(),
-    );
-    page.counter(
-        "consul_refused_waits_total",
-        "Blocking queries refused because too many were waiting.",
-        listening.waiters.refused(),
-    );
 }
 
 /// Returns the error for a feature that this API lacks. Clients would read a 404 as "absent".

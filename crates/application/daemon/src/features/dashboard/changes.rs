@@ -16,7 +16,7 @@ use std::time::SystemTime;
 use tokio::task::coop::consume_budget;
 
 #[derive(Default)]
-pub(super) struct Recorder(Mutex<Recorded>);
+pub(crate) struct Recorder(Mutex<Recorded>);
 
 impl Recorder {
     fn lock(&self) -> MutexGuard<'_, Recorded> {
@@ -87,8 +87,7 @@ pub(super) async fn list(
             })
     };
     let limit = query.limit.unwrap_or(usize::MAX);
-    let recorder = agent.state::<Recorder>();
-    let recorded = recorder.lock();
+    let recorded = agent.state.recorder.lock();
     Json(RecentChanges {
         changes: recorded.log.newest_first().filter(is_selected).take(limit).cloned().collect(),
         dropped: recorded.log.dropped(),
@@ -97,15 +96,14 @@ pub(super) async fn list(
 }
 
 pub(super) fn spawn(agent: &Arc<Agent>) {
-    let recorder = agent.state::<Recorder>();
+    let recorder = &agent.state.recorder;
     let start = change(agent.node.name(), ChangeStatus::Alive, Some("this agent started"));
     recorder.lock().log.add(start);
-    tokio::spawn(follow_catalog(agent.node.services(), recorder));
+    tokio::spawn(follow_catalog(agent.node.services(), Arc::clone(recorder)));
 }
 
 pub(super) fn on_event(agent: &Agent, event: &Event) {
-    let recorder = agent.state::<Recorder>();
-    let mut recorded = recorder.lock();
+    let mut recorded = agent.state.recorder.lock();
     if let Some(change) = recorded.member_change(agent.node.name(), event) {
         recorded.log.add(change);
     }

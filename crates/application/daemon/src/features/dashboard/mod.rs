@@ -4,34 +4,44 @@ mod change_log;
 mod changes;
 mod overview;
 
-use super::{Feature, add_state};
-use crate::agent::Agent;
+use super::{Agent, Event, Feature, Paths, Routes};
 use crate::api::Rule::{FullMembership, WaitsForCluster};
 use axum::routing::get;
 use bruit::service::{Instance, Status};
 use bruit_api::dashboard::ChangeStatus;
-use bruit_http::Routes;
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature {
-    routes,
-    paths: &[
-        ("/v1/overview/services", &[FullMembership("service discovery"), WaitsForCluster]),
-        ("/v1/changes", &[FullMembership("the list of recent changes")]),
-    ],
-    listings: &["/v1/overview", "/v1/overview/services", "/v1/changes"],
-    start: add_state::<changes::Recorder>,
-    spawn: changes::spawn,
-    on_event: changes::on_event,
-    ..Feature::EMPTY
-};
+pub(super) use changes::Recorder;
 
-fn routes() -> Routes<Arc<Agent>> {
-    vec![
-        ("GET", "/v1/overview", get(overview::failures)),
-        ("GET", "/v1/overview/services", get(overview::services)),
-        ("GET", "/v1/changes", get(changes::list)),
-    ]
+pub(super) struct DashboardFeature;
+
+impl Feature for DashboardFeature {
+    fn routes(&self) -> Routes {
+        vec![
+            ("GET", "/v1/overview", get(overview::failures)),
+            ("GET", "/v1/overview/services", get(overview::services)),
+            ("GET", "/v1/changes", get(changes::list)),
+        ]
+    }
+
+    fn paths(&self) -> Paths {
+        &[
+            ("/v1/overview/services", &[FullMembership("service discovery"), WaitsForCluster]),
+            ("/v1/changes", &[FullMembership("the list of recent changes")]),
+        ]
+    }
+
+    fn listings(&self) -> &'static [&'static str] {
+        &["/v1/overview", "/v1/overview/services", "/v1/changes"]
+    }
+
+    fn spawn(&self, agent: &Arc<Agent>) {
+        changes::spawn(agent);
+    }
+
+    fn on_event(&self, agent: &Agent, event: &Event) {
+        changes::on_event(agent, event);
+    }
 }
 
 /// A drained instance stays so when its node dies, because it was not expected to serve.

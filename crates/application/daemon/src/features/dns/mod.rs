@@ -14,34 +14,43 @@ mod settings;
 mod targets;
 mod zone;
 
-use super::Feature;
-use server::DnsServer;
+use super::{
+    Agent, CallError, Exposition, Fault, Feature, Launch, Outcome, Problem, Setting, Settings,
+    Values, async_trait,
+};
 use settings::DnsSettings;
-use std::future::ready;
+
+pub(super) use server::DnsServer;
 
 const LOG: &str = "bruit::agent::dns";
 
-pub(super) const FEATURE: Feature = Feature {
-    settings: settings::SETTINGS,
-    errors: settings::errors,
-    listen: |launch| Box::pin(ready(DnsServer::start(launch))),
-    start: |launch, node| {
-        if let Some(server) = launch.state.get::<DnsServer>() {
-            server.attach(node);
+pub(super) struct DnsFeature;
+
+#[async_trait]
+impl Feature for DnsFeature {
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        settings::errors(settings, values)
+    }
+
+    async fn listen(&self, launch: &mut Launch) -> anyhow::Result<()> {
+        DnsServer::start(launch)
+    }
+
+    async fn reload(&self, agent: &Agent, new: &Settings, _: &[&str]) -> Outcome<CallError> {
+        if let Some(server) = &agent.state.dns {
+            server.reconfigure(&new.get());
         }
-        Box::pin(ready(Ok(())))
-    },
-    reload: |agent, settings, _| {
-        if let Some(server) = agent.state.get::<DnsServer>() {
-            server.reconfigure(&settings.get());
-        }
-        Box::pin(ready(Ok(())))
-    },
-    metrics: |page, agent| {
-        if let Some(server) = agent.state.get::<DnsServer>() {
+        Ok(())
+    }
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        if let Some(server) = &agent.state.dns {
             server.counters.write(page);
         }
-        Box::pin(ready(Ok(())))
-    },
-    ..Feature::EMPTY
-};
+        Ok(())
+    }
+}

@@ -111,7 +111,7 @@ impl DnsServer {
             counters,
         });
         Arc::clone(&server).spawn(sockets).context("cannot start the DNS server")?;
-        launch.state.insert(server);
+        launch.state.dns = Some(server);
         Ok(())
     }
 
@@ -142,7 +142,7 @@ impl DnsServer {
     }
 
     /// Answers from the node's catalog from now on.
-    pub(super) fn attach(&self, node: &Node) {
+    pub(crate) fn attach(&self, node: &Node) {
         let mut current = self.zone();
         let zone = Arc::make_mut(&mut current);
         if let Some(advertised) = node.advertised().first()

@@ -3,27 +3,37 @@
 mod routes;
 mod settings;
 
-use super::Feature;
+use super::{Builder, Feature, Launch, Paths, Prepared, Routes, Setting};
 use crate::api::Rule::FullMembership;
-use crate::settings::Settings;
-use bruit::{Builder, CoreConfig};
+use bruit::CoreConfig;
 use settings::EventSettings;
 
 pub use settings::Dissemination;
 
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    paths: &[("/v1/events/tree", &[FullMembership("the infection tree of an event")])],
-    settings: settings::SETTINGS,
-    configure: |node, settings, _| configure(node, settings),
-    listings: &["/v1/events"],
-    ..Feature::EMPTY
-};
+pub(super) struct EventsFeature;
 
-fn configure(node: Builder, settings: &Settings) -> Builder {
-    let events = settings.get::<EventSettings>();
-    let spread = events.dissemination.spread(settings.profile, events.rumor_every);
-    let mut config = CoreConfig { spread, ..CoreConfig::of(settings.profile) };
-    config.events.payload = events.max_payload;
-    node.config(config).max_event_rate(events.max_rate).mark_events()
+impl Feature for EventsFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
+    }
+
+    fn paths(&self) -> Paths {
+        &[("/v1/events/tree", &[FullMembership("the infection tree of an event")])]
+    }
+
+    fn listings(&self) -> &'static [&'static str] {
+        &["/v1/events"]
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        let events = launch.settings.get::<EventSettings>();
+        let spread = events.dissemination.spread(launch.settings.profile, events.rumor_every);
+        let mut config = CoreConfig { spread, ..CoreConfig::of(launch.settings.profile) };
+        config.events.payload = events.max_payload;
+        node.config(config).max_event_rate(events.max_rate).mark_events()
+    }
 }

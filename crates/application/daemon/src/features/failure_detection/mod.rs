@@ -7,26 +7,31 @@ mod why;
 
 pub(super) use findings::stall_problem;
 
-use super::Feature;
-use crate::agent::Agent;
+use super::{Builder, Feature, Launch, Paths, Prepared, Routes, Setting};
 use crate::api::Rule::ReadsLiveView;
 use axum::routing;
-use bruit_http::Routes;
 use settings::PauseTolerance;
-use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature {
-    settings: settings::SETTINGS,
-    configure: |node, settings, _| node.pause_tolerance(settings.get::<PauseTolerance>().0),
-    routes,
-    paths: &[("/v1/members/*/ping", &[ReadsLiveView])],
-    ..Feature::EMPTY
-};
+pub(super) struct FailureDetectionFeature;
 
-fn routes() -> Routes<Arc<Agent>> {
-    vec![
-        ("GET", "/v1/members/{name}/why", routing::get(why::why)),
-        ("POST", "/v1/members/{name}/ping", routing::post(ping::ping)),
-        ("POST", "/v1/reachability", routing::post(ping::reachability)),
-    ]
+impl Feature for FailureDetectionFeature {
+    fn routes(&self) -> Routes {
+        vec![
+            ("GET", "/v1/members/{name}/why", routing::get(why::why)),
+            ("POST", "/v1/members/{name}/ping", routing::post(ping::ping)),
+            ("POST", "/v1/reachability", routing::post(ping::reachability)),
+        ]
+    }
+
+    fn paths(&self) -> Paths {
+        &[("/v1/members/*/ping", &[ReadsLiveView])]
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        node.pause_tolerance(launch.settings.get::<PauseTolerance>().0)
+    }
 }

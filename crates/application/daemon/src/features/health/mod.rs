@@ -2,23 +2,22 @@
 
 mod routes;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::health::{Freshness, Health};
-use crate::metrics::Exposition;
-use bruit_http::Problem;
+use super::{Agent, Exposition, Feature, Freshness, Health, Outcome, Problem, Routes, async_trait};
 
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    metrics: |page, agent| Box::pin(metrics(page, agent)),
-    ..Feature::EMPTY
-};
+pub(super) struct HealthFeature;
 
-async fn metrics(page: &mut Exposition, agent: &Agent) -> Result<(), Problem> {
-    let health = Health::with(agent, Freshness::Cached).await?;
-    page.readiness(health.ready);
-    for (check, passes) in health.results() {
-        page.check(check, passes);
+#[async_trait]
+impl Feature for HealthFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
     }
-    Ok(())
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        let health = Health::with(agent, Freshness::Cached).await?;
+        page.readiness(health.ready);
+        for (check, passes) in health.results() {
+            page.check(check, passes);
+        }
+        Ok(())
+    }
 }

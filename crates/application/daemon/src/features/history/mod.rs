@@ -1,24 +1,28 @@
 //! The membership history: the joins and leaves that operators requested.
 
-use super::Feature;
-use crate::agent::Agent;
+use super::{Agent, Feature, Paths, Routes};
 use crate::api::Rule::FullMembership;
 use axum::extract::State;
 use axum::{Json, routing};
 use bruit::Entry;
 use bruit_api::history::HistoryEntry;
-use bruit_http::{JsonResult, Routes};
+use bruit_http::JsonResult;
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature {
-    routes,
-    paths: &[("/v1/history", &[FullMembership("the membership history")])],
-    listings: &["/v1/history"],
-    ..Feature::EMPTY
-};
+pub(super) struct HistoryFeature;
 
-fn routes() -> Routes<Arc<Agent>> {
-    vec![("GET", "/v1/history", routing::get(history))]
+impl Feature for HistoryFeature {
+    fn routes(&self) -> Routes {
+        vec![("GET", "/v1/history", routing::get(history))]
+    }
+
+    fn paths(&self) -> Paths {
+        &[("/v1/history", &[FullMembership("the membership history")])]
+    }
+
+    fn listings(&self) -> &'static [&'static str] {
+        &["/v1/history"]
+    }
 }
 
 /// Returns the membership commands that operators have issued, oldest first.

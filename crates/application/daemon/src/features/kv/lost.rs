@@ -4,7 +4,6 @@
 mod file;
 
 use self::file::{Appender, Causes, Line};
-use super::Replica;
 use crate::agent::Agent;
 use crate::{LOG, socket_path};
 use bruit::Stopped;
@@ -86,7 +85,7 @@ fn path(agent: &Agent) -> PathBuf {
 
 /// Describes the lost writes and the remedy.
 pub(super) async fn problem(agent: &Agent, unsaved: Option<Unsaved>) -> Option<String> {
-    let lost_file = &agent.state::<Replica>().lost_file;
+    let lost_file = &agent.state.replica.lost_file;
     let State { count, causes, error } = lost_file.get();
     let unsaved =
         unsaved.map(|unsaved| summary(unsaved.count, Causes::default().with(unsaved.cause)));
@@ -143,7 +142,7 @@ fn summary(count: usize, causes: Causes) -> String {
 
 /// Saves lost writes until the node stops. The replica forgets them only once they are in the file.
 pub(super) async fn save_continually(agent: Arc<Agent>) {
-    let lost_file = &agent.state::<Replica>().lost_file;
+    let lost_file = &agent.state.replica.lost_file;
     let path = path(&agent);
     let existing = path.clone();
     if let Ok(Ok(file)) = spawn_blocking(move || Appender::open(&existing)).await {
@@ -184,7 +183,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
 
 /// Saves the remaining lost writes of an agent that exits, and reminds the operator of the file.
 pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
-    let lost_file = &agent.state::<Replica>().lost_file;
+    let lost_file = &agent.state.replica.lost_file;
     let read = |full: &Full| full.kv().and_then(Unsaved::of);
     let mut unsaved = agent.node.handle().inspect(read).await?;
     while unsaved.is_some() {
@@ -205,7 +204,7 @@ pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
 
 /// Describes the lost writes that an agent has left behind at its exit.
 pub(crate) fn exit_warning(agent: &Agent) -> Option<String> {
-    agent.state::<Replica>().lost_file.exit_warning.get().cloned()
+    agent.state.replica.lost_file.exit_warning.get().cloned()
 }
 
 /// Returns some of the lost writes, or `None` if the store is disabled.

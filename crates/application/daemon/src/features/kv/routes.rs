@@ -11,7 +11,6 @@ mod write;
 
 pub(crate) use body::large;
 
-use super::Replica;
 use super::health::{PURGED_DONOR, UNMERGEABLE};
 use crate::agent::Agent;
 use axum::Json;
@@ -82,7 +81,7 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         apart: named(&status.apart),
         unmergeable: named(&tombstones.unmergeable_peers),
         outdated: named(&tombstones.outdated_peers),
-        accepted: agent.state::<Replica>().is_accepted.load(Ordering::Relaxed),
+        accepted: agent.state.replica.is_accepted.load(Ordering::Relaxed),
     }))
 }
 
@@ -118,7 +117,7 @@ async fn merge(
         let why = format!("this agent's copy is incomplete, and {PURGED_DONOR}");
         return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NeedsForce, why));
     }
-    agent.state::<Replica>().is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
+    agent.state.replica.is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
     agent.node.kv().merge().await?;
     let with = if stage == Stage::Whole {
         apart.iter().map(|peer| names.name(*peer)).collect()

@@ -1,18 +1,19 @@
 //! Whether the agent is part of its cluster: the health checks and the log of the node's lifecycle.
 
-use super::Feature;
 use super::ring::RingSettings;
+use super::{
+    Agent, Builder, Fault, Feature, Freshness, Health, Launch, Outcome, Prepared, Setting,
+    Settings, Stopped, Values, async_trait,
+};
 use crate::LOG;
-use crate::agent::Agent;
 use crate::contact::Report;
-use crate::health::Health;
 use crate::settings::Shape::Number;
+use crate::settings::fault;
 use crate::settings::value::number;
-use crate::settings::{Fault, Setting, Settings, Values, fault};
+use bruit::Membership;
 use bruit::lifecycle::Wait;
 use bruit::ring::OnCrash;
 use bruit::stacks::lifecycle::Unready;
-use bruit::{Membership, Stopped};
 use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +23,70 @@ use tracing::{info, warn};
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 
-pub(super) const FEATURE: Feature = Feature {
-    settings: SETTINGS,
-    errors,
-    configure: |node, settings, _| node.bootstrap_expect(settings.bootstrap_expect),
-    spawn: |agent| _ = tokio::spawn(log_waits(Arc::clone(agent))),
-    health: |health, agent, _| Box::pin(check(health, agent)),
-    ..Feature::EMPTY
-};
+pub(super) struct LifecycleFeature;
+
+#[async_trait]
+impl Feature for LifecycleFeature {
+    fn settings(&self) -> &'static [Setting] {
+        SETTINGS
+    }
+
+    fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        let is_refused =
+            settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
+        let message = "`bootstrap_expect` requires full membership";
+        Vec::from_iter(is_refused.then(|| {
+            fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")
+        }))
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        node.bootstrap_expect(launch.settings.bootstrap_expect)
+    }
+
+    fn spawn(&self, agent: &Arc<Agent>) {
+        tokio::spawn(log_waits(Arc::clone(agent)));
+    }
+
+    async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
+        let report = Report::read(agent).await?;
+        let verdicts = report.verdicts;
+        let problem = report.problem(agent).await?;
+        let awaits_held_members = report.unready.contains(&Unready::Store)
+            && agent.loaded().settings.get::<RingSettings>().on_crash == OnCrash::Hold;
+        let waits_for = |reason, subject: &str| {
+            let cause = match (&problem, !verdicts.joined) {
+                _ if report.status.phase.is_departing() => "the agent is leaving",
+                (Some(_), true) => "see the check `joined`",
+                (Some(_), false) => "see the check `connected`",
+                (None, _) if reason == Unready::Ring && awaits_held_members => {
+                    "see the check `whole`"
+                }
+                (None, _) => {
+                    "the state of some members has not arrived; this ends within seconds unless \
+                     the check `reachable` fails"
+                }
+            };
+            report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
+        };
+        if agent.loaded().settings.membership != Membership::Partial {
+            health.require(
+                HealthCheck::Catalog,
+                waits_for(Unready::Catalog, "the agent has no list of services"),
+            );
+        }
+        if agent.loaded().settings.get::<RingSettings>().status.is_some() {
+            health
+                .require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
+        }
+        health.require(HealthCheck::Joined, if verdicts.joined { None } else { problem.clone() });
+        health.report(HealthCheck::Connected, if verdicts.connected { None } else { problem });
+        health.is_leaving = !verdicts.running;
+        health.phase = report.status.phase;
+        health.ready &= report.unready.is_empty();
+        Ok(())
+    }
+}
 
 const SETTINGS: &[Setting] = &[Setting::new("bootstrap_expect", Number, |s, v| {
     number(v, "a number of agents").map(|x| s.bootstrap_expect = x)
@@ -42,50 +99,6 @@ const SETTINGS: &[Setting] = &[Setting::new("bootstrap_expect", Number, |s, v| {
      seeds are silent does not resume alone. It does not delay an agent that reaches a running \
      cluster",
 )];
-
-fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
-    let is_refused = settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
-    let message = "`bootstrap_expect` requires full membership";
-    Vec::from_iter(is_refused.then(|| {
-        fault(values, "bootstrap_expect", message, "remove it, or set `membership` to `full`")
-    }))
-}
-
-async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let report = Report::read(agent).await?;
-    let verdicts = report.verdicts;
-    let problem = report.problem(agent).await?;
-    let awaits_held_members = report.unready.contains(&Unready::Store)
-        && agent.loaded().settings.get::<RingSettings>().on_crash == OnCrash::Hold;
-    let waits_for = |reason, subject: &str| {
-        let cause = match (&problem, !verdicts.joined) {
-            _ if report.status.phase.is_departing() => "the agent is leaving",
-            (Some(_), true) => "see the check `joined`",
-            (Some(_), false) => "see the check `connected`",
-            (None, _) if reason == Unready::Ring && awaits_held_members => "see the check `whole`",
-            (None, _) => {
-                "the state of some members has not arrived; this ends within seconds unless the \
-                 check `reachable` fails"
-            }
-        };
-        report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
-    };
-    if agent.loaded().settings.membership != Membership::Partial {
-        health.require(
-            HealthCheck::Catalog,
-            waits_for(Unready::Catalog, "the agent has no list of services"),
-        );
-    }
-    if agent.loaded().settings.get::<RingSettings>().status.is_some() {
-        health.require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
-    }
-    health.require(HealthCheck::Joined, if verdicts.joined { None } else { problem.clone() });
-    health.report(HealthCheck::Connected, if verdicts.connected { None } else { problem });
-    health.is_leaving = !verdicts.running;
-    health.phase = report.status.phase;
-    health.ready &= report.unready.is_empty();
-    Ok(())
-}
 
 /// Logs what the agent waits for and the way out, and when the wait has ended.
 async fn log_waits(agent: Arc<Agent>) -> Result<(), Stopped> {

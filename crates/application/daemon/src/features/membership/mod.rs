@@ -3,16 +3,28 @@
 mod peers;
 mod routes;
 
-use super::Feature;
+use super::{Builder, Feature, Launch, Paths, Prepared, Routes};
 use crate::api::Rule::{FullMembership, WaitsForCluster};
 
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    paths: &[
-        ("/v1/force-leave", &[FullMembership("force-leave")]),
-        ("/v1/force-leave/left", &[WaitsForCluster]),
-    ],
-    configure: |node, settings, _| node.membership(settings.membership).seeds(&settings.join),
-    listings: &["/v1/members"],
-    ..Feature::EMPTY
-};
+pub(super) struct MembershipFeature;
+
+impl Feature for MembershipFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
+    }
+
+    fn paths(&self) -> Paths {
+        &[
+            ("/v1/force-leave", &[FullMembership("force-leave")]),
+            ("/v1/force-leave/left", &[WaitsForCluster]),
+        ]
+    }
+
+    fn listings(&self) -> &'static [&'static str] {
+        &["/v1/members"]
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        node.membership(launch.settings.membership).seeds(&launch.settings.join)
+    }
+}

@@ -2,27 +2,28 @@
 
 mod health;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::settings::Settings;
-use bruit::Builder;
+use super::{
+    Agent, Builder, Feature, Freshness, Health, Launch, Outcome, Prepared, Stopped, async_trait,
+};
 use std::sync::Arc;
 
-pub(super) const FEATURE: Feature = Feature {
-    configure: |node, settings, _| configure(node, settings),
-    spawn,
-    health: |health, agent, _| Box::pin(health::check(health, agent)),
-    ..Feature::EMPTY
-};
+pub(super) struct NetworkFeature;
 
-fn configure(mut node: Builder, settings: &Settings) -> Builder {
-    if let Some(group) = settings.multicast {
-        node = node.multicast(group);
+#[async_trait]
+impl Feature for NetworkFeature {
+    fn configure(&self, mut node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        if let Some(group) = launch.settings.multicast {
+            node = node.multicast(group);
+        }
+        launch.settings.advertise.iter().fold(node, |node, at| node.advertise(*at))
     }
-    settings.advertise.iter().fold(node, |node, at| node.advertise(*at))
-}
 
-fn spawn(agent: &Arc<Agent>) {
-    tokio::spawn(health::log_faults(Arc::clone(agent)));
-    tokio::spawn(health::log_merges(Arc::clone(agent)));
+    fn spawn(&self, agent: &Arc<Agent>) {
+        tokio::spawn(health::log_faults(Arc::clone(agent)));
+        tokio::spawn(health::log_merges(Arc::clone(agent)));
+    }
+
+    async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
+        health::check(health, agent).await
+    }
 }

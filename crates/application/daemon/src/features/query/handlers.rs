@@ -1,6 +1,6 @@
 //! The routes with which a handler receives, claims and answers queries.
 
-use super::pending::{PendingQueries, Registration};
+use super::pending::Registration;
 use super::{LOG, event, problem};
 use crate::agent::Agent;
 use crate::features::access::requires_token;
@@ -51,7 +51,7 @@ pub(super) async fn register(
 impl Connection {
     fn open(agent: &Agent, names: &[String]) -> Result<Connection, Problem> {
         let permit = bruit_observer::permit(&agent.observer)?;
-        let registration = agent.state::<PendingQueries>().register()?;
+        let registration = agent.state.pending_queries.register()?;
         Ok(Connection {
             handler: agent.node.handle_queries(names).map_err(problem)?,
             registration,
@@ -93,7 +93,7 @@ pub(super) async fn claim(
     let encrypt = word(&ENCRYPT_MODES, &settings.encrypt_mode()).into();
     let http_auth = requires_token(settings);
     Ok(Json(Claim {
-        remaining_ms: agent.state::<PendingQueries>().claim(&id)?.as_millis() as u64,
+        remaining_ms: agent.state.pending_queries.claim(&id)?.as_millis() as u64,
         tags,
         encrypt,
         http_auth,
@@ -107,7 +107,7 @@ pub(super) async fn answer(
 ) -> JsonResult<Answered> {
     let request: api::Answer = body_json(&body)?;
     if request.busy {
-        agent.state::<PendingQueries>().refuse(&id)?;
+        agent.state.pending_queries.refuse(&id)?;
     } else {
         let mut answer = Answer::ok(request.output().map_err(Problem::bad_request)?);
         answer.exit_code = request.exit_code;
@@ -116,7 +116,7 @@ pub(super) async fn answer(
         if answer.truncated {
             drop_split_character(&mut answer.output);
         }
-        agent.state::<PendingQueries>().answer(&id, answer)?;
+        agent.state.pending_queries.answer(&id, answer)?;
     }
     Ok(Json(Answered { id }))
 }

@@ -3,46 +3,70 @@
 
 mod ask;
 mod handlers;
-mod metrics;
 mod pending;
 
-use super::{Feature, add_state};
-use crate::agent::Agent;
+use super::{Agent, Exposition, Feature, Outcome, Paths, Problem, Routes, async_trait};
 use crate::api::Rule::WaitsForCluster;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::response::sse::Event;
 use axum::routing::post;
 use bruit::query::{InvalidQuery, MAX_PAYLOAD, QueryError};
-use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes};
-use pending::PendingQueries;
+use bruit_http::{MAX_BODY, ProblemCode};
+use pending::Statistics;
 use serde::Serialize;
-use std::sync::Arc;
+
+pub(super) use pending::PendingQueries;
 
 const LOG: &str = "bruit::agent::query";
 
 /// The size limit of a body with a payload or an output, of which JSON may escape each byte as six.
 const MAX_DATA_BODY: usize = 6 * MAX_PAYLOAD + MAX_BODY;
 
-pub(super) const FEATURE: Feature = Feature {
-    routes,
-    paths: &[("/v1/queries", &[WaitsForCluster])],
-    start: add_state::<PendingQueries>,
-    metrics: |page, agent| Box::pin(metrics::write(page, agent)),
-    ..Feature::EMPTY
-};
+pub(super) struct QueryFeature;
 
-fn routes() -> Routes<Arc<Agent>> {
-    vec![
-        ("POST", "/v1/queries", post(ask::ask).layer(DefaultBodyLimit::max(MAX_DATA_BODY))),
-        ("POST", "/v1/query-handlers", post(handlers::register)),
-        ("POST", "/v1/queries/{id}/claim", post(handlers::claim)),
-        (
-            "POST",
-            "/v1/queries/{id}/answer",
-            post(handlers::answer).layer(DefaultBodyLimit::max(MAX_DATA_BODY)),
-        ),
-    ]
+#[async_trait]
+impl Feature for QueryFeature {
+    fn routes(&self) -> Routes {
+        vec![
+            ("POST", "/v1/queries", post(ask::ask).layer(DefaultBodyLimit::max(MAX_DATA_BODY))),
+            ("POST", "/v1/query-handlers", post(handlers::register)),
+            ("POST", "/v1/queries/{id}/claim", post(handlers::claim)),
+            (
+                "POST",
+                "/v1/queries/{id}/answer",
+                post(handlers::answer).layer(DefaultBodyLimit::max(MAX_DATA_BODY)),
+            ),
+        ]
+    }
+
+    fn paths(&self) -> Paths {
+        &[("/v1/queries", &[WaitsForCluster])]
+    }
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        let Statistics { handlers, pending, drops } = agent.state.pending_queries.statistics();
+        page.gauge("query_handlers", "Connected query handlers.", handlers);
+        page.gauge(
+            "queries_pending",
+            "Queries that were sent to a handler and are not answered yet.",
+            pending,
+        );
+        let drops = [
+            ("overflow", drops.overflow),
+            ("refused", drops.refused),
+            ("unclaimed", drops.unclaimed),
+            ("unanswered", drops.unanswered),
+            ("disconnected", drops.disconnected),
+        ];
+        page.counters(
+            "query_handler_drops_total",
+            "Queries that ended without their handler's answer, by reason.",
+            "reason",
+            drops,
+        );
+        Ok(())
+    }
 }
 
 fn problem(error: QueryError) -> Problem {

@@ -24,8 +24,8 @@ const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The socket at `forward`, until the node has started.
-pub(super) struct ForwardListener {
-    socket: TcpListener,
+pub(crate) struct ForwardListener {
+    pub(super) socket: TcpListener,
     pub(super) address: SocketAddr,
 }
 
@@ -36,23 +36,14 @@ pub(crate) struct Forwarder {
     pub(super) upstream: Arc<Upstream>,
 }
 
-pub(super) async fn listen(launch: &mut Launch) -> anyhow::Result<()> {
-    if let Some(socket) =
-        launch.listen(launch.settings.get::<RingSettings>().forward.clone()).await?
-    {
-        launch.state.insert(Arc::new(ForwardListener { address: socket.local_addr()?, socket }));
-    }
-    Ok(())
-}
-
 /// Starts accepting requests, if the settings enable the forwarder.
-pub(super) fn start(launch: &mut Launch, node: &Node) {
+pub(crate) fn start(launch: &mut Launch, node: &Node) -> Option<Forwarder> {
     let ring = launch.settings.get::<RingSettings>();
-    let Some(ForwardListener { socket, .. }) = launch.state.take() else { return };
+    let socket = launch.state.forward.take()?.socket;
     let (Ok(forward), Some(key_header), Some(upstream)) =
         (Forward::new(node), &ring.key_header, &ring.upstream)
     else {
-        return;
+        return None;
     };
     let forward = forward
         .key_header(key_header.clone())
@@ -70,10 +61,7 @@ pub(super) fn start(launch: &mut Launch, node: &Node) {
         launch.settings.leave_within,
         ring.forward_timeout,
     ));
-    launch.state.insert(Arc::new(Forwarder {
-        upstream: Upstream::monitor(upstream.clone(), forward.clone()),
-        forward,
-    }));
+    Some(Forwarder { upstream: Upstream::monitor(upstream.clone(), forward.clone()), forward })
 }
 
 /// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.

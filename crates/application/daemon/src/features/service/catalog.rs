@@ -1,6 +1,5 @@
 //! Routes that read the catalog of the cluster.
 
-use super::Registry;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
@@ -79,7 +78,7 @@ pub(super) async fn instances(
 }
 
 pub(super) fn read(agent: &Agent) -> Result<Catalog, Problem> {
-    agent.state::<Registry>().services.catalog().map_err(problem)
+    agent.state.registry.services.catalog().map_err(problem)
 }
 
 pub(crate) fn problem(error: ServiceError) -> Problem {

@@ -38,7 +38,7 @@ pub(crate) struct Local(Arc<Registry>);
 
 impl Local {
     pub(crate) fn of(agent: &Agent) -> Local {
-        Local(agent.state())
+        Local(Arc::clone(&agent.state.registry))
     }
 
     pub(crate) fn overview(&self) -> Overview {

@@ -17,7 +17,6 @@ use super::settings::ServiceSettings;
 use super::table::{OtherChecks, Table};
 use super::target::{Resolver, TargetError};
 use crate::data_file::DataFile;
-use crate::launch::Launch;
 use bruit::Node;
 use bruit::service::{Service, ServiceError, Services};
 use futures_util::future::join_all;
@@ -69,9 +68,8 @@ pub(crate) struct Registry {
 
 impl Registry {
     /// Takes over a node that was started with the restored services.
-    pub(super) async fn start(launch: &mut Launch, node: &Node) -> anyhow::Result<()> {
-        let Restored { table, saved, networks } =
-            launch.state.take().expect("the services were restored");
+    pub(crate) async fn start(restored: Restored, node: &Node) -> Arc<Registry> {
+        let Restored { table, saved, networks } = restored;
         let registry = Arc::new(Registry {
             services: node.services(),
             signals: Arc::clone(&table.runner.signals),
@@ -90,8 +88,7 @@ impl Registry {
         tokio::spawn(Arc::clone(&registry).keep_saved());
         tokio::spawn(Arc::clone(&registry).remove_failed());
         tokio::spawn(Arc::clone(&registry).signal_sync());
-        launch.state.insert(registry);
-        Ok(())
+        registry
     }
 
     pub(super) fn table(&self) -> MutexGuard<'_, Table> {

@@ -4,35 +4,48 @@ mod phi;
 mod routes;
 mod settings;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::api::Rule::{FullMembership, ReadsStore, WaitsForCluster};
-use crate::settings::Settings;
-use bruit::{CallError, Membership, StateConfig};
-
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    paths: &[
-        ("/v1/state", &[FullMembership("endpoint state"), WaitsForCluster]),
-        ("/v1/state/namespaces", &[ReadsStore]),
-        ("/v1/phi", &[FullMembership("endpoint state")]),
-    ],
-    settings: settings::SETTINGS,
-    configure: |node, settings, _| {
-        if settings.membership == Membership::Partial {
-            node
-        } else {
-            node.state(StateConfig::clone(&settings.get()))
-        }
-    },
-    reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
-    listings: &["/v1/state", "/v1/phi"],
-    ..Feature::EMPTY
+use super::{
+    Agent, Builder, CallError, Feature, Launch, Outcome, Paths, Prepared, Routes, Setting,
+    Settings, async_trait,
 };
+use crate::api::Rule::{FullMembership, ReadsStore, WaitsForCluster};
+use bruit::{Membership, StateConfig};
 
-async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
-    if changed.contains(&"state.schema") {
-        agent.node.state().set_schemas(new.get::<StateConfig>().schemas.clone()).await?;
+pub(super) struct StateFeature;
+
+#[async_trait]
+impl Feature for StateFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
     }
-    Ok(())
+
+    fn paths(&self) -> Paths {
+        &[
+            ("/v1/state", &[FullMembership("endpoint state"), WaitsForCluster]),
+            ("/v1/state/namespaces", &[ReadsStore]),
+            ("/v1/phi", &[FullMembership("endpoint state")]),
+        ]
+    }
+
+    fn listings(&self) -> &'static [&'static str] {
+        &["/v1/state", "/v1/phi"]
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        settings::SETTINGS
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        if launch.settings.membership == Membership::Partial {
+            return node;
+        }
+        node.state(StateConfig::clone(&launch.settings.get()))
+    }
+
+    async fn reload(&self, agent: &Agent, new: &Settings, changed: &[&str]) -> Outcome<CallError> {
+        if changed.contains(&"state.schema") {
+            agent.node.state().set_schemas(new.get::<StateConfig>().schemas.clone()).await?;
+        }
+        Ok(())
+    }
 }

@@ -1,51 +1,52 @@
 //! The data directory.
 
-use super::Feature;
 use super::service::Local;
+use super::{
+    Agent, Builder, Feature, Freshness, Health, Launch, Outcome, Prepared, Settings, Stopped,
+    async_trait,
+};
 use crate::LOG;
-use crate::agent::Agent;
-use crate::health::Health;
-use crate::settings::Settings;
-use bruit::{StartError, Stopped, rotation};
+use bruit::{StartError, rotation};
 use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use tracing::{info, warn};
 
-pub(super) const FEATURE: Feature = Feature {
-    check_data,
-    configure: |node, settings, _| match &settings.data_dir {
-        Some(dir) => node.data_dir(dir),
-        None => node,
-    },
-    spawn,
-    health: |health, agent, _| Box::pin(check(health, agent)),
-    ..Feature::EMPTY
-};
+pub(super) struct StorageFeature;
 
-fn check_data(settings: &Settings) -> Result<(), String> {
-    let Some(path) = &settings.data_dir else { return Ok(()) };
-    bruit::check_data_format(path).map_err(|why| {
-        StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string()
-    })
-}
+#[async_trait]
+impl Feature for StorageFeature {
+    fn check_data(&self, settings: &Settings) -> Outcome<String> {
+        let Some(path) = &settings.data_dir else { return Ok(()) };
+        bruit::check_data_format(path).map_err(|why| {
+            StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string()
+        })
+    }
 
-fn spawn(agent: &Arc<Agent>) {
-    tokio::spawn(log_disk_failures(Arc::clone(agent)));
-    tokio::spawn(log_damage(Arc::clone(agent)));
-}
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        match &launch.settings.data_dir {
+            Some(dir) => node.data_dir(dir),
+            None => node,
+        }
+    }
 
-async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
-    let failure =
-        agent.node.handle().storage().failing.or_else(|| rotation::agent::write_error(&agent.node));
-    let failure = failure.or_else(|| Local::of(agent).write_error());
-    health.report(
-        HealthCheck::Stored,
-        failure
-            .as_ref()
-            .map(|why| format!("the data directory cannot be written: {why}; {}", remedy(agent))),
-    );
-    health.disk = failure;
-    Ok(())
+    fn spawn(&self, agent: &Arc<Agent>) {
+        tokio::spawn(log_disk_failures(Arc::clone(agent)));
+        tokio::spawn(log_damage(Arc::clone(agent)));
+    }
+
+    async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
+        let failure = agent.node.handle().storage().failing;
+        let failure = failure.or_else(|| rotation::agent::write_error(&agent.node));
+        let failure = failure.or_else(|| Local::of(agent).write_error());
+        health.report(
+            HealthCheck::Stored,
+            failure.as_ref().map(|why| {
+                format!("the data directory cannot be written: {why}; {}", remedy(agent))
+            }),
+        );
+        health.disk = failure;
+        Ok(())
+    }
 }
 
 fn remedy(agent: &Agent) -> String {

@@ -10,7 +10,6 @@ use bruit::{CallError, Node, Tags};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
@@ -65,6 +64,7 @@ fn patched(mut tags: Map, patch: impl IntoIterator<Item = (String, Option<String
 }
 
 /// The tags that an agent starts with.
+#[derive(Default)]
 pub(crate) struct Restored {
     pub(crate) tags: Map,
     saved: Changes,
@@ -125,17 +125,13 @@ pub(crate) struct AgentTags {
 impl AgentTags {
     /// Takes over a node that was started with the restored tags, and discards the saved changes
     /// that the settings supersede.
-    pub(super) async fn start(
-        Launch { settings, state, .. }: &mut Launch,
-        node: &Node,
-    ) -> anyhow::Result<()> {
-        let restored: Restored = state.take().expect("the tags were restored");
+    pub(crate) async fn start(Launch { settings, state, .. }: &mut Launch, node: &Node) -> Self {
+        let restored = std::mem::take(&mut state.tags);
         let file = DataFile::open(node, FILE, restored.saved);
         let tags =
             AgentTags { node: node.clone(), configured: Mutex::new(settings.tags.clone()), file };
         let _logged = tags.save(changes(&settings.tags, &restored.tags)).await;
-        state.insert(Arc::new(tags));
-        Ok(())
+        tags
     }
 
     /// Replaces all tags.

@@ -3,26 +3,44 @@
 mod changes;
 mod routes;
 
-use super::Feature;
-use crate::agent::Agent;
-use crate::settings::Shape::Table;
-use crate::settings::{Setting, Settings, read};
-use crate::type_map::TypeMap;
-use bruit::{Builder, CallError};
-use changes::{AgentTags, Restored};
-use std::sync::Arc;
-
-pub(super) const FEATURE: Feature = Feature {
-    routes: routes::routes,
-    settings: SETTINGS,
-    restore: |launch| {
-        Restored::read(&launch.settings).map(|restored| launch.state.insert(Arc::new(restored)))
-    },
-    configure,
-    start: |launch, node| Box::pin(AgentTags::start(launch, node)),
-    reload: |agent, new, changed| Box::pin(reload(agent, new, changed)),
-    ..Feature::EMPTY
+use super::{
+    Agent, Builder, CallError, Feature, Launch, Outcome, Prepared, Routes, Setting, Settings,
+    async_trait,
 };
+use crate::settings::Shape::Table;
+use crate::settings::read;
+
+pub(super) use changes::{AgentTags, Restored};
+
+pub(super) struct TagsFeature;
+
+#[async_trait]
+impl Feature for TagsFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        SETTINGS
+    }
+
+    fn restore(&self, launch: &mut Launch) -> Outcome<String> {
+        launch.state.tags = Restored::read(&launch.settings)?;
+        Ok(())
+    }
+
+    fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        let restored = &launch.state.tags;
+        restored.tags.iter().fold(node, |node, (key, value)| node.tag(key, value))
+    }
+
+    async fn reload(&self, agent: &Agent, new: &Settings, changed: &[&str]) -> Outcome<CallError> {
+        if changed.contains(&"tags") {
+            agent.state.tags.reconfigure(&new.tags).await?;
+        }
+        Ok(())
+    }
+}
 
 const SETTINGS: &[Setting] = &[Setting::new("tags", Table, read::tags)
     .flag("--tag", "K=V")
@@ -32,15 +50,3 @@ const SETTINGS: &[Setting] = &[Setting::new("tags", Table, read::tags)
         "Tag for this node. Tags are visible to all members and can select the recipients of an \
          event",
     )];
-
-fn configure(node: Builder, _: &Settings, state: &TypeMap) -> Builder {
-    let restored = state.get::<Restored>().expect("the tags were restored");
-    restored.tags.iter().fold(node, |node, (key, value)| node.tag(key, value))
-}
-
-async fn reload(agent: &Agent, new: &Settings, changed: &[&str]) -> Result<(), CallError> {
-    if changed.contains(&"tags") {
-        agent.state::<AgentTags>().reconfigure(&new.tags).await?;
-    }
-    Ok(())
-}

@@ -1,6 +1,6 @@
 //! Routes that change the tags.
 
-use super::changes::{AgentTags, TagError};
+use super::changes::TagError;
 use crate::agent::Agent;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -20,14 +20,14 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 /// Replaces all tags.
 async fn set_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
     let Tags(tags) = body_json(&body)?;
-    tags_answer(agent.state::<AgentTags>().replace(tags).await)
+    tags_answer(agent.state.tags.replace(tags).await)
 }
 
 /// Applies a JSON merge patch (RFC 7396) to the tags: a string sets a tag, null removes it, and
 /// other tags are unchanged.
 async fn merge_tags(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<Tags> {
     let patch: TagPatch = body_json(&body)?;
-    tags_answer(agent.state::<AgentTags>().patch(patch).await)
+    tags_answer(agent.state.tags.patch(patch).await)
 }
 
 fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResult<Tags> {

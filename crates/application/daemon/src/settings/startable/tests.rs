@@ -152,10 +152,11 @@ async fn start(loaded: &Loaded) -> anyhow::Result<()> {
     // The DNS server would keep its port until the process exits.
     if loaded.values.iter().all(|(setting, _)| setting.name != "dns.address") {
         for feature in crate::features::FEATURES {
-            (feature.listen)(&mut launch).await?;
+            feature.listen(&mut launch).await?;
         }
     }
-    let node = crate::bind(&launch).await?.start().await?;
+    let prepared = crate::features::Prepared::new(&launch).await?;
+    let node = crate::bind(&launch, &prepared).await?.start().await?;
     let socket = crate::socket_path::socket("/run/user/1000/bruit".as_ref(), node.name());
     anyhow::ensure!(
         socket.as_os_str().len() <= crate::socket_path::MAX_PATH,

@@ -16,7 +16,7 @@ use mirror::Mirror;
 use std::path::Path;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
-pub(super) struct Keys {
+pub(crate) struct Keys {
     /// Locked while a listing is rendered, which makes it atomic without holding up the replica.
     mirror: Mutex<Mirror>,
     waiting: Subscriptions,

@@ -1,7 +1,6 @@
 //! Starting a purge of tombstones, and reading its progress.
 
 use crate::agent::Agent;
-use crate::features::kv::Replica;
 use crate::features::kv::purge::{describe_refusal, log_outcome};
 use axum::Json;
 use axum::extract::State;
@@ -18,7 +17,7 @@ pub(super) async fn start(State(agent): State<Arc<Agent>>, body: Body) -> JsonRe
     if let Some(age) = super::write::duration("older_than", older_than)? {
         options = options.older_than(age);
     }
-    let replica = agent.state::<Replica>();
+    let replica = &agent.state.replica;
     let mut before = replica.tombstones_before_purge.lock().await;
     let count = agent.node.kv().tombstones().await?.count as u64;
     let progress = agent.node.kv().start_purge(options).await.map_err(problem)?;
@@ -31,7 +30,7 @@ pub(super) async fn start(State(agent): State<Arc<Agent>>, body: Body) -> JsonRe
 
 /// Returns the progress of the last purge or dry run.
 pub(super) async fn progress(State(agent): State<Arc<Agent>>) -> JsonResult<Purge> {
-    let replica = agent.state::<Replica>();
+    let replica = &agent.state.replica;
     let before = replica.tombstones_before_purge.lock().await;
     let progress = agent.node.kv().purge_progress().await?.ok_or_else(|| {
         let why = "no purge has been requested from this agent since it started";
