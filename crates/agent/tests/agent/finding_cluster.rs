@@ -2,60 +2,19 @@
 
 mod remedies;
 
+use crate::cluster::Cluster;
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
-use crate::share;
-use crate::wait::{Deadline, poll};
-use serde_json::Value;
-use std::process::Output;
+use crate::machine::{Agent, Machine, assert_stderr, text};
+use crate::wait::Deadline;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// Every agent offers a service and takes part in the ring.
-const SETTINGS: &str = "ring = 'ready'\n[services.web]\nport = 8080\n";
 
-/// The agents `a`, `b` and `c`, each with a fixed address and a data directory.
-struct Cluster {
-    machine: Machine,
-    addresses: [String; 3],
+/// Every agent offers a service and takes part in the ring, besides having these `settings`.
+fn web_cluster(settings: &str) -> Cluster {
+    Cluster::new(&format!("{settings}\nring = 'ready'\n[services.web]\nport = 8080\n"))
 }
 
 impl Cluster {
-    /// Prepares the agents without starting them. `settings` are added to those of each.
-    fn new(settings: &str) -> Cluster {
-        let machine = Machine::new();
-        machine.write("bruit.toml", format!("{settings}\n{SETTINGS}"));
-        Cluster { machine, addresses: NAMES.map(|_| share::address()) }
-    }
-
-    fn address(&self, name: &str) -> &str {
-        &self.addresses[NAMES.iter().position(|other| *other == name).expect("a known name")]
-    }
-
-    /// Returns the command line of an agent.
-    fn arguments(&self, name: &str, seeds: &[&str]) -> Vec<String> {
-        let settings = self.machine.path("bruit.toml");
-        let data = self.machine.path(name);
-        let own = [
-            "agent",
-            "--node",
-            name,
-            "--bind",
-            self.address(name),
-            "-c",
-            &settings,
-            "--data-dir",
-            &data,
-        ];
-        own.into_iter()
-            .chain(seeds.iter().flat_map(|seed| ["--join", self.address(seed)]))
-            .map(str::to_owned)
-            .collect()
-    }
-
-    fn start(&self, name: &str, seeds: &[&str]) -> Agent {
-        Agent::spawn(self.machine.command(&[]).args(self.arguments(name, seeds)))
-    }
-
     /// Starts all agents with one seed, and waits until each has all services and the key `config`.
     fn form(&self, seed: &str) -> [Agent; 3] {
         let agents = NAMES.map(|name| self.start(name, &[seed]));
@@ -69,41 +28,11 @@ impl Cluster {
         self.succeed("a", "kv put config production --ack 3 --wait 50s");
         agents
     }
-
-    /// Runs a command line whose arguments are separated by spaces.
-    fn run(&self, name: &str, line: &str) -> Output {
-        self.machine
-            .command(&["--agent", name])
-            .args(line.split(' '))
-            .output()
-            .expect("the command runs")
-    }
-
-    #[track_caller]
-    fn succeed(&self, name: &str, line: &str) -> String {
-        let out = self.run(name, line);
-        assert_exit(&out, 0);
-        text(&out.stdout).trim().to_owned()
-    }
-
-    /// Waits until a health check fails with a message that contains `cause`, and returns the whole
-    /// report.
-    #[track_caller]
-    fn until_problem(&self, name: &str, check: &str, cause: &str) -> Value {
-        let has_problem = |health: &Value| {
-            health["problems"][check].as_str().is_some_and(|problem| problem.contains(cause))
-        };
-        poll(
-            format_args!("{check} fails with {cause:?}"),
-            || self.machine.health(&["--agent", name]),
-            has_problem,
-        )
-    }
 }
 
 #[test]
 fn a_rebuilt_seed_gets_the_data_of_its_peers_before_it_answers() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let [mut a, _b, _c] = cluster.form("a");
     for seeds in [&["a"][..], &[]] {
         drop(a);
@@ -124,29 +53,23 @@ fn a_rebuilt_seed_gets_the_data_of_its_peers_before_it_answers() {
             }
             deadline.pause(body);
         }
-        assert_eq!(cluster.succeed("c", "kv get config"), "production");
+        assert_eq!(cluster.succeed("c", "kv get config").trim(), "production");
     }
 }
 
 #[test]
 fn a_seed_that_is_replaced_at_once_under_another_name_is_found() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let [a, _b, _c] = cluster.form("a");
     drop(a);
-    let _d = Agent::spawn(&mut cluster.machine.command(&[
-        "agent",
-        "--node",
-        "d",
-        "--bind",
-        cluster.address("a"),
-    ]));
+    let _d = cluster.machine.agent(&["--node", "d", "--bind", cluster.address("a")]);
     cluster.succeed("d", "wait --ready --timeout 2m");
-    assert_eq!(cluster.succeed("d", "kv get config"), "production");
+    assert_eq!(cluster.succeed("d", "kv get config").trim(), "production");
 }
 
 #[test]
 fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let _a = cluster.start("a", &["b"]);
     let _handler = Agent::spawn_silent(
         cluster.machine.command(&["handle", "query:deploy", "--agent", "a"]).args(["--", "true"]),
@@ -180,7 +103,7 @@ fn an_agent_that_has_not_reached_its_seed_gives_no_false_answer() {
 
 #[test]
 fn agents_that_knew_each_other_resume_without_their_seed() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     for agent in cluster.form("a").into_iter().rev() {
         agent.stop("-TERM");
     }
@@ -190,13 +113,13 @@ fn agents_that_knew_each_other_resume_without_their_seed() {
             name,
             "wait --ready --service web --instances 2 --ring-members 2 --timeout 2m",
         );
-        assert_eq!(cluster.succeed(name, "kv get config"), "production");
+        assert_eq!(cluster.succeed(name, "kv get config").trim(), "production");
     }
 }
 
 #[test]
 fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
-    let cluster = Cluster::new("bootstrap_expect = 3");
+    let cluster = web_cluster("bootstrap_expect = 3");
     let [a, b] = ["a", "b"].map(|name| cluster.start(name, &["a"]));
     for name in ["a", "b"] {
         assert_eq!(
@@ -226,13 +149,6 @@ fn bootstrap_expect_delays_a_new_cluster_but_no_restart_or_join() {
 
 #[test]
 fn bootstrap_expect_is_refused_with_partial_membership() {
-    let out = Machine::new().bruit(&[
-        "config",
-        "validate",
-        "--membership",
-        "partial",
-        "--bootstrap-expect",
-        "3",
-    ]);
+    let out = Machine::new().run("config validate --membership partial --bootstrap-expect 3");
     assert_stderr(&out, 78, &["`bootstrap_expect` requires full membership"]);
 }

@@ -1,6 +1,6 @@
 //! During an incident, `bruit why`, `bruit health` and the logs name the cause.
 
-use crate::kv_faults::{faketime, start_with_clock_offset};
+use crate::kv_faults::start_with_clock_offset;
 use crate::machine::{Machine, start_three, text};
 use crate::wait::poll;
 
@@ -95,7 +95,7 @@ fn a_seed_reports_the_address_of_a_joiner_with_a_duplicate_name() {
 fn a_wrong_clock_fails_its_own_agent_and_is_shown_by_others() {
     let (machine, _agents) = start_three(&[]);
     let seed = machine.address_of("a");
-    let d = start_with_clock_offset(&machine, "d", "-7m", &faketime(), &["--join", &seed]);
+    let d = start_with_clock_offset(&machine, "d", "-7m", &["--join", &seed]);
     until_shown(&machine, "health --agent d", "this agent's clock is 7m behind");
     until_shown(&machine, "why d --agent a", "the clock of d is 7m behind that of a");
     assert_eq!(machine.health(&["--agent", "a"])["checks"]["clock"], true);

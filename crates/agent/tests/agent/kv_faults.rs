@@ -1,11 +1,12 @@
 //! The key-value store under process, disk, network and clock faults. For each key, all nodes must
 //! converge on the latest acknowledged write or a later one, and deleted keys must stay deleted.
 
+use crate::cluster::Cluster;
 use crate::debian::{require, require_root, run};
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, copy_dir, text};
-use crate::partition::hosts;
+use crate::namespaces::two_hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
 use bruit::kv::Version;
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread;
 
@@ -27,40 +29,22 @@ fn wait_for_replicas(machine: &Machine, agent: &str, others: usize) {
     });
 }
 
-/// Three agents with data directories, which keep their addresses across restarts.
-struct Cluster<'a> {
-    machine: &'a Machine,
-    agents: [Option<Agent>; 3],
-    at: [String; 3],
+/// Starts three agents, each joining those before it. Setting one to `None` kills it with SIGKILL.
+fn start_replicas() -> (Cluster, [Option<Agent>; 3]) {
+    let cluster = Cluster::new("profile = 'local'");
+    let agents = [0, 1, 2].map(|i| Some(cluster.start(NAMES[i], &NAMES[..i])));
+    for name in NAMES {
+        wait_for_replicas(&cluster.machine, name, 2);
+    }
+    (cluster, agents)
 }
 
-impl<'a> Cluster<'a> {
-    fn new(machine: &'a Machine) -> Cluster<'a> {
-        let mut cluster =
-            Cluster { machine, agents: [const { None }; 3], at: [const { String::new() }; 3] };
-        (0..3).for_each(|i| cluster.start(i));
-        NAMES.iter().for_each(|name| wait_for_replicas(machine, name, 2));
-        cluster
-    }
+fn others(i: usize) -> Vec<&'static str> {
+    [&NAMES[..i], &NAMES[i + 1..]].concat()
+}
 
-    fn start(&mut self, i: usize) {
-        let dir = self.dir(i);
-        let mut args = vec!["--data-dir", &dir];
-        let others = self.at.iter().enumerate().filter(|(j, at)| *j != i && !at.is_empty());
-        args.extend(others.flat_map(|(_, at)| ["--join", at]));
-        let bind = &if self.at[i].is_empty() { address() } else { self.at[i].clone() };
-        let (agent, at) = self.machine.start_at(NAMES[i], bind, &args);
-        (self.agents[i], self.at[i]) = (Some(agent), at);
-    }
-
-    /// Kills agent `i` with SIGKILL.
-    fn kill(&mut self, i: usize) {
-        self.agents[i] = None;
-    }
-
-    fn dir(&self, i: usize) -> String {
-        self.machine.path(&format!("data-{}", NAMES[i]))
-    }
+fn restart(cluster: &Cluster, i: usize) -> Agent {
+    cluster.start(NAMES[i], &others(i))
 }
 
 /// An attempted write. `value` is `None` for a delete, and `version` is `None` if the write was not
@@ -167,12 +151,12 @@ fn check(machine: &Machine, written: &[Written]) {
 
 #[test]
 fn acknowledged_writes_survive_sigkill() {
-    let machine = Machine::new();
-    let mut cluster = Cluster::new(&machine);
+    let (cluster, mut agents) = start_replicas();
+    let machine = &cluster.machine;
     let (done, acknowledged) = (AtomicBool::new(false), AtomicUsize::new(0));
     let written: Vec<Written> = thread::scope(|scope| {
         let load = |writer| {
-            let (mut attempts, mut written) = (attempts(&machine, &NAMES, writer), Vec::new());
+            let (mut attempts, mut written) = (attempts(machine, &NAMES, writer), Vec::new());
             while !done.load(Relaxed) {
                 let one = attempts.next().flatten();
                 acknowledged.fetch_add(
@@ -190,8 +174,12 @@ fn acknowledged_writes_survive_sigkill() {
             wait::until("100 more writes are acknowledged", || {
                 acknowledged.load(Relaxed) >= before + 100
             });
-            killed.iter().for_each(|i| cluster.kill(*i));
-            killed.iter().for_each(|i| cluster.start(*i));
+            for &i in killed {
+                agents[i] = None;
+            }
+            for &i in killed {
+                agents[i] = Some(restart(&cluster, i));
+            }
         }
         drop(end);
         writers
@@ -199,124 +187,143 @@ fn acknowledged_writes_survive_sigkill() {
             .flat_map(|writer| writer.join().expect("the writer does not panic"))
             .collect()
     });
-    check(&machine, &written);
+    check(machine, &written);
 }
 
 #[test]
 #[ignore = "needs root"]
 fn both_sides_of_a_partition_write_and_delete() {
-    let hosts = hosts(5);
+    write_during_partition(5, true);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn both_sides_of_a_partition_write_and_delete_without_disks() {
+    write_during_partition(4, false);
+}
+
+fn write_during_partition(id: u32, has_disks: bool) {
+    let hosts = two_hosts(id);
     let machine = Machine::new();
     let start = |host, name: &str, port| {
-        let dir = machine.path(&format!("data-{name}"));
-        hosts.agent_at(
-            &machine,
-            host,
-            name,
-            &format!("10.79.0.{host}:{port}"),
-            &["--data-dir", &dir],
-        )
+        let args: &[&str] = if has_disks { &["--data-dir", &machine.path(name)] } else { &[] };
+        hosts.agent_at(&machine, host, name, &format!("10.77.0.{host}:{port}"), args)
     };
-    let (_b, c, _a) = (start(2, "b", 7946), start(2, "c", 7947), start(1, "a", 7946));
+    // Ignores the keys of `writes`, which `check` covers.
+    let wait_for_keys = |name: &str, expected: &[&str]| {
+        machine.until(&["kv", "ls", "--agent", name], |all| {
+            let keys = all.as_array().into_iter().flatten().filter_map(|one| one["key"].as_str());
+            keys.filter(|key| !key.starts_with('k')).eq(expected.iter().copied())
+        });
+    };
+    let _b = start(2, "b", 7946);
+    let c = start(2, "c", 7947);
+    let _a = start(1, "a", 7946);
     let mut written = writes(&machine, &NAMES, 0, 100);
     check(&machine, &written);
+    assert_exit(&machine.run("kv put old 1 --agent a"), 0);
+    wait_for_keys("b", &["old"]);
     hosts.set_link("down");
     machine.wait_for_status("a", "c", "dead");
+    machine.wait_for_status("a", "b", "dead");
     machine.wait_for_status("b", "a", "dead");
+    for line in ["kv del old --agent b", "kv put of-b 1 --agent b", "kv put of-a 1 --agent a"] {
+        assert_exit(&machine.run(line), 0);
+    }
+    wait_for_keys("a", &["of-a", "old"]);
     written.extend(writes(&machine, &["a"], 1, 100));
     written.extend(writes(&machine, &["b", "c"], 2, 100));
-    drop(c);
-    let _c = start(2, "c", 7947);
+    // Without a disk, a crash may lose acknowledged writes.
+    let _c = if has_disks {
+        drop(c);
+        start(2, "c", 7947)
+    } else {
+        c
+    };
     written.extend(writes(&machine, &["c"], 3, 50));
     written.extend(writes(&machine, &["a"], 4, 50));
     hosts.set_link("up");
+    for name in NAMES {
+        wait_for_keys(name, &["of-a", "of-b"]);
+    }
     check(&machine, &written);
 }
 
 /// Wipes each node's disk in turn, so that no original copy remains at the end.
 #[test]
 fn node_with_wiped_disk_recovers_all_data() {
-    let machine = Machine::new();
-    let mut cluster = Cluster::new(&machine);
-    let mut written = writes(&machine, &NAMES, 0, 60);
+    let (cluster, mut agents) = start_replicas();
+    let machine = &cluster.machine;
+    let mut written = writes(machine, &NAMES, 0, 60);
     for (i, name) in NAMES.into_iter().enumerate() {
-        check(&machine, &written);
-        cluster.kill(i);
-        fs::remove_dir_all(cluster.dir(i)).expect("the directory is removed");
-        let others: Vec<&str> = NAMES.into_iter().filter(|other| *other != name).collect();
-        written.extend(writes(&machine, &others, i + 1, 60));
-        cluster.start(i);
+        check(machine, &written);
+        agents[i] = None;
+        fs::remove_dir_all(machine.path(name)).expect("the directory is removed");
+        written.extend(writes(machine, &others(i), i + 1, 60));
+        agents[i] = Some(restart(&cluster, i));
         // The command blocks until the node is synced.
         assert_exit(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);
-        written.extend(write(&machine, name, "k0", Some("after it")));
+        written.extend(write(machine, name, "k0", Some("after it")));
     }
-    check(&machine, &written);
+    check(machine, &written);
 }
 
 /// Peers supply the changes that the backup lacks. The restored node also accepts writes before it
 /// has reached them.
 #[test]
 fn restoring_old_backup_resurrects_nothing() {
-    let machine = Machine::new();
-    let mut cluster = Cluster::new(&machine);
-    let mut written = writes(&machine, &NAMES, 0, 100);
-    check(&machine, &written);
-    let (dir, backup) = (cluster.dir(2), machine.path("backup"));
-    cluster.kill(2);
+    let (cluster, mut agents) = start_replicas();
+    let machine = &cluster.machine;
+    let mut written = writes(machine, &NAMES, 0, 100);
+    check(machine, &written);
+    let dir = machine.path("c");
+    let backup = machine.path("backup");
+    agents[2] = None;
     copy_dir(&dir, &backup);
-    cluster.start(2);
-    written.extend(writes(&machine, &["c"], 1, 100));
-    written.extend((0..20).filter_map(|i| write(&machine, "c", &format!("k{i}"), None)));
-    check(&machine, &written);
-    (0..3).for_each(|i| cluster.kill(i));
+    agents[2] = Some(restart(&cluster, 2));
+    written.extend(writes(machine, &["c"], 1, 100));
+    written.extend((0..20).filter_map(|i| write(machine, "c", &format!("k{i}"), None)));
+    check(machine, &written);
+    drop(agents);
     fs::remove_dir_all(&dir).expect("the directory is removed");
     fs::rename(&backup, &dir).expect("the backup is restored");
-    cluster.start(2);
-    written.extend(write(&machine, "c", "k39", Some("alone")));
-    cluster.start(0);
-    cluster.start(1);
-    check(&machine, &written);
+    let _c = restart(&cluster, 2);
+    written.extend(write(machine, "c", "k39", Some("alone")));
+    let _others = [0, 1].map(|i| restart(&cluster, i));
+    check(machine, &written);
 }
 
-/// Returns the `LD_PRELOAD` value for libfaketime, which shifts the wall clock of a process.
-pub(crate) fn faketime() -> String {
-    require(&[("faketime", "faketime")]);
-    run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]))
-        .expect("faketime runs")
-        .trim()
-        .to_owned()
+/// Spawns an agent with the profile `local` and a wall clock shifted as by faketime(1).
+pub(crate) fn spawn_with_clock_offset(command: &mut Command, offset: &str) -> Agent {
+    static LIBRARY: LazyLock<String> = LazyLock::new(|| {
+        require(&[("faketime", "faketime")]);
+        run(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]))
+            .expect("faketime runs")
+    });
+    command.args(["--profile", "local"]).env("LD_PRELOAD", LIBRARY.trim());
+    Agent::spawn(command.env("FAKETIME", offset).env("FAKETIME_DONT_FAKE_MONOTONIC", "1"))
 }
 
-/// Starts an agent whose wall clock is shifted by `offset`, in the format of faketime(1).
+/// Calls [`spawn_with_clock_offset`] for an agent on a free port.
 pub(crate) fn start_with_clock_offset(
     machine: &Machine,
     name: &str,
     offset: &str,
-    library: &str,
     extra_args: &[&str],
 ) -> Agent {
-    let bind = address();
-    let args =
-        [&["agent", "--node", name, "--bind", &bind, "--profile", "local"], extra_args].concat();
-    let mut command = machine.command(&args);
-    Agent::spawn(
-        command
-            .env("LD_PRELOAD", library)
-            .env("FAKETIME", offset)
-            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    )
+    let mut command = machine.command(&["agent", "--node", name, "--bind", &address()]);
+    spawn_with_clock_offset(command.args(extra_args), offset)
 }
 
 #[test]
 #[ignore = "needs faketime"]
 fn clocks_a_year_apart_lose_no_write() {
-    let library = faketime();
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
     let dir = machine.path("data-c");
     let extra_args = ["--join", &at, "--data-dir", &dir];
-    let _b = start_with_clock_offset(&machine, "b", "-365d", &library, &extra_args[..2]);
-    let c = start_with_clock_offset(&machine, "c", "+365d", &library, &extra_args);
+    let _b = start_with_clock_offset(&machine, "b", "-365d", &extra_args[..2]);
+    let c = start_with_clock_offset(&machine, "c", "+365d", &extra_args);
     let put = |agent: &str, value: &str| {
         assert_exit(&machine.bruit(&["kv", "put", "k", value, "--agent", agent]), 0)
     };

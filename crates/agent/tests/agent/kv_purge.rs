@@ -1,45 +1,28 @@
 //! `bruit kv purge`. Agents age their tombstones by restarting with their clocks set ahead.
 
+use crate::cluster::Cluster;
 use crate::http::{post, read_response, request};
 use crate::kv::{wait_for_absence, wait_for_value};
-use crate::kv_faults::faketime;
+use crate::kv_faults::spawn_with_clock_offset;
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
 use crate::share::address;
 use crate::wait::poll;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::TcpStream;
 use std::ops::Range;
 
-/// Agents that keep their addresses and data directories across restarts. All join `a`.
-struct Cluster {
-    machine: Machine,
-    addresses: BTreeMap<&'static str, String>,
-    faketime: String,
-}
-
 impl Cluster {
-    fn new() -> Cluster {
-        let addresses = ["a", "b", "c"].map(|name| (name, address())).into();
-        Cluster { machine: Machine::new(), addresses, faketime: faketime() }
-    }
-
-    /// Starts an agent whose clock is `days` ahead.
-    fn start(&self, name: &str, days: u32, extra_args: &[&str]) -> Agent {
-        let mut command = self.machine.command(&["agent", "--node", name, "--profile", "local"]);
-        command.args(["--bind", &self.addresses[name], "--data-dir", &self.machine.path(name)]);
-        if name != "a" {
-            command.args(["--join", &self.addresses["a"]]);
-        }
-        command.args(extra_args).env("LD_PRELOAD", &self.faketime);
-        command.env("FAKETIME", format!("+{days}d")).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        Agent::spawn(&mut command)
+    /// Starts an agent whose clock is `days` ahead. The others join `a`.
+    fn start_later(&self, name: &str, days: u32, extra_args: &[&str]) -> Agent {
+        let mut command = self.command(name, if name == "a" { &[] } else { &["a"] });
+        spawn_with_clock_offset(command.args(extra_args), &format!("+{days}d"))
     }
 
     /// Starts agents, and waits until each is synced and knows the others.
     fn start_all<const N: usize>(&self, names: [&str; N], days: u32) -> [Agent; N] {
-        let agents = names.map(|name| self.start(name, days, &[]));
+        let agents = names.map(|name| self.start_later(name, days, &[]));
         for name in names {
             self.until_status(name, |status| {
                 status["state"] == "synced"
@@ -50,32 +33,18 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn run(&self, line: &str) -> String {
-        let out = self.machine.run(line);
-        assert_exit(&out, 0);
-        text(&out.stdout)
-    }
-
-    #[track_caller]
     fn until_status(&self, name: &str, check: impl Fn(&Value) -> bool) -> Value {
         self.machine.until(&["kv", "status", "--agent", name], check)
-    }
-
-    /// Waits until the problem of a health check contains `part`, and returns it.
-    #[track_caller]
-    fn until_problem(&self, name: &str, check: &str, part: &str) -> String {
-        let problem = || self.machine.health(&["--agent", name])["problems"][check].to_string();
-        poll(part, problem, |problem| problem.contains(part))
     }
 
     /// Writes jobs on `a`, and waits until `nodes` have stored them.
     fn put_jobs(&self, ids: Range<u32>, nodes: u32) {
         let file = self.machine.write("jobs", ids.map(job).collect::<Vec<_>>().join("\n"));
-        self.run(&format!("kv import {file} --ack {nodes} --wait 50s --agent a"));
+        self.succeed("a", &format!("kv import {file} --ack {nodes} --wait 50s"));
     }
 
     fn delete_jobs(&self, nodes: u32) {
-        self.run(&format!("kv del --prefix job/ --ack {nodes} --wait 50s --agent a"));
+        self.succeed("a", &format!("kv del --prefix job/ --ack {nodes} --wait 50s"));
     }
 }
 
@@ -140,14 +109,14 @@ fn a_lost_member_must_be_removed_or_overridden() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_store_full_of_tombstones_names_the_purge_that_frees_it() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new("");
     let machine = &cluster.machine;
     let consul = address();
     let [a] = cluster.start_all(["a"], 0);
     cluster.put_jobs(0..16_384, 1);
     cluster.delete_jobs(1);
     drop(a);
-    let a = cluster.start("a", 8, &["--kv-max", "1MiB", "--consul", &consul]);
+    let a = cluster.start_later("a", 8, &["--kv-max", "1MiB", "--consul", &consul]);
 
     let remedy = "tombstones take 100 % of it; remove the old ones with `bruit kv purge`";
     assert_stderr(&machine.run("kv put key value"), 7, &[remedy]);
@@ -160,15 +129,15 @@ fn a_store_full_of_tombstones_names_the_purge_that_frees_it() {
     assert!(status == 507 && body.contains(remedy), "{status}: {body}");
 
     assert_eq!(
-        cluster.run("kv purge"),
+        cluster.succeed("a", "kv purge"),
         "would purge 16384 tombstones older than 7 days, and free 1.00 MiB on this replica\n\
          nothing has changed; add --yes to purge, which cannot be undone\n"
     );
     assert_exit(&machine.run("kv put key value"), 7);
-    assert!(cluster.run("kv purge --yes").starts_with("purged 16384 tombstones"));
-    cluster.run("kv put key value");
-    assert!(cluster.run("kv status").contains("\nhorizon "));
-    assert!(cluster.run("kv purge --yes").starts_with("nothing to purge"));
+    assert!(cluster.succeed("a", "kv purge --yes").starts_with("purged 16384 tombstones"));
+    cluster.succeed("a", "kv put key value");
+    assert!(cluster.succeed("a", "kv status").contains("\nhorizon "));
+    assert!(cluster.succeed("a", "kv purge --yes").starts_with("nothing to purge"));
     assert!(a.terminate().contains("purge requested"));
 }
 
@@ -177,10 +146,10 @@ fn a_store_full_of_tombstones_names_the_purge_that_frees_it() {
 fn a_member_that_missed_a_purge_saves_what_it_drops() {
     /// More than one batch of the file.
     const JOBS: u32 = 5000;
-    let cluster = Cluster::new();
+    let cluster = Cluster::new("");
     let machine = &cluster.machine;
     let [a, b, c] = cluster.start_all(["a", "b", "c"], 0);
-    cluster.run("kv put kept 1 --ack 3 --wait 50s --agent a");
+    cluster.succeed("a", "kv put kept 1 --ack 3 --wait 50s");
     cluster.put_jobs(0..JOBS, 3);
     drop(c);
     cluster.delete_jobs(2);
@@ -196,18 +165,19 @@ fn a_member_that_missed_a_purge_saves_what_it_drops() {
     assert_eq!(follower["horizon_ms"], purge["horizon_ms"]);
     assert_eq!(follower["deleted"], 2);
 
-    let c = cluster.start("c", 8, &[]);
+    let c = cluster.start_later("c", 8, &[]);
     let file = machine.path("c/kv-lost.jsonl");
     let report = format!("a purge made this agent drop {JOBS} old values, saved in {file};");
-    assert!(cluster.until_problem("c", "united", &report).contains("can undo deletes"));
+    let health = cluster.until_problem("c", "united", &report);
+    assert!(health["problems"]["united"].to_string().contains("can undo deletes"));
     drop(c);
-    let _c = cluster.start("c", 8, &[]);
+    let _c = cluster.start_later("c", 8, &[]);
     cluster.until_problem("c", "united", &report);
     cluster.until_status("c", |status| status["sum"] == follower["sum"]);
     let saved: BTreeSet<_> = machine.read("c/kv-lost.jsonl").lines().map(str::to_owned).collect();
     assert_eq!(saved, (0..JOBS).map(job).collect());
     for name in ["a", "b", "c"] {
-        let keys = cluster.run(&format!("kv ls --agent {name}"));
+        let keys = cluster.succeed(name, "kv ls");
         assert_eq!(keys, "kept  1\n");
     }
     std::fs::remove_file(file).expect("the file");
@@ -217,19 +187,19 @@ fn a_member_that_missed_a_purge_saves_what_it_drops() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_member_that_exits_at_once_saves_what_it_has_dropped() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new("");
     let [a, b] = cluster.start_all(["a", "b"], 0);
     cluster.put_jobs(0..1, 2);
     drop(b);
     cluster.delete_jobs(1);
     cluster.machine.wait_for_status("a", "b", "dead");
-    cluster.run("force-leave b --agent a");
+    cluster.succeed("a", "force-leave b");
     a.terminate();
 
     let _a = cluster.start_all(["a"], 8);
     let purge = cluster.machine.run("kv purge --yes --agent a");
     assert_stderr(&purge, 0, &["knows of no other replica"]);
-    let b = cluster.start("b", 8, &[]);
+    let b = cluster.start_later("b", 8, &[]);
     cluster.until_status("b", |status| status["horizon_ms"].is_u64());
     assert_stderr(&cluster.machine.run("leave --agent b"), 0, &["kv-lost.jsonl"]);
     b.wait();
@@ -239,12 +209,12 @@ fn a_member_that_exits_at_once_saves_what_it_has_dropped() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_wrong_clock_refuses_the_purge() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new("");
     let [a, _b] = cluster.start_all(["a", "b"], 0);
     cluster.put_jobs(0..3, 2);
     cluster.delete_jobs(2);
     drop(a);
-    let _a = cluster.start("a", 8, &[]);
+    let _a = cluster.start_later("a", 8, &[]);
     cluster.until_status("a", |status| status["members"] == json!(["b"]));
     let out = cluster.machine.run("kv purge --yes --force --agent a");
     assert_stderr(&out, 7, &["the time on b differs", "correct the wrong clock"]);
@@ -254,30 +224,30 @@ fn a_wrong_clock_refuses_the_purge() {
 #[test]
 #[ignore = "needs faketime"]
 fn accepting_a_damaged_purged_copy_states_its_cost_first() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new("");
     let machine = &cluster.machine;
     let [a, b] = cluster.start_all(["a", "b"], 0);
-    cluster.run("kv put fragile to-be-damaged --ack 2 --wait 50s --agent a");
-    cluster.run("kv put kept 1 --ack 2 --wait 50s --agent a");
+    cluster.succeed("a", "kv put fragile to-be-damaged --ack 2 --wait 50s");
+    cluster.succeed("a", "kv put kept 1 --ack 2 --wait 50s");
     cluster.put_jobs(0..3, 2);
     cluster.delete_jobs(2);
     drop((a, b));
-    let a = cluster.start("a", 8, &[]);
+    let a = cluster.start_later("a", 8, &[]);
     machine.wait_for_status("a", "b", "dead");
-    cluster.run("force-leave b");
-    cluster.run("kv purge --yes");
+    cluster.succeed("a", "force-leave b");
+    cluster.succeed("a", "kv purge --yes");
     drop(a);
     let mut log = std::fs::read(machine.path("a/kv")).expect("the log");
     let value = log.windows(13).rposition(|bytes| bytes == b"to-be-damaged").expect("the value");
     log[value] ^= 1;
     machine.write("a/kv", log);
 
-    let _agents = ["a", "b"].map(|name| cluster.start(name, 8, &[]));
+    let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
     cluster.until_problem("a", "whole", "missed its last purge");
     assert_stderr(&machine.run("kv merge --yes --agent a"), 7, &["--force", "the others drop"]);
-    cluster.run("kv merge --yes --force --agent a");
+    cluster.succeed("a", "kv merge --yes --force");
     cluster.until_problem("b", "united", "drop 1 old value, saved in");
     wait_for_absence(machine, "b", "fragile");
-    cluster.run(&format!("kv import {} --agent b", machine.path("b/kv-lost.jsonl")));
+    cluster.succeed("b", &format!("kv import {}", machine.path("b/kv-lost.jsonl")));
     wait_for_value(machine, "a", "fragile", b"to-be-damaged");
 }

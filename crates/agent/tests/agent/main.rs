@@ -11,6 +11,7 @@ mod aggregate;
 mod api;
 mod bench;
 mod browser;
+mod cluster;
 mod commands;
 mod compose;
 mod conda;

@@ -4,10 +4,11 @@
 //! These tests need Linux, root and namespaces. The processes run the library's example `member`.
 //! The tests are in this binary because they wait for over a minute, as others here do.
 
-use crate::machine::Agent;
+use crate::machine::{Agent, Machine};
 use crate::wait::TIMEOUT;
 use crate::{debian, programs};
 use serde_json::Value;
+use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -89,6 +90,39 @@ impl Network {
         self.rule("-F").expect("rules are flushed");
     }
 
+    /// Sets the link of host 1 `up` or `down`. The carrier of host 2 follows, as on a direct cable.
+    pub(crate) fn set_link(&self, state: &str) {
+        self.exec(1, &format!("ip link set eth0 {state}"));
+        sh(&format!("ip -n {} link set p2 {state}", self.switch())).expect("the link state is set");
+    }
+
+    /// Returns a command that runs on a host.
+    pub(crate) fn command(&self, i: u32, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", &self.host(i)]).arg(program);
+        command
+    }
+
+    /// Runs a command line on a host.
+    pub(crate) fn exec(&self, i: u32, line: &str) {
+        sh(&format!("ip netns exec {} {line}", self.host(i))).expect(line);
+    }
+
+    /// Starts an unencrypted agent on a host. Its seed is on host 2.
+    pub(crate) fn agent_at(
+        &self,
+        machine: &Machine,
+        i: u32,
+        name: &str,
+        bind: &str,
+        extra_args: &[&str],
+    ) -> Agent {
+        let mut command = self.command(i, env!("CARGO_BIN_EXE_bruit"));
+        command.args(["agent", "--node", name, "--bind", bind, "--join", "10.77.0.2:7946"]);
+        command.args(["--profile", "local", "--encrypt", "off"]).args(extra_args);
+        Agent::spawn(command.env("XDG_RUNTIME_DIR", &machine.0))
+    }
+
     fn start(&self, i: u32) -> Member {
         self.start_at(
             i,
@@ -98,8 +132,7 @@ impl Network {
     }
 
     fn start_at(&self, i: u32, bind: &str, seeds: &[String]) -> Member {
-        let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.host(i)]).arg(programs::example("member"));
+        let mut command = self.command(i, programs::example("member"));
         command
             .args([&format!("node-{i}"), bind])
             .args(seeds)
@@ -213,6 +246,11 @@ pub(crate) fn network(tag: &str, hosts: u32, group: Option<&'static str>) -> Net
     Network::up(tag, hosts, group).expect("network namespaces")
 }
 
+/// Creates two hosts. Each test has its own `id`.
+pub(crate) fn two_hosts(id: u32) -> Network {
+    network(&format!("p{id}"), 2, None)
+}
+
 /// Eight hosts share a link. For the second event, the switch drops multicast traffic to two of
 /// them.
 #[test]
@@ -249,8 +287,7 @@ fn nodes_join_over_link_local_addresses() {
     let network = network("c", 2, None);
     let at = |i: u32| format!("[fe80::{i}%eth0]:7946");
     let mut members = [1, 2].map(|i| {
-        sh(&format!("ip -n {} addr add fe80::{i}/64 dev eth0 nodad", network.host(i)))
-            .expect("an address");
+        network.exec(i, &format!("ip addr add fe80::{i}/64 dev eth0 nodad"));
         network.start_at(i, &at(i), &[at(1)])
     });
     members[0].expect_event(0, "up", "node-2");

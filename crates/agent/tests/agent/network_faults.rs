@@ -1,9 +1,8 @@
 //! An agent that cannot exchange data with its cluster reports the cause and the remedy.
 
-use crate::debian::require;
 use crate::incidents::until_shown;
 use crate::machine::{Machine, assert_exit, start_three, text};
-use crate::partition::Hosts;
+use crate::namespaces::two_hosts;
 use crate::wait::poll;
 use serde_json::Value;
 
@@ -21,19 +20,14 @@ fn fails_with(health: &Value, check: &str, word: &str) -> bool {
         && health["problems"][check].as_str().is_some_and(|problem| problem.contains(word))
 }
 
-fn hosts(id: u32) -> Hosts {
-    require(&[("iptables", "iptables")]);
-    crate::partition::hosts(id)
-}
-
 #[test]
 #[ignore = "needs root"]
 fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
-    let hosts = hosts(40);
+    let hosts = two_hosts(40);
     let machine = Machine::new();
-    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
-    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
-    let b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    let _a = hosts.agent_at(&machine, 2, "a", "10.77.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.77.0.2:7947", &[]);
+    let b = hosts.agent_at(&machine, 1, "b", "10.77.0.1:7946", &[]);
     machine.wait_for_members(&["b"], 3);
     until_health(&machine, "b", |health| health["ready"] == true);
 
@@ -58,11 +52,11 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
 #[test]
 #[ignore = "needs root"]
 fn a_one_way_firewall_is_reported_on_both_sides() {
-    let hosts = hosts(47);
+    let hosts = two_hosts(47);
     let machine = Machine::new();
-    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
-    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
-    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    let _a = hosts.agent_at(&machine, 2, "a", "10.77.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.77.0.2:7947", &[]);
+    let _b = hosts.agent_at(&machine, 1, "b", "10.77.0.1:7946", &[]);
     machine.wait_for_members(&["a", "b", "c"], 3);
     for protocol in ["udp", "tcp"] {
         hosts.exec(1, &format!("iptables -A INPUT -p {protocol} --dport 7946 -j DROP"));
@@ -74,25 +68,25 @@ fn a_one_way_firewall_is_reported_on_both_sides() {
 #[test]
 #[ignore = "needs root"]
 fn unreachable_advertised_address_is_reported() {
-    let hosts = hosts(41);
+    let hosts = two_hosts(41);
     let machine = Machine::new();
-    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _a = hosts.agent_at(&machine, 2, "a", "10.77.0.2:7946", &[]);
     let _b =
-        hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &["--advertise", "10.79.0.99:7946"]);
+        hosts.agent_at(&machine, 1, "b", "10.77.0.1:7946", &["--advertise", "10.77.0.99:7946"]);
     until_health(&machine, "b", |health| {
-        fails_with(health, "reachable", "10.79.0.99") && health["ready"] == false
+        fails_with(health, "reachable", "10.77.0.99") && health["ready"] == false
     });
 }
 
 #[test]
 #[ignore = "needs root"]
 fn a_loopback_bind_is_blamed_and_not_the_seed() {
-    let hosts = hosts(42);
+    let hosts = two_hosts(42);
     let machine = Machine::new();
-    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
+    let _a = hosts.agent_at(&machine, 2, "a", "10.77.0.2:7946", &[]);
     let b = hosts.agent_at(&machine, 1, "b", "127.0.0.1:7946", &[]);
     until_health(&machine, "b", |health| fails_with(health, "joined", "`bind`"));
-    let error = text(&machine.bruit(&["join", "10.79.0.2", "--agent", "b"]).stderr);
+    let error = text(&machine.bruit(&["join", "10.77.0.2", "--agent", "b"]).stderr);
     assert!(error.contains("loopback") && !error.contains("refused"), "{error}");
     let log = b.stop("-KILL").1;
     assert!(log.contains("loopback") && !log.contains("refused"), "{log}");
@@ -101,11 +95,11 @@ fn a_loopback_bind_is_blamed_and_not_the_seed() {
 #[test]
 #[ignore = "needs root"]
 fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
-    let hosts = hosts(43);
+    let hosts = two_hosts(43);
     let machine = Machine::new();
-    let _a = hosts.agent_at(&machine, 2, "a", "10.79.0.2:7946", &[]);
-    let _c = hosts.agent_at(&machine, 2, "c", "10.79.0.2:7947", &[]);
-    let _b = hosts.agent_at(&machine, 1, "b", "10.79.0.1:7946", &[]);
+    let _a = hosts.agent_at(&machine, 2, "a", "10.77.0.2:7946", &[]);
+    let _c = hosts.agent_at(&machine, 2, "c", "10.77.0.2:7947", &[]);
+    let _b = hosts.agent_at(&machine, 1, "b", "10.77.0.1:7946", &[]);
     machine.wait_for_members(&["b"], 3);
     until_health(&machine, "b", |health| health["ready"] == true);
     hosts.set_link("down");

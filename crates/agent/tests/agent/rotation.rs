@@ -3,6 +3,7 @@
 mod absent;
 mod library_nodes;
 
+use crate::cluster::Cluster;
 use crate::encryption::first_key;
 use crate::http::post;
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
@@ -14,33 +15,32 @@ use std::process::Output;
 
 /// Encrypted agents with data directories. Their profile makes false suspicions, which stop a
 /// rotation, unlikely.
-struct Cluster {
-    machine: Machine,
-    key_file: String,
-    addresses: Vec<String>,
-}
-
 impl Cluster {
-    fn new() -> Cluster {
-        let machine = Machine::new();
-        Cluster {
-            key_file: machine.key("cluster.key"),
-            machine,
-            addresses: (0..5).map(|_| share::address()).collect(),
-        }
+    fn encrypted() -> Cluster {
+        let cluster = Cluster::new("");
+        cluster.machine.key("cluster.key");
+        cluster
     }
 
-    /// Starts or restarts one of the agents `a` to `e`, without a data directory unless `args` has
-    /// one.
-    fn start_with(&self, name: &str, args: &[&str]) -> Agent {
-        let bind = &self.addresses[usize::from(name.as_bytes()[0] - b'a')];
+    fn key_file(&self) -> String {
+        self.machine.path("cluster.key")
+    }
+
+    /// Starts or restarts an agent, without a data directory unless `args` has one.
+    fn join_with(&self, name: &str, args: &[&str]) -> Agent {
         let common =
-            ["--profile", "wan", "--join", &self.addresses[0], "--key-file", &self.key_file];
-        self.machine.start_at(name, bind, &[&common, args].concat()).0
+            ["--profile", "wan", "--join", self.address("a"), "--key-file", &self.key_file()];
+        self.machine.start_at(name, self.address(name), &[&common, args].concat()).0
     }
 
-    fn start(&self, name: &str) -> Agent {
-        self.start_with(name, &["--data-dir", &self.machine.path(name), "--log", "trace"])
+    fn join(&self, name: &str) -> Agent {
+        self.join_with(name, &["--data-dir", &self.machine.path(name), "--log", "trace"])
+    }
+
+    /// Configures a library node that joins `a`.
+    fn library_node(&self, name: &str) -> bruit::Builder {
+        let node = bruit::Node::bind(share::address()).name(name).profile(bruit::Profile::Wan);
+        node.seeds([self.address("a")]).key_file(self.key_file())
     }
 
     /// Waits until each of these agents is synced, and has the key ids of `count` live members.
@@ -119,10 +119,10 @@ fn obstacles(report: &Value) -> Vec<String> {
 
 #[test]
 fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let (machine, out, old) =
-        (&cluster.machine, cluster.machine.path("new.key"), first_key(&cluster.key_file));
-    let (a, b) = (cluster.start("a"), cluster.start("b"));
+        (&cluster.machine, cluster.machine.path("new.key"), first_key(&cluster.key_file()));
+    let (a, b) = (cluster.join("a"), cluster.join("b"));
     cluster.await_members(&["a", "b"], 2);
     let report = cluster.rotate(&["--agent", "a", "--out", &out]);
     let (new, stored) = (json!([report["key"]]), machine.path("b/keyring"));
@@ -150,7 +150,7 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
     );
 
     drop(b);
-    let b = cluster.start("b");
+    let b = cluster.join("b");
     machine.json(&["reload", "--agent", "a"]);
     assert_eq!((cluster.keys("a"), cluster.keys("b")), (new.clone(), new));
 
@@ -162,7 +162,7 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
         (fresh.clone(), json!([fresh_id])),
         (old.clone(), json!([fresh_id])),
     ] {
-        fs::write(&cluster.key_file, file).unwrap();
+        fs::write(cluster.key_file(), file).unwrap();
         for name in ["a", "b"] {
             machine.json(&["reload", "--agent", name]);
             assert_eq!(cluster.keys(name), expected);
@@ -195,12 +195,12 @@ fn a_rotated_key_survives_restarts_and_can_be_replaced_by_files() {
 
 #[test]
 fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
-    let cluster = Cluster::new();
-    let (_a, b) = (cluster.start("a"), cluster.start("b"));
+    let cluster = Cluster::encrypted();
+    let (_a, b) = (cluster.join("a"), cluster.join("b"));
     cluster.await_members(&["a", "b"], 2);
     cluster.interrupt_after("install");
     let (new, out) = (cluster.keys("a")[1].take(), cluster.machine.path("new.key"));
-    let _c = cluster.start("c");
+    let _c = cluster.join("c");
     cluster.await_members(&["a", "b", "c"], 3);
     cluster.interrupt_after("decided");
 
@@ -215,7 +215,7 @@ fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
     );
     assert!(["a", "c"].iter().all(|name| cluster.keys(name).as_array().unwrap().len() == 2));
 
-    let _b = cluster.start("b");
+    let _b = cluster.join("b");
     cluster.await_members(&["a", "b", "c"], 3);
     let report = cluster.rotate(&["--agent", "b", "--out", &out]);
     assert_eq!(
@@ -227,32 +227,32 @@ fn an_interrupted_rotation_is_resumed_elsewhere_and_includes_a_new_member() {
 
 #[test]
 fn a_late_member_learns_the_retired_ids_and_a_dropped_primary_key_is_logged() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let (machine, original) = (&cluster.machine, cluster.machine.path("original.key"));
-    let (_a, out) = (cluster.start("a"), machine.path("new.key"));
+    let (_a, out) = (cluster.join("a"), machine.path("new.key"));
     cluster.await_members(&["a"], 1);
     cluster.rotate(&["--agent", "a", "--out", &out]);
-    fs::rename(&cluster.key_file, &original).unwrap();
-    fs::rename(&out, &cluster.key_file).unwrap();
-    let b = cluster.start("b");
+    fs::rename(cluster.key_file(), &original).unwrap();
+    fs::rename(&out, cluster.key_file()).unwrap();
+    let b = cluster.join("b");
     cluster.await_members(&["a", "b"], 2);
     let new = json!([cluster.rotate(&["--agent", "b"])["key"]]);
     drop(b);
 
-    fs::rename(&original, &cluster.key_file).unwrap();
-    let b = cluster.start("b");
+    fs::rename(&original, cluster.key_file()).unwrap();
+    let b = cluster.join("b");
     assert_eq!(cluster.keys("b"), new);
     drop(b);
 
-    fs::rename(machine.key("unrelated.key"), &cluster.key_file).unwrap();
-    let b = cluster.start("b");
+    fs::rename(machine.key("unrelated.key"), cluster.key_file()).unwrap();
+    let b = cluster.join("b");
     assert!(b.stop("-KILL").1.contains("replaces the stored primary key"));
 }
 
 #[test]
 fn a_forced_key_is_written_as_soon_as_possible_and_health_fails_until_then() {
-    let cluster = Cluster::new();
-    let (machine, _a) = (&cluster.machine, cluster.start("a"));
+    let cluster = Cluster::encrypted();
+    let (machine, _a) = (&cluster.machine, cluster.join("a"));
     cluster.await_members(&["a"], 1);
     fs::create_dir(machine.path("a/keyring.new")).unwrap();
     let report = cluster.rotate(&["--agent", "a", "--force"]);
@@ -295,8 +295,8 @@ fn an_out_file_needs_a_name_and_an_existing_directory() {
 
 #[test]
 fn concurrent_rotations_converge() {
-    let (cluster, names) = (Cluster::new(), ["a", "b", "c"]);
-    let _agents = names.map(|name| cluster.start(name));
+    let (cluster, names) = (Cluster::encrypted(), ["a", "b", "c"]);
+    let _agents = names.map(|name| cluster.join(name));
     cluster.await_members(&names, 3);
     let rotate = |name: &str| {
         let out = cluster.machine.path(&format!("{name}.key"));
@@ -318,17 +318,13 @@ fn concurrent_rotations_converge() {
 
 #[test]
 fn members_that_cannot_take_part_are_named_and_force_goes_on() {
-    let cluster = Cluster::new();
-    let _a = cluster.start("a");
-    let _volatile = cluster.start_with("b", &[]);
+    let cluster = Cluster::encrypted();
+    let _a = cluster.join("a");
+    let _volatile = cluster.join_with("b", &[]);
     let _permissive = cluster
-        .start_with("c", &["--data-dir", &cluster.machine.path("c"), "--encrypt", "permissive"]);
+        .join_with("c", &["--data-dir", &cluster.machine.path("c"), "--encrypt", "permissive"]);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let builder = bruit::Node::bind("127.0.0.1:0")
-        .name("library")
-        .profile(bruit::Profile::Wan)
-        .key_file(&cluster.key_file);
-    let library = runtime.block_on(builder.seeds([&cluster.addresses[0]]).start()).unwrap();
+    let library = runtime.block_on(cluster.library_node("library").start()).unwrap();
     let commands = || {
         cluster.await_members(&["a"], 3);
         cluster.machine.wait_for_status("a", "library", "alive");
@@ -338,7 +334,7 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
         assert!(
             ["a", "b", "c"]
                 .iter()
-                .all(|name| cluster.keys(name) == cluster.keys_in(&cluster.key_file))
+                .all(|name| cluster.keys(name) == cluster.keys_in(&cluster.key_file()))
         );
     };
     std::thread::scope(|scope| {
@@ -354,7 +350,7 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
     let report = cluster.rotate(&["--agent", "a", "--force"]);
     assert_eq!(
         (cluster.keys("a"), cluster.keys("c")),
-        (json!([report["key"]]), cluster.keys_in(&cluster.key_file))
+        (json!([report["key"]]), cluster.keys_in(&cluster.key_file()))
     );
     assert_eq!(
         cluster.keys("b"),
@@ -367,15 +363,10 @@ fn members_that_cannot_take_part_are_named_and_force_goes_on() {
 
 #[test]
 fn a_library_node_without_endpoint_state_is_rotated_and_listed() {
-    let cluster = Cluster::new();
-    let _a = cluster.start("a");
+    let cluster = Cluster::encrypted();
+    let _a = cluster.join("a");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let builder = bruit::Node::bind("127.0.0.1:0")
-        .name("library")
-        .profile(bruit::Profile::Wan)
-        .seeds([&cluster.addresses[0]])
-        .key_file(&cluster.key_file)
-        .data_dir(cluster.machine.path("library"));
+    let builder = cluster.library_node("library").data_dir(cluster.machine.path("library"));
     let library = runtime.block_on(builder.key_rotation().start()).unwrap();
     let commands = runtime.spawn_blocking(move || {
         cluster.await_members(&["a"], 2);
@@ -391,8 +382,8 @@ fn a_library_node_without_endpoint_state_is_rotated_and_listed() {
 
 #[test]
 fn a_member_that_cannot_write_its_keys_stops_the_rotation_until_it_can() {
-    let cluster = Cluster::new();
-    let _agents = [cluster.start("a"), cluster.start("b")];
+    let cluster = Cluster::encrypted();
+    let _agents = [cluster.join("a"), cluster.join("b")];
     cluster.await_members(&["a"], 2);
     let (old, in_the_way) = (cluster.keys("b"), cluster.machine.path("b/keyring.new"));
     fs::create_dir(&in_the_way).unwrap();
@@ -427,8 +418,8 @@ fn rotation_is_refused_without_required_encryption_or_full_membership() {
 
 #[test]
 fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
-    let (cluster, port) = (Cluster::new(), share::port());
-    let _a = cluster.start_with(
+    let (cluster, port) = (Cluster::encrypted(), share::port());
+    let _a = cluster.join_with(
         "a",
         &["--data-dir", &cluster.machine.path("a"), "--http", &format!("0.0.0.0:{port}")],
     );
@@ -448,9 +439,9 @@ fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
 
 #[test]
 fn outdated_key_files_and_unfinished_rotations_are_reported() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
-    let _a = cluster.start("a");
+    let _a = cluster.join("a");
     cluster.await_members(&["a"], 1);
     let assert_gauges = |outdated: u8, unfinished: u8| {
         let metrics = post(machine, "GET", "/metrics", "").1;
@@ -475,21 +466,21 @@ fn outdated_key_files_and_unfinished_rotations_are_reported() {
     assert_gauges(1, 0);
     assert!(text(&machine.run("keys ls --cluster").stdout).contains("key file is outdated"));
 
-    fs::copy(machine.path("a/keyring"), &cluster.key_file).unwrap();
+    fs::copy(machine.path("a/keyring"), cluster.key_file()).unwrap();
     assert_exit(&machine.run("reload"), 0);
     assert_gauges(0, 0);
 }
 
 #[test]
 fn validation_refuses_each_file_of_the_data_directory_that_stops_a_start() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
     for (file, contents) in [("keyring", "damaged"), ("services.json", "{"), ("log", "bruit 99\n")]
     {
         let directory = machine.path(&format!("with-{file}"));
         fs::create_dir(&directory).unwrap();
         let settings =
-            ["--bind", "127.0.0.1:0", "--key-file", &cluster.key_file, "--data-dir", &directory];
+            ["--bind", "127.0.0.1:0", "--key-file", &cluster.key_file(), "--data-dir", &directory];
         assert_exit(&machine.bruit(&[&["config", "validate"], &settings[..]].concat()), 0);
         fs::write(format!("{directory}/{file}"), contents).unwrap();
         assert_stderr(
@@ -504,17 +495,10 @@ fn validation_refuses_each_file_of_the_data_directory_that_stops_a_start() {
 
 #[test]
 fn reload_warns_that_it_cannot_see_changes_to_a_systemd_credential() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
-    let mut command = machine.command(&[
-        "agent",
-        "--node",
-        "a",
-        "--bind",
-        "127.0.0.1:0",
-        "--key-file",
-        &cluster.key_file,
-    ]);
+    let mut command = machine.command(&["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
+    command.args(["--key-file", &cluster.key_file()]);
     let _a = Agent::spawn(command.env("CREDENTIALS_DIRECTORY", &machine.0));
     assert_stderr(&machine.run("reload"), 0, &["key_file is a copy that systemd made"]);
 }

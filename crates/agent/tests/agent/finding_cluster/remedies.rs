@@ -1,7 +1,7 @@
 //! Every wait has a way out. Each test reads the advice of `bruit health`, follows it, and sees the
 //! wait end for the agent `a` and for the watches that were already running.
 
-use super::Cluster;
+use super::{Cluster, web_cluster};
 use crate::machine::Agent;
 use crate::wait::Deadline;
 use serde_json::Value;
@@ -108,7 +108,7 @@ fn follow(cluster: &Cluster, name: &str, advice: &str) {
 
 #[test]
 fn a_silent_seed_is_removed_from_the_settings() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let a = cluster.start("a", &["b"]);
     let advice = watches.until_searching("no seed");
@@ -120,7 +120,7 @@ fn a_silent_seed_is_removed_from_the_settings() {
 
 #[test]
 fn a_silent_seed_is_overridden_for_a_new_cluster() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let _a = cluster.start("a", &["b"]);
     watches.until_searching("no seed");
@@ -135,12 +135,12 @@ fn a_silent_seed_is_overridden_for_a_new_cluster() {
 #[test]
 #[ignore = "needs root"]
 fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let address = std::net::Ipv4Addr::new(127, 84, (std::process::id() % 250) as u8, 1);
     let dns = crate::name_server::NameServer::start(&cluster.machine, address);
     let watches = Watches::start(&cluster);
-    let mut command = cluster.machine.command(&[]);
-    command.args(cluster.arguments("a", &[])).args(["--join", "seed.example.test.:7946"]);
+    let mut command = cluster.command("a", &[]);
+    command.args(["--join", "seed.example.test.:7946"]);
     let a = Agent::spawn(&mut dns.wrap(&command));
     crate::wait::until("the agent repeats the lookup", || dns.outside_queries().len() > 8);
     let advice =
@@ -153,7 +153,7 @@ fn a_seed_whose_lookup_fails_is_removed_from_the_settings() {
 
 #[test]
 fn a_seed_that_searches_itself_has_the_advice() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let b = cluster.start("b", &["c"]);
     let _a = cluster.start("a", &["b"]);
@@ -166,25 +166,20 @@ fn a_seed_that_searches_itself_has_the_advice() {
 
 #[test]
 fn bootstrap_expect_is_lowered() {
-    let cluster = Cluster::new("bootstrap_expect = 3");
+    let cluster = web_cluster("bootstrap_expect = 3");
     let watches = Watches::start(&cluster);
     let a = cluster.start("a", &["a"]);
     let _b = cluster.start("b", &["a"]);
     let advice = watches.until_searching("of which 2 have met");
     assert!(advice.contains("lower `bootstrap_expect` and restart the agent"), "{advice}");
     a.stop("-TERM");
-    let _a = Agent::spawn(
-        cluster
-            .machine
-            .command(&["agent", "--bootstrap-expect", "2"])
-            .args(&cluster.arguments("a", &["a"])[1..]),
-    );
+    let _a = Agent::spawn(cluster.command("a", &["a"]).args(["--bootstrap-expect", "2"]));
     watches.until_serving("ab");
 }
 
 /// Kills all agents, and restarts only `a`.
 fn restart_alone(seed: &str) {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let agents = cluster.form(seed);
     watches.until_serving("abc");
@@ -222,7 +217,7 @@ fn a_restarted_agent_removes_its_members_and_its_seed() {
 
 /// Kills `b` and `c` at once, and follows the advice when the check `failing` fails.
 fn survive_alone(settings: &str, failing: &str) -> Value {
-    let cluster = Cluster::new(settings);
+    let cluster = web_cluster(settings);
     let watches = Watches::start(&cluster);
     let [_a, b, c] = cluster.form("b");
     watches.until_serving("abc");
@@ -255,7 +250,7 @@ fn a_last_survivor_whose_list_has_expired_removes_its_members() {
 
 #[test]
 fn a_wiped_agent_whose_peers_are_gone_starts_again() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let agents = cluster.form("b");
     watches.until_serving("abc");
@@ -270,7 +265,7 @@ fn a_wiped_agent_whose_peers_are_gone_starts_again() {
 
 #[test]
 fn watches_of_a_wiped_seed_whose_peers_are_gone_are_restarted() {
-    let cluster = Cluster::new("");
+    let cluster = web_cluster("");
     let watches = Watches::start(&cluster);
     let agents = cluster.form("a");
     watches.until_serving("abc");

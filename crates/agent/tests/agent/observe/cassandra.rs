@@ -32,18 +32,8 @@ fn warnings_about_us(node: &Node) -> Vec<String> {
 }
 
 fn observe(network: &Network, args: &[&str]) -> Command {
-    let mut command = Command::new("ip");
-    command
-        .args([
-            "netns",
-            "exec",
-            &network.host(3),
-            env!("CARGO_BIN_EXE_bruit"),
-            "observe",
-            "-o",
-            "json",
-        ])
-        .args(args);
+    let mut command = network.command(3, env!("CARGO_BIN_EXE_bruit"));
+    command.args(["observe", "-o", "json"]).args(args);
     command
 }
 

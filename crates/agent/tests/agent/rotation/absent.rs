@@ -1,14 +1,14 @@
 //! Members that have left or died block a rotation until they are removed.
 
 use super::{Cluster, obstacles};
-use crate::kv_faults::{faketime, start_with_clock_offset};
+use crate::kv_faults::start_with_clock_offset;
 use crate::machine::assert_exit;
 use serde_json::json;
 
 #[test]
 fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned() {
-    let cluster = Cluster::new();
-    let (_a, b) = (cluster.start("a"), cluster.start("b"));
+    let cluster = Cluster::encrypted();
+    let (_a, b) = (cluster.join("a"), cluster.join("b"));
     cluster.await_members(&["a"], 2);
     b.signal("-TERM");
     cluster.machine.wait_for_status("a", "b", "left");
@@ -16,7 +16,7 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
     assert_exit(&stopped, 5);
     assert_eq!(
         (obstacles(&report), cluster.keys("a")),
-        (vec!["b left".into()], cluster.keys_in(&cluster.key_file))
+        (vec!["b left".into()], cluster.keys_in(&cluster.key_file()))
     );
 
     assert_exit(
@@ -28,14 +28,14 @@ fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned()
 
 #[test]
 fn a_dead_member_blocks_an_agent_that_joined_later_until_that_removes_it() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
-    let _a = cluster.start("a");
-    let b = cluster.start("b");
+    let _a = cluster.join("a");
+    let b = cluster.join("b");
     cluster.await_members(&["a", "b"], 2);
     b.stop("-KILL");
     machine.wait_for_status("a", "b", "dead");
-    let _c = cluster.start("c");
+    let _c = cluster.join("c");
     machine.wait_for_status("c", "b", "dead");
     let stopped = machine.bruit(&["keys", "rotate", "--agent", "c"]);
     assert_exit(&stopped, 5);
@@ -47,12 +47,11 @@ fn a_dead_member_blocks_an_agent_that_joined_later_until_that_removes_it() {
 #[test]
 #[ignore = "needs faketime"]
 fn a_member_that_died_too_long_ago_to_be_listed_blocks_the_rotation() {
-    let library = faketime();
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
-    let a = cluster.start("a");
-    let b = cluster.start("b");
-    let c = cluster.start_with("c", &[]);
+    let a = cluster.join("a");
+    let b = cluster.join("b");
+    let c = cluster.join_with("c", &[]);
     cluster.await_members(&["a", "b", "c"], 3);
     b.stop("-KILL");
     machine.wait_for_status("a", "b", "dead");
@@ -60,8 +59,8 @@ fn a_member_that_died_too_long_ago_to_be_listed_blocks_the_rotation() {
     c.stop("-KILL");
 
     let start_later = |name: &str, args: &[&str]| {
-        let common = ["--key-file", &cluster.key_file, "--data-dir", &machine.path(name)];
-        start_with_clock_offset(machine, name, "+3d", &library, &[&common, args].concat())
+        let common = ["--key-file", &cluster.key_file(), "--data-dir", &machine.path(name)];
+        start_with_clock_offset(machine, name, "+3d", &[&common, args].concat())
     };
     let _a = start_later("a", &[]);
     machine.wait_for_status("a", "b", "dead");
@@ -75,11 +74,11 @@ fn a_member_that_died_too_long_ago_to_be_listed_blocks_the_rotation() {
 
 #[test]
 fn the_advised_command_removes_all_members_that_have_left() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
-    let _a = cluster.start("a");
+    let _a = cluster.join("a");
     for name in ["b", "c"] {
-        let job = cluster.start(name);
+        let job = cluster.join(name);
         cluster.await_members(&["a", name], 2);
         job.stop("-TERM");
         machine.wait_for_status("a", name, "left");
@@ -104,8 +103,8 @@ fn the_advised_command_removes_all_members_that_have_left() {
 
 #[test]
 fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
-    let cluster = Cluster::new();
-    let (machine, a, b) = (&cluster.machine, cluster.start("a"), cluster.start("b"));
+    let cluster = Cluster::encrypted();
+    let (machine, a, b) = (&cluster.machine, cluster.join("a"), cluster.join("b"));
     machine.until(&["history", "--agent", "a"], |all| {
         all.as_array().unwrap().iter().any(|entry| entry["node"] == "b")
     });
@@ -113,7 +112,7 @@ fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     // On a busy machine, `b` may have given up on recording its leave. This entry is also on disk
     // when the command returns.
     assert_exit(&machine.bruit(&["force-leave", "b", "--force", "--agent", "a"]), 0);
-    let c = cluster.start("c");
+    let c = cluster.join("c");
     cluster.await_members(&["a", "c"], 2);
     let (stopped, report) = cluster.rotate_despite("b", &["--agent", "c"]);
     assert_exit(&stopped, 5);
@@ -121,7 +120,7 @@ fn a_member_that_has_left_blocks_agents_that_do_not_list_it() {
     for agent in [c, a] {
         agent.stop("-TERM");
     }
-    let _agents = [cluster.start("a"), cluster.start("c")];
+    let _agents = [cluster.join("a"), cluster.join("c")];
     cluster.await_members(&["a", "c"], 2);
     assert_exit(&machine.bruit(&["keys", "rotate", "--agent", "c"]), 5);
     assert_exit(&machine.bruit(&["force-leave", "b", "--prune", "--agent", "c"]), 0);

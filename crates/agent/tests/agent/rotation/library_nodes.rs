@@ -5,7 +5,7 @@ use crate::machine::{Agent, assert_exit, text};
 use crate::wait;
 use bruit::ring::{self, RingStatus};
 use bruit::service::Service;
-use bruit::{AggregateConfig, Node, Profile};
+use bruit::{AggregateConfig, Node};
 use serde_json::json;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -22,26 +22,24 @@ fn build_without_features() -> PathBuf {
 }
 
 fn start_agent(cluster: &Cluster, name: &str) -> Agent {
-    cluster.start_with(name, &["--data-dir", &cluster.machine.path(name), "--ring", "ready"])
+    cluster.join_with(name, &["--data-dir", &cluster.machine.path(name), "--ring", "ready"])
 }
 
 /// Returns the process and its input. It leaves when the input is dropped.
 fn start_plain(cluster: &Cluster, program: &Path) -> (Agent, ChildStdin) {
-    let Cluster { machine, key_file, addresses } = cluster;
+    let machine = &cluster.machine;
     let output = File::options().create(true).append(true).open(machine.path("events")).unwrap();
     let mut command = Command::new(program);
-    command.args(["plain", &addresses[3], &addresses[0], key_file, &machine.path("plain")]);
+    command.args(["plain", cluster.address("d"), cluster.address("a")]);
+    command.args([cluster.key_file(), machine.path("plain")]);
     let mut child = command.stdin(Stdio::piped()).stdout(output).spawn().unwrap();
     let input = child.stdin.take().unwrap();
     (Agent::of(child), input)
 }
 
 async fn start_full(cluster: &Cluster) -> Node {
-    let builder = Node::bind(crate::share::address())
-        .name("full")
-        .profile(Profile::Wan)
-        .seeds([&cluster.addresses[0]])
-        .key_file(&cluster.key_file)
+    let builder = cluster
+        .library_node("full")
         .data_dir(cluster.machine.path("full"))
         .key_rotation()
         .kv(bruit::kv::Config::default())
@@ -84,7 +82,7 @@ fn await_all_features(cluster: &Cluster) {
 fn library_nodes_pass_through_a_rolling_restart_and_rotations() {
     let program = build_without_features();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let cluster = Cluster::new();
+    let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
     let agents = ["a", "b"].map(|name| (name, start_agent(&cluster, name)));
     let (plain, input) = start_plain(&cluster, &program);
