@@ -12,7 +12,7 @@ mod transport;
 mod trust;
 mod verdicts;
 
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_contains, assert_exit, text};
 use crate::share;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 use std::process::{Command, Output};
@@ -169,9 +169,4 @@ fn finish(command: &mut Command, code: i32) -> String {
     let out: Output = command.output().unwrap();
     assert_exit(&out, code);
     text(&out.stdout) + &text(&out.stderr)
-}
-
-#[track_caller]
-fn assert_contains(text: &str, part: &str) {
-    assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }

@@ -90,7 +90,7 @@ fn gauges_are_listed_and_removed() {
     assert_eq!(text(&out.stdout), "removed x\n");
     assert_eq!(nodes("x"), Some(json!(2)));
     assert_exit(&machine.bruit(&["agg", "rm", "x", "--agent", "b"]), 6);
-    assert_eq!(text(&machine.bruit(&["agg", "set", "x", "-5", "--agent", "b"]).stdout), "x=-5\n");
+    assert_eq!(machine.stdout(&["agg", "set", "x", "-5", "--agent", "b"]), "x=-5\n");
     assert_eq!(
         machine.json(&["agg", "get", "x", "--wait", "20s", "--agent", "c"])["min"],
         json!({ "value": -5.0, "node": "b" })
@@ -137,7 +137,7 @@ fn invalid_gauges_are_rejected() {
     schema(200).expect("a file");
     assert_eq!(machine.json(&["reload"])["changed"], json!(["aggregate.schema"]));
     assert_exit(&machine.bruit(&["agg", "set", "load", "150"]), 0);
-    let shown = text(&machine.bruit(&["config", "show", "--agent", "a"]).stdout);
+    let shown = machine.stdout(&["config", "show", "--agent", "a"]);
     assert!(shown.contains("[aggregate.schema.\"load\"]\ntype = \"f64\"\n"), "{shown}");
 }
 

@@ -3,7 +3,7 @@
 
 mod lab;
 
-use crate::machine::{assert_exit, assert_stderr, json_lines, text};
+use crate::machine::{assert_contains_all, assert_exit, assert_stderr, json_lines, text};
 use crate::share::low_priority;
 use serde_json::Value;
 use std::net::TcpListener;
@@ -94,11 +94,7 @@ fn port_in_use_is_reported_with_remedy() {
     let out = bruit(&["demo", "--script", "--port", &port]);
     assert_exit(&out, 1);
     let error = text(&out.stderr);
-    assert!(
-        error.contains(&format!("127.0.0.1:{port} is in use"))
-            && error.contains("bind another port"),
-        "{error}"
-    );
+    assert_contains_all(&error, &[&format!("127.0.0.1:{port} is in use"), "bind another port"]);
 }
 
 #[test]

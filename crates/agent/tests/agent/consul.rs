@@ -120,11 +120,17 @@ impl Response {
     }
 }
 
-#[test]
-fn what_needs_consensus_or_is_missing_is_refused_with_501() {
+/// Creates a machine and starts the agent `a` on it, which serves Consul's API.
+fn start_api() -> (Machine, Api, Agent) {
     let machine = Machine::new();
     let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (agent, _) = api.start(&machine, "a", &[]);
+    (machine, api, agent)
+}
+
+#[test]
+fn what_needs_consensus_or_is_missing_is_refused_with_501() {
+    let (_machine, api, _agent) = start_api();
     for (request, reason) in [
         ("PUT /v1/kv/key?cas=0 value", "consensus"),
         ("DELETE /v1/kv/key?cas=1", "consensus"),
@@ -196,9 +202,7 @@ fn an_agent_that_is_cut_off_says_for_how_long() {
 
 #[test]
 fn oversized_bodies_and_listings_are_refused() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     let value = "v".repeat(1 << 20);
     assert_eq!(api.send(&format!("PUT /v1/kv/large/0 {value}v")).status, 413);
     for i in 0..25 {
@@ -216,9 +220,7 @@ fn oversized_bodies_and_listings_are_refused() {
 
 #[test]
 fn registering_again_without_checks_keeps_them_unless_they_are_replaced() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     let passing = || api.ok("GET /v1/health/service/web?passing").body;
     api.ok(r#"PUT /v1/agent/service/register {"Name": "web", "Port": 80, "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "720h"}}"#);
     api.ok(r#"PUT /v1/agent/service/register {"Name": "web", "Port": 80, "Tags": ["new"]}"#);

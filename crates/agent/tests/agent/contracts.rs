@@ -106,8 +106,7 @@ struct Leaf {
 static COMMANDS: LazyLock<Vec<Leaf>> = LazyLock::new(|| {
     let (machine, mut found, mut pending) = (Machine::new(), Vec::new(), vec![String::new()]);
     while let Some(name) = pending.pop() {
-        let help =
-            text(&machine.bruit(&name.split_whitespace().chain(["-h"]).collect::<Vec<_>>()).stdout);
+        let help = machine.stdout(&name.split_whitespace().chain(["-h"]).collect::<Vec<_>>());
         // The top-level help has a section for each group of commands.
         let lists_commands = |section: &&str| {
             section.lines().next().is_some_and(|line| line.to_lowercase().ends_with("commands:"))

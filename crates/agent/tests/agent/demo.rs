@@ -4,7 +4,7 @@ mod controls;
 mod replay;
 mod start;
 
-use crate::machine::Agent;
+use crate::machine::{Agent, assert_contains_all};
 use crate::schema::{DOCUMENT, validate_as, validate_response};
 use crate::wait::{Deadline, TIMEOUT, poll};
 use serde_json::{Value, json};
@@ -183,10 +183,9 @@ fn page_is_restricted_to_its_own_origin() {
     let demo = Demo::start(3);
     let (head, body) = demo.raw("GET", "/", "");
     assert!(head.starts_with("http/1.1 200") && body.starts_with("<!doctype html>"), "{head}");
-    assert!(
-        head.contains("content-security-policy: default-src 'self'")
-            && head.contains("cache-control: no-cache"),
-        "{head}"
+    assert_contains_all(
+        &head,
+        &["content-security-policy: default-src 'self'", "cache-control: no-cache"],
     );
     assert!(demo.raw("GET", "/page/icon.svg", "").0.contains("content-type: image/svg+xml"));
     let mut foreign = TcpStream::connect(&demo.at).expect("the server accepts connections");

@@ -2,7 +2,7 @@
 
 use crate::debian::run;
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
 use crate::wait::{self, poll};
 use serde_json::Value;
 use std::fs;
@@ -44,7 +44,7 @@ fn write_failure_and_recovery_are_reported() {
     let health: Value = serde_json::from_slice(&out.stdout).expect("JSON");
     assert!(health["disk"].as_str().is_some_and(|why| why.contains("File too large")), "{health}");
     assert_eq!((&health["checks"]["stored"], &health["ready"]), (&false.into(), &true.into()));
-    let shown = text(&machine.bruit(&["health"]).stdout);
+    let shown = machine.stdout(&["health"]);
     assert!(shown.contains("cannot be written: File too large"), "{shown}");
     assert!(shown.contains("the free space and permissions of /"), "{shown}");
     // No write is reported as durable: the first fails to reach the disk, and later ones are

@@ -56,7 +56,7 @@ fn join_requires_key_and_key_is_never_printed() {
         &["keys", "ls", "--agent", "a"],
         &["config", "show", "--key-file", &key],
     ] {
-        assert!(!text(&machine.bruit(args).stdout).contains(&secret), "{args:?}");
+        assert!(!machine.stdout(args).contains(&secret), "{args:?}");
     }
     assert!(!a.stop("-TERM").1.contains(&secret));
 }

@@ -1,7 +1,9 @@
 //! `bruit event`: addressing, waiting for delivery, dissemination protocols and delivery status.
 
 use crate::http::{connect, get, get_from};
-use crate::machine::{Machine, assert_exit, assert_stderr, start_three, start_three_on, text};
+use crate::machine::{
+    Machine, assert_contains_all, assert_exit, assert_stderr, start_three, start_three_on, text,
+};
 use crate::wait::poll;
 use serde_json::json;
 use std::io::{BufRead, BufReader, Write};
@@ -167,11 +169,8 @@ fn multicast_sends_an_event_once() {
         assert!(page.contains(&format!("\n{line}\n")), "{line}: {page}");
     }
     assert!(page.contains("# TYPE bruit_multicast_refused_total counter\n"), "{page}");
-    let shown = text(&machine.bruit(&["config", "show", "--origin", "--multicast", &group]).stdout);
-    assert!(
-        shown.contains(&format!("multicast = \"{group}\"")) && shown.contains("# --multicast"),
-        "{shown}"
-    );
+    let shown = machine.stdout(&["config", "show", "--origin", "--multicast", &group]);
+    assert_contains_all(&shown, &[&format!("multicast = \"{group}\""), "# --multicast"]);
 }
 
 #[test]
@@ -220,7 +219,7 @@ fn event_ls_shows_state_and_dissemination_tree() {
         "{one}"
     );
     assert!(one["via"] == "a" || one["via"] == "c", "{one}");
-    let table = text(&machine.bruit(&["event", "ls", "--agent", "a"]).stdout);
+    let table = machine.stdout(&["event", "ls", "--agent", "a"]);
     assert!(
         table.starts_with("ID ") && table.contains("  deploy  a ") && table.contains("  0    -"),
         "{table}"
@@ -237,7 +236,7 @@ fn event_ls_shows_state_and_dissemination_tree() {
         .map(|n| n["node"].as_str().unwrap_or(""))
         .collect();
     assert!(nodes.len() == 3 && nodes[0] == "a" && tree["nodes"][0]["via"].is_null(), "{tree}");
-    let draw = || text(&machine.bruit(&["event", "ls", "--tree", "--agent", "b"]).stdout);
+    let draw = || machine.stdout(&["event", "ls", "--tree", "--agent", "b"]);
     let drawn = poll("all members respond", draw, |drawn| !drawn.contains("no response: "));
     assert!(
         drawn.starts_with(&format!("deploy {id}\na +0 ms\n")) && drawn.contains("└─ "),

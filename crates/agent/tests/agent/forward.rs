@@ -1,7 +1,7 @@
 //! Forwarding of HTTP requests to the ring owner of their key.
 
 use crate::http::read_response;
-use crate::machine::{Agent, Machine, assert_stderr, text};
+use crate::machine::{Agent, Machine, assert_stderr};
 use crate::share::address;
 use crate::wait::{self, SetOnDrop, TIMEOUT};
 use serde_json::Value;
@@ -136,9 +136,8 @@ pub(crate) fn all_ready(machine: &Machine, names: &[&str]) {
 fn request_through_any_agent_is_served_by_its_owner() {
     let machine = Machine::new();
     let mut all = start_three_sidecars(&machine);
-    let owner = |key: &str| {
-        text(&machine.bruit(&["ring", "lookup", key, "--agent", "a"]).stdout).trim().to_owned()
-    };
+    let owner =
+        |key: &str| machine.stdout(&["ring", "lookup", key, "--agent", "a"]).trim().to_owned();
     for key in ["user-1", "user-2", "user-3", "user-4", "user-5", "user-6"] {
         let owner = owner(key);
         for through in &all {

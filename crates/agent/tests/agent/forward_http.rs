@@ -2,7 +2,7 @@
 
 use crate::debian::require;
 use crate::forward::{all_ready, start_server};
-use crate::machine::{Agent, Machine, assert_exit, text};
+use crate::machine::{Agent, Machine, assert_contains, assert_contains_all, assert_exit, text};
 use crate::share::address;
 use crate::wait::{self, TIMEOUT};
 use std::io::{Read, Write};
@@ -98,8 +98,9 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
             !["content-length", "expect", "ring-target"].iter().any(|name| response.contains(name)),
             "{response}"
         );
-        assert!(
-            round_trip(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", "").contains("host: ")
+        assert_contains(
+            &round_trip(&at, key, "POST / HTTP/1.0\r\nContent-Length: 0", ""),
+            "host: ",
         );
         assert!(!round_trip(&at, key, "HEAD / HTTP/1.1\r\nHost: x", "").contains("content-length"));
     }
@@ -120,11 +121,8 @@ fn messages_keep_their_meaning_on_the_way_to_any_owner() {
     socket.write_all(b"ping").unwrap();
     assert_eq!(read_until(&mut socket, "ping"), "ping");
 
-    let health = text(&machine.bruit(&["health", "--agent", "a", "-o", "json"]).stdout);
-    assert!(
-        health.contains(r#""ready":false"#) && health.contains("start it, or correct `upstream`"),
-        "{health}"
-    );
+    let health = machine.stdout(&["health", "--agent", "a", "-o", "json"]);
+    assert_contains_all(&health, &[r#""ready":false"#, "start it, or correct `upstream`"]);
     assert_exit(
         &machine.bruit(&["agent", "--ring", "ready", "--forward", &at, "--upstream", &at]),
         78,

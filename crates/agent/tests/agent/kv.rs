@@ -2,7 +2,8 @@
 
 use crate::http::{http, request};
 use crate::machine::{
-    Machine, assert_exit, assert_stderr, run_with_input, start_one, start_three, text,
+    Machine, assert_contains, assert_exit, assert_stderr, run_with_input, start_one, start_three,
+    text,
 };
 use crate::wait::poll;
 use serde_json::{Value, json};
@@ -57,8 +58,7 @@ fn write_is_replicated_and_survives_its_writer() {
         (&at_writer["by"], &at_writer["version"])
     );
     assert!(at_replica["via"] == "a" || at_replica["via"] == "b", "{at_replica}");
-    let output =
-        text(&machine.bruit(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]).stdout);
+    let output = machine.stdout(&["kv", "get", "bucket/photos", "--trace", "--agent", "b"]);
     assert!(
         output.starts_with("n_val=3\nwritten    ") && output.contains(" by a\nversion    "),
         "{output}"
@@ -92,7 +92,7 @@ fn restarted_node_does_not_resurrect_deleted_key() {
         .bruit(&["kv", "put", "other", "v", "--ack", "2", "--wait", "300ms", "--agent", "a"]);
     assert_stderr(&out, 5, &["1 of 2 nodes"]);
     assert_eq!(
-        text(&machine.bruit(&["kv", "del", "k", "--agent", "a"]).stdout),
+        machine.stdout(&["kv", "del", "k", "--agent", "a"]),
         "deleted k, tombstone stored on this node's disk\n"
     );
     let _b = start_b(&machine);
@@ -122,12 +122,12 @@ fn values_are_arbitrary_bytes_from_argument_file_or_stdin() {
     );
     for (key, value) in [("number", "-5"), ("empty", ""), ("a b/%2F?#é", "x=y z\n")] {
         assert_exit(&machine.bruit(&["kv", "put", key, value]), 0);
-        assert_eq!(text(&machine.bruit(&["kv", "get", key]).stdout), value);
+        assert_eq!(machine.stdout(&["kv", "get", key]), value);
     }
     assert_exit(&machine.bruit(&["kv", "put", "bad\u{1b}key", "1"]), 7);
     assert_exit(&machine.bruit(&["kv", "put", &"k".repeat(1025), "1"]), 7);
     assert_exit(&machine.bruit(&["kv", "put", "escape", "\u{1b}[2J\n1"]), 0);
-    let listed = text(&machine.bruit(&["kv", "ls"]).stdout);
+    let listed = machine.stdout(&["kv", "ls"]);
     assert_eq!(
         listed,
         "a b/%2F?#é  x=y z\\n\nempty  \nescape  \\u{1b}[2J\\n1\nfile  (binary, 1048576 \
@@ -161,7 +161,7 @@ fn import_round_trips_and_stops_at_invalid_line() {
     let done = run_with_input(&mut machine.command(&["kv", "import", "-"]), lines.as_bytes());
     assert_exit(&done, 0);
     assert_eq!(text(&done.stdout), "imported 2500 changes\n");
-    assert_eq!(text(&machine.bruit(&["kv", "export"]).stdout), lines);
+    assert_eq!(machine.stdout(&["kv", "export"]), lines);
     let mistaken = machine.bruit(&["kv", "export", "backup.jsonl"]);
     assert!(
         mistaken.status.success() && text(&mistaken.stderr).contains("no key has the prefix"),
@@ -172,7 +172,7 @@ fn import_round_trips_and_stops_at_invalid_line() {
                key\":\"x3\",\"value\":\"\"}\n";
     let out = machine.bruit(&["kv", "import", &machine.write("bad", bad)]);
     assert_stderr(&out, 78, &["bad, line 4: ", "the 2 changes before it are written"]);
-    assert_eq!(text(&machine.bruit(&["kv", "get", "x1"]).stdout), "2");
+    assert_eq!(machine.stdout(&["kv", "get", "x1"]), "2");
     assert_exit(&machine.bruit(&["kv", "get", "x3"]), 6);
     let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\"\
                    ,\"value\":\"\"}\n";
@@ -216,18 +216,14 @@ fn command_waits_until_node_is_synced() {
     let (machine, _a) = start_one(&["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
     let health = machine.bruit(&["health"]);
-    assert!(
-        text(&health.stdout).contains("the key-value store is discovering"),
-        "{}",
-        text(&health.stdout)
-    );
+    assert_contains(&text(&health.stdout), "the key-value store is discovering");
     let mut put = machine
         .command(&["kv", "put", "k", "v"])
         .stdout(Stdio::null())
         .spawn()
         .expect("the command runs");
     assert_eq!(
-        text(&machine.bruit(&["kv", "merge", "--yes"]).stdout),
+        machine.stdout(&["kv", "merge", "--yes"]),
         "this agent's copy is accepted as complete\n"
     );
     assert!(put.wait().is_ok_and(|status| status.success()));
@@ -251,11 +247,7 @@ fn independently_created_databases_are_merged_on_request() {
     machine.until(&["kv", "status", "--agent", "a"], |status| status["apart"] == json!(["b"]));
     let health = machine.bruit(&["health", "--agent", "a"]);
     assert_exit(&health, 1);
-    assert!(
-        text(&health.stdout).contains("b: independently created database"),
-        "{}",
-        text(&health.stdout)
-    );
+    assert_contains(&text(&health.stdout), "b: independently created database");
     let status =
         machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!(["a"]));
     assert!(
@@ -270,7 +262,7 @@ fn independently_created_databases_are_merged_on_request() {
     );
     assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(
-        text(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]).stdout),
+        machine.stdout(&["kv", "merge", "--yes", "--agent", "a"]),
         "merging with the database of b\n"
     );
     wait_for_value(&machine, "a", "of/b", b"1");
@@ -341,8 +333,6 @@ fn full_store_rejects_writes() {
         .map(|i| machine.bruit(&["kv", "put", &format!("k{i}"), &value, "--agent", "a"]))
         .find(|out| !out.status.success());
     assert_stderr(&refused.expect("a write is rejected"), 7, &["the key-value store is full"]);
-    assert!(
-        text(&machine.bruit(&["kv", "status", "--agent", "a"]).stdout).contains(" of 1.00 MiB")
-    );
+    assert_contains(&machine.stdout(&["kv", "status", "--agent", "a"]), " of 1.00 MiB");
     drop(agents);
 }

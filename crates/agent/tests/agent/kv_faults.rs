@@ -5,7 +5,9 @@ use crate::cluster::Cluster;
 use crate::debian::{require, require_root, run};
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, copy_dir, text};
+use crate::machine::{
+    Agent, Machine, assert_contains_all, assert_exit, assert_stderr, copy_dir, text,
+};
 use crate::namespaces::two_hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
@@ -334,11 +336,8 @@ fn clocks_a_year_apart_lose_no_write() {
         put(agent, value);
         all_have(value);
     }
-    let output = text(&machine.bruit(&["health", "--agent", "a"]).stdout);
-    assert!(
-        output.contains("the clock of c was ") && output.contains("correct the wrong clock"),
-        "{output}"
-    );
+    let output = machine.stdout(&["health", "--agent", "a"]);
+    assert_contains_all(&output, &["the clock of c was ", "correct the wrong clock"]);
     assert_exit(&machine.bruit(&["kv", "del", "k", "--agent", "b"]), 0);
     NAMES.iter().for_each(|name| wait_for_absence(&machine, name, "k"));
     // A TTL lasts equally long on every node, including one that restarts with a corrected clock.

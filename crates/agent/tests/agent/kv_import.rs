@@ -13,7 +13,7 @@ fn import(machine: &Machine, file: impl AsRef<[u8]>, args: &[&str]) -> Output {
 
 /// Exports all keys, and deletes them.
 fn take_all(machine: &Machine) -> Vec<Value> {
-    let lines = text(&machine.bruit(&["kv", "export"]).stdout);
+    let lines = machine.stdout(&["kv", "export"]);
     assert_exit(&machine.bruit(&["kv", "del", "--all"]), 0);
     lines.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
@@ -172,7 +172,7 @@ fn an_import_waits_for_acknowledgements() {
         ),
         0,
     );
-    assert_eq!(text(&machine.bruit(&["kv", "get", "app/host", "--agent", "b"]).stdout), "db2");
+    assert_eq!(machine.stdout(&["kv", "get", "app/host", "--agent", "b"]), "db2");
 }
 
 #[test]

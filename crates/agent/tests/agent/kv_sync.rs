@@ -3,7 +3,10 @@
 
 use crate::http::get_from;
 use crate::kv::wait_for_value;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
+use crate::machine::{
+    Agent, Machine, assert_contains, assert_contains_all, assert_exit, assert_stderr, start_one,
+    text,
+};
 use serde_json::{Value, json};
 
 #[track_caller]
@@ -48,15 +51,11 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     );
     let paths = ["/v1/kv/db/host", "/v1/kv", "/v1/kv?delimiter=/", "/readyz"];
     assert_eq!(paths.map(|path| get_from(&machine, "b", path).0), [503; 4]);
-    let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
-    assert!(
-        health.contains("discovering: a seed") && health.contains("bruit kv merge --yes"),
-        "{health}"
-    );
-    assert!(
-        get_from(&machine, "b", "/metrics")
-            .1
-            .contains("bruit_kv_sync_state{state=\"discovering\"} 1")
+    let health = machine.stdout(&["health", "--agent", "b"]);
+    assert_contains_all(&health, &["discovering: a seed", "bruit kv merge --yes"]);
+    assert_contains(
+        &get_from(&machine, "b", "/metrics").1,
+        "bruit_kv_sync_state{state=\"discovering\"} 1",
     );
     let _a = machine.start_at("a", &at, &["--data-dir", &dir]);
     wait_for_value(&machine, "b", "db/host", b"production");
@@ -79,12 +78,12 @@ fn writes_that_an_automatic_merge_discards_are_saved_and_reported() {
         wait_for_value(&machine, "a", "extra", b"1");
         for agent in ["a", "b"] {
             assert_eq!(
-                text(&machine.bruit(&["kv", "get", "config", "--agent", agent]).stdout).trim(),
+                machine.stdout(&["kv", "get", "config", "--agent", agent]).trim(),
                 "production"
             );
         }
 
-        let health = || text(&machine.bruit(&["health", "--agent", "b"]).stdout);
+        let health = || machine.stdout(&["health", "--agent", "b"]);
         until_status(&machine, "b", |_| health().contains("1 conflicting write, saved in "));
         assert_exit(&machine.bruit(&["health", "--agent", "b"]), 1);
         let report = health();

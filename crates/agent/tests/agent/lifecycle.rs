@@ -11,7 +11,7 @@ use std::os::unix::fs::PermissionsExt;
 #[test]
 fn agents_join_crash_rejoin_and_leave() {
     let (machine, [_a, b, c]) = start_three(&[]);
-    let table = text(&machine.bruit(&["members", "--agent", "a"]).stdout);
+    let table = machine.stdout(&["members", "--agent", "a"]);
     assert!(table.starts_with("NAME") && table.lines().count() == 4, "{table}");
     assert!(
         table
@@ -19,10 +19,7 @@ fn agents_join_crash_rejoin_and_leave() {
             .any(|l| l.starts_with("b ") && l.contains("alive") && l.ends_with("role=web")),
         "{table}"
     );
-    assert_eq!(
-        text(&machine.bruit(&["members", "-o", "jsonl", "--agent", "a"]).stdout).lines().count(),
-        3
-    );
+    assert_eq!(machine.stdout(&["members", "-o", "jsonl", "--agent", "a"]).lines().count(), 3);
     assert_eq!(machine.json(&["members", "b", "--agent", "c"])["tags"]["role"], "web");
 
     drop(c);
@@ -82,7 +79,7 @@ fn the_agent_that_stopped_last_waits_for_its_seed_until_the_advised_command() {
 
     let _b = machine.start("b", &args);
     wait::until("the agent names its wait and the remedy", || {
-        let health = text(&machine.bruit(&["health", "--agent", "b"]).stdout);
+        let health = machine.stdout(&["health", "--agent", "b"]);
         health.contains("keeps it from resuming alone")
             && health.contains("`bruit force-leave --dead`")
     });

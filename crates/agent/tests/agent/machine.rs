@@ -48,6 +48,11 @@ impl Machine {
         self.command(args).output().expect("the command runs")
     }
 
+    /// Runs a command and returns its standard output, whatever the exit code.
+    pub(crate) fn stdout(&self, args: &[&str]) -> String {
+        text(&self.bruit(args).stdout)
+    }
+
     /// Runs a command line whose arguments are separated by spaces.
     pub(crate) fn run(&self, line: &str) -> Output {
         self.bruit(&line.split(' ').collect::<Vec<_>>())
@@ -331,6 +336,25 @@ pub(crate) fn json_lines(out: &Output) -> Vec<Value> {
 
 pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+#[track_caller]
+pub(crate) fn assert_contains(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}
+
+#[track_caller]
+pub(crate) fn assert_contains_all(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert_contains(text, part);
+    }
+}
+
+/// Asserts that a single line contains all `parts`.
+#[track_caller]
+pub(crate) fn assert_has_line(text: &str, parts: &[&str]) {
+    let matches = |line: &str| parts.iter().all(|part| line.contains(part));
+    assert!(text.lines().any(matches), "no line has {parts:?}:\n{text}");
 }
 
 #[track_caller]

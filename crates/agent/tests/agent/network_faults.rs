@@ -1,7 +1,7 @@
 //! An agent that cannot exchange data with its cluster reports the cause and the remedy.
 
 use crate::incidents::until_shown;
-use crate::machine::{Machine, assert_exit, start_three, text};
+use crate::machine::{Machine, assert_exit, assert_has_line, start_three, text};
 use crate::namespaces::two_hosts;
 use crate::wait::poll;
 use serde_json::Value;
@@ -35,7 +35,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     until_health(&machine, "b", |health| {
         fails_with(health, "reachable", "UDP") && health["ready"] == false
     });
-    assert!(text(&machine.bruit(&["health", "--agent", "b"]).stdout).contains("allow UDP"));
+    assert!(machine.stdout(&["health", "--agent", "b"]).contains("allow UDP"));
     until_health(&machine, "a", |health| {
         fails_with(health, "reachable", "probes of b ") && health["ready"] == true
     });
@@ -43,10 +43,7 @@ fn blocked_udp_fails_the_blocked_agent_and_not_its_peers() {
     hosts.exec(1, "iptables -F");
     until_health(&machine, "b", |health| health["ok"] == true && health["ready"] == true);
     let log = b.stop("-KILL").1;
-    assert!(
-        log.lines().any(|line| line.contains("probe over UDP failed") && line.contains("peer=")),
-        "{log}"
-    );
+    assert_has_line(&log, &["probe over UDP failed", "peer="]);
 }
 
 #[test]

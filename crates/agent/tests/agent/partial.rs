@@ -1,7 +1,7 @@
 //! Agents with partial membership.
 
 use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, text};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one};
 
 /// Starts eight agents. The last uses the membership mode `last`, and the others use `partial`.
 fn start_eight(machine: &Machine, last: &str) -> Vec<Agent> {
@@ -27,7 +27,7 @@ fn active_views_are_bounded_and_event_reaches_all() {
         peers["neighbours"].as_array().is_some_and(|all| (2..=5).contains(&all.len())),
         "{peers}"
     );
-    let members = text(&machine.bruit(&["members", "--agent", "a3"]).stdout);
+    let members = machine.stdout(&["members", "--agent", "a3"]);
     assert!(members.contains("Only neighbours are listed"), "{members}");
     assert_exit(&machine.bruit(&["event", "deploy", "v2", "--wait", "8", "--agent", "a5"]), 0);
     for i in 0..8 {
@@ -86,7 +86,7 @@ fn full_membership_agent_has_no_neighbours_and_is_reported_by_partial_peer() {
     assert_exit(&none, 7);
     let (_lost, _) = machine.start("lost", &["--membership", "partial", "--join", &at]);
     machine.until(&["peers", "--agent", "lost"], |peers| peers["full"] == "full");
-    let stdout = text(&machine.bruit(&["peers", "--agent", "lost"]).stdout);
+    let stdout = machine.stdout(&["peers", "--agent", "lost"]);
     assert!(stdout.contains("full uses full membership"), "{stdout}");
     let (_both, _) = machine.start("both", &["--membership", "both", "--join", &at]);
     machine.wait_for_status("both", "full", "alive");

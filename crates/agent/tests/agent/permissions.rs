@@ -3,8 +3,8 @@
 use crate::debian::{require_root, run};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
-use std::process::Command;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 
 /// The user and group id of `nobody` on Debian.
 const NOBODY: &str = "65534";
@@ -19,30 +19,37 @@ pub(crate) fn copy_binary(machine: &Machine) -> PathBuf {
     bruit
 }
 
+/// Returns a command that runs `program` with `id` as its user and group. `groups` are the options
+/// of `setpriv` for the supplementary groups.
+fn as_user(program: &Path, id: &str, groups: &[&str]) -> Command {
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid", id, "--regid", id]).args(groups).arg(program);
+    command
+}
+
+fn list_members(mut bruit: Command, socket: &Path) -> Output {
+    bruit.args(["members", "--agent"]).arg(socket).output().expect("the command runs")
+}
+
+fn set_mode(path: &Path, mode: u32) {
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+        .expect("the mode is changed");
+}
+
 #[test]
 #[ignore = "needs root"]
 fn other_user_is_denied_even_if_socket_is_world_writable() {
     require_root();
     let machine = Machine::new();
-    let setpriv = ["setpriv", "--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"];
     let (_a, _) = machine.start("a", &[]);
     let socket = machine.0.join("bruit/a.sock");
     for (path, mode) in
         [(machine.0.clone(), 0o755), (machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)]
     {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
-            .expect("the mode is changed");
+        set_mode(&path, mode);
     }
     let bruit = copy_binary(&machine);
-    let run_as = |groups: &[&str]| {
-        let mut command = Command::new(setpriv[0]);
-        command
-            .args(["--reuid", NOBODY, "--regid", NOBODY])
-            .args(groups)
-            .arg(&bruit)
-            .args(["members", "--agent"]);
-        command.arg(&socket).output().expect("the command runs")
-    };
+    let run_as = |groups: &[&str]| list_members(as_user(&bruit, NOBODY, groups), &socket);
     assert_stderr(&run_as(&["--clear-groups"]), 4, &["user 65534 is not allowed"]);
     // Membership of the socket's group is enough, even as the last of several supplementary groups.
     assert_exit(&run_as(&["--groups", "7,0"]), 0);
@@ -66,20 +73,11 @@ fn member_of_socket_group_is_allowed_when_proc_is_hidden() {
     std::os::unix::fs::chown(&machine.0, Some(1001), Some(2000)).expect("the test runs as root");
     let words = [bruit.to_str().expect("UTF-8"), "agent", "--node", "a", "--bind", "127.0.0.1:0"];
     let _a = Agent::spawn(hidden(&words).env("XDG_RUNTIME_DIR", &machine.0));
-    let run_as = |groups: &[&str]| {
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--reuid", "1002", "--regid", "1002"])
-            .args(groups)
-            .arg(&bruit)
-            .args(["members", "--agent"]);
-        command.arg(&socket).output().expect("the command runs")
-    };
+    let run_as = |groups: &[&str]| list_members(as_user(&bruit, "1002", groups), &socket);
     assert_exit(&run_as(&["--groups", "7,2000"]), 0);
     // If the socket is world-writable, being able to connect does not prove group membership.
     for (path, mode) in [(machine.0.join("bruit"), 0o755), (socket.clone(), 0o666)] {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
-            .expect("the test runs as root");
+        set_mode(&path, mode);
     }
     assert_exit(&run_as(&["--clear-groups"]), 4);
 }
@@ -92,21 +90,13 @@ fn permission_error_is_not_reported_as_missing_agent() {
     require_root();
     let (machine, _a) = start_one(&[]);
     let (bruit, folder) = (copy_binary(&machine), machine.0.join("bruit"));
-    let mode = |path: &PathBuf, mode| {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
-            .expect("the mode is changed")
-    };
-    mode(&machine.0, 0o755);
+    set_mode(&machine.0, 0o755);
     let run_as = |args: &[&str]| {
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"])
-            .arg(&bruit)
-            .args(args);
-        command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
+        let mut command = as_user(&bruit, NOBODY, &["--clear-groups"]);
+        command.args(args).env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
     for (folder_mode, action) in [(0o750, "look for agents in"), (0o755, "reach the agent at")] {
-        mode(&folder, folder_mode);
+        set_mode(&folder, folder_mode);
         for args in [&["health"][..], &["health", "--agent", "a"]] {
             assert_stderr(
                 &run_as(args).expect("the command runs"),
@@ -150,15 +140,10 @@ fn member_of_socket_group_cannot_obtain_the_key() {
     let machine = Machine::new();
     let bruit = copy_binary(&machine);
     let run_as_member = |args: &[&str]| {
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--reuid", NOBODY, "--regid", NOBODY, "--groups", "0"])
-            .arg(&bruit)
-            .args(args);
-        command.env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
+        let mut command = as_user(&bruit, NOBODY, &["--groups", "0"]);
+        command.args(args).env("XDG_RUNTIME_DIR", &machine.0).env_remove("BRUIT_AGENT").output()
     };
-    std::fs::set_permissions(&machine.0, std::fs::Permissions::from_mode(0o777))
-        .expect("the mode is changed");
+    set_mode(&machine.0, 0o777);
     let _a = machine.start(
         "a",
         &["--key-file", &machine.key("cluster.key"), "--data-dir", &machine.path("data")],
@@ -231,12 +216,8 @@ fn validation_names_the_path_that_would_stop_the_agent() {
     }
     let bruit = copy_binary(&machine);
     let run_as_nobody = |args: &[&str]| {
-        let mut command = Command::new("setpriv");
-        command
-            .args(["--reuid", NOBODY, "--regid", NOBODY, "--clear-groups"])
-            .arg(&bruit)
-            .args(args);
-        command.env("XDG_RUNTIME_DIR", &machine.0).output()
+        let mut command = as_user(&bruit, NOBODY, &["--clear-groups"]);
+        command.args(args).env("XDG_RUNTIME_DIR", &machine.0).output()
     };
     let data = machine.path("data");
     std::fs::create_dir(&data).expect("a directory");

@@ -1,7 +1,8 @@
 //! The phi accrual failure detector, alone and together with SWIM.
 
 use crate::machine::{
-    Agent, Machine, assert_exit, assert_stderr, start_one, start_three_on, text, user_values,
+    Agent, Machine, assert_contains, assert_contains_all, assert_exit, assert_stderr, start_one,
+    start_three_on, user_values,
 };
 use serde_json::Value;
 
@@ -49,11 +50,10 @@ fn both_detectors_run_and_disagreements_are_recorded() {
             && disagreements.iter().any(|d| d["node"] == "c"),
         "{gone}"
     );
-    let output = text(&machine.bruit(&LS).stdout);
-    assert!(
-        output.contains("detector both: swim decides")
-            && output.contains("detectors disagreed on c: swim"),
-        "{output}"
+    let output = machine.stdout(&LS);
+    assert_contains_all(
+        &output,
+        &["detector both: swim decides", "detectors disagreed on c: swim"],
     );
     assert_exit(&machine.bruit(&["state", "ls", "nobody", "--phi", "--agent", "a"]), 6);
 }
@@ -79,10 +79,7 @@ fn phi_alone_marks_node_unreachable() {
         gone["detector"] == "phi" && gone["disagreements"].as_array().is_some_and(Vec::is_empty),
         "{gone}"
     );
-    assert!(
-        text(&machine.bruit(&["state", "ls", "c", "--agent", "a"]).stdout)
-            .contains(" unreachable\n")
-    );
+    assert_contains(&machine.stdout(&["state", "ls", "c", "--agent", "a"]), " unreachable\n");
 }
 
 #[test]
@@ -118,17 +115,14 @@ fn why_explains_a_dead_node() {
         cases.iter().any(|why| why["case"]["heard_from"].is_null()),
         "one agent must have detected the failure itself: {cases:?}"
     );
-    let output = text(&machine.bruit(&["why", "c", "--agent", "a"]).stdout);
+    let output = machine.stdout(&["why", "c", "--agent", "a"]);
     assert!(
         output.starts_with("c is dead (for ")
             && output.contains("\n  +0 ms ")
             && output.lines().any(|line| line.starts_with("  +") && line.contains(" dead")),
         "{output}"
     );
-    assert!(
-        output.contains("local health score at the time: ") && output.contains("; phi then "),
-        "{output}"
-    );
+    assert_contains_all(&output, &["local health score at the time: ", "; phi then "]);
     assert_exit(&machine.bruit(&["why", "nobody", "--agent", "a"]), 6);
 }
 

@@ -1,7 +1,9 @@
 //! `bruit query` and the routes of queries. The tests act as the handlers.
 
 use crate::http::{connect, get, http};
-use crate::machine::{Machine, assert_exit, json_lines, start_one, start_three, text};
+use crate::machine::{
+    Machine, assert_contains_all, assert_exit, json_lines, start_one, start_three, text,
+};
 use crate::schema::validate_as;
 use crate::wait;
 use bruit::query::MAX_PAYLOAD;
@@ -102,8 +104,7 @@ fn events(query: Child, code: i32) -> Vec<Value> {
 
 #[track_caller]
 fn assert_contains(output: &[u8], parts: &[&str]) {
-    let output = text(output);
-    assert!(parts.iter().all(|part| output.contains(part)), "{parts:?}: {output}");
+    assert_contains_all(&text(output), parts);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! `bruit reload` and SIGHUP, which apply new settings atomically.
 
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
+use crate::machine::{Agent, Machine, assert_contains_all, assert_exit, assert_stderr};
 use crate::wait;
 use serde_json::json;
 use std::io::{BufRead, BufReader};
@@ -122,8 +122,5 @@ fn blocked_reload_does_not_block_the_agent() {
     assert_stderr(&out, 78, &["reading the settings timed out", &file, "is hanging"]);
     assert_eq!(machine.json(&["tags"]), json!({ "role": "web", "zone": "a" }));
     let log = a.terminate();
-    assert!(
-        log.contains("reading the settings timed out") && log.contains("settings are unchanged"),
-        "{log}"
-    );
+    assert_contains_all(&log, &["reading the settings timed out", "settings are unchanged"]);
 }

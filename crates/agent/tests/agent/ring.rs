@@ -1,6 +1,8 @@
 //! `bruit ring`: ownership, draining, held slots and mismatched settings.
 
-use crate::machine::{Machine, assert_exit, assert_stderr, start_one, start_three, text};
+use crate::machine::{
+    Machine, assert_contains_all, assert_exit, assert_stderr, start_one, start_three, text,
+};
 use serde_json::{Value, json};
 
 fn statuses(ring: &Value) -> Vec<&str> {
@@ -43,7 +45,7 @@ fn agents_agree_on_owners_and_one_drains() {
     assert_eq!(owners["owners"].as_array().map(Vec::len), Some(3));
 
     assert_eq!(
-        text(&machine.bruit(&["ring", "drain", "b", "--within", "1h", "--agent", "a"]).stdout),
+        machine.stdout(&["ring", "drain", "b", "--within", "1h", "--agent", "a"]),
         "b is leaving\n"
     );
     let moves = |plan: &Value| plan["moves"].as_array().is_some_and(|moves| !moves.is_empty());
@@ -60,7 +62,7 @@ fn agents_agree_on_owners_and_one_drains() {
         statuses(&machine.json(&["ring", "ls", "--agent", "b"])),
         ["ready", "leaving", "ready"]
     );
-    assert_eq!(text(&machine.bruit(&["ring", "drain", "--agent", "b"]).stdout), "b has left\n");
+    assert_eq!(machine.stdout(&["ring", "drain", "--agent", "b"]), "b has left\n");
     let gone =
         |ring: &Value| ring["members"][1]["standing"] == "left" && ring["members"][1]["slots"] == 0;
     ["a", "b", "c"]
@@ -117,10 +119,7 @@ fn held_slots_outlive_all_processes_until_an_operator_releases_them() {
     let (_a, at) = start("a", &["--ring", "ready"]);
     let _new = start("d", &["--ring", "joining", "--join", &at]);
     sees("d", &held);
-    assert_eq!(
-        text(&machine.bruit(&["ring", "drain", "b", "--agent", "d"]).stdout),
-        "b has left\n"
-    );
+    assert_eq!(machine.stdout(&["ring", "drain", "b", "--agent", "d"]), "b has left\n");
     assert_exit(&machine.bruit(&["force-leave", "c", "--agent", "a"]), 0);
     ["a", "d"]
         .iter()
@@ -134,11 +133,10 @@ fn member_with_different_ring_settings_is_reported() {
     let _b = machine.start("b", &["--ring", "ready", "--ring-crash", "hold", "--join", &at]);
     let ls = ["ring", "ls", "--agent", "a"];
     machine.until(&ls, |ring| ring["members"][1]["differs"]["since_ms"].as_u64() > Some(8_000));
-    let listed = text(&machine.bruit(&ls).stdout);
-    assert!(
-        listed.contains("b has had a different ring for")
-            && listed.contains("use the same setting on both"),
-        "{listed}"
+    let listed = machine.stdout(&ls);
+    assert_contains_all(
+        &listed,
+        &["b has had a different ring for", "use the same setting on both"],
     );
     let (_, log) = a.stop("-TERM");
     assert_eq!(log.matches("a member's ring differs from the local ring").count(), 1, "{log}");

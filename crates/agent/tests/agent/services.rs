@@ -12,7 +12,7 @@ mod server;
 mod verbatim;
 
 use crate::http::{get, post};
-use crate::machine::{Agent, Machine, assert_exit, start_one, text};
+use crate::machine::{Agent, Machine, assert_contains, assert_exit, start_one, text};
 use crate::share;
 use crate::wait::poll;
 use serde_json::Value;
@@ -93,10 +93,9 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     server.respond_with("HTTP/1.1 503 Busy\r\nContent-Length: 0\r\n\r\n");
     wait_for(&machine, "web", "failing: HTTP 503");
     assert!(get(&machine, "/v1/services/web?healthy=true").1.contains(r#""instances":[]"#));
-    assert!(
-        get(&machine, "/metrics")
-            .1
-            .contains("\nbruit_service_healthy_instances{service=\"web\"} 0\n")
+    assert_contains(
+        &get(&machine, "/metrics").1,
+        "\nbruit_service_healthy_instances{service=\"web\"} 0\n",
     );
     server.respond_with(server::OK);
     wait_for(&machine, "web", "passing");
@@ -166,9 +165,9 @@ fn a_node_has_at_most_200_services_from_both_sources() {
     assert_eq!((run(&machine, "tags", 0), statuses(&machine, "s199")), Default::default());
     drop(agent);
     let file = machine.path("bruit.toml");
-    assert!(
-        run(&machine, &format!("agent -c {file} --data-dir {}", machine.path("data")), 78)
-            .contains("remove some from the settings")
+    assert_contains(
+        &run(&machine, &format!("agent -c {file} --data-dir {}", machine.path("data")), 78),
+        "remove some from the settings",
     );
     configure(&machine, &configured(201));
     assert!(run(&machine, &format!("config validate -c {file}"), 78).contains("the limit is 200"));
@@ -203,9 +202,9 @@ fn settings_are_validated_and_shown_as_a_valid_file() {
          '1m 30s'",
     );
     let shown = run(&machine, &format!("config show -c {file}"), 0);
-    assert!(
-        shown.contains("[services.\"web\"]\nport = 443\ntags = { \"v\" = \"2\" }\ncheck_http = "),
-        "{shown}"
+    assert_contains(
+        &shown,
+        "[services.\"web\"]\nport = 443\ntags = { \"v\" = \"2\" }\ncheck_http = ",
     );
     std::fs::write(&file, &shown).expect("a file");
     assert_eq!(run(&machine, &format!("config show -c {file}"), 0), shown);

@@ -1,6 +1,6 @@
 //! Signals during a graceful leave, the leave timeout, and reporting of unresponsive members.
 
-use crate::machine::{Machine, assert_exit, start_three, text};
+use crate::machine::{Machine, assert_exit, assert_has_line, start_three, text};
 use crate::wait;
 
 /// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more
@@ -49,10 +49,7 @@ fn unacknowledged_leave_times_out() {
     machine.wait_for_members(&["a"], 2);
     b.signal("-STOP");
     let log = a.terminate();
-    assert!(
-        log.lines().any(|line| line.contains("not acknowledged in time") && line.contains("300ms")),
-        "{log}"
-    );
+    assert_has_line(&log, &["not acknowledged in time", "300ms"]);
 }
 
 #[test]

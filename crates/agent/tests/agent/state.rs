@@ -37,13 +37,10 @@ fn value_set_on_one_agent_is_visible_on_all() {
         };
         machine.until(&["state", "ls", "--agent", name], shared);
         assert_eq!(
-            text(&machine.bruit(&["state", "get", "load", "--node", "a", "--agent", name]).stdout),
+            machine.stdout(&["state", "get", "load", "--node", "a", "--agent", name]),
             "0.7\n"
         );
-        assert_eq!(
-            text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", name]).stdout),
-            "3\n"
-        );
+        assert_eq!(machine.stdout(&["state", "get", "bucket/n_val", "--agent", name]), "3\n");
     }
     assert_exit(&machine.bruit(&["state", "get", "load", "--agent", "b"]), 6);
 }
@@ -166,12 +163,8 @@ fn a_namespace_is_rebuilt_from_peers() {
         "{done}"
     );
     assert_exit(&machine.bruit(&["state", "get", "bucket/mode", "--agent", "a"]), 6);
-    assert_eq!(
-        text(&machine.bruit(&["state", "get", "bucket/n_val", "--agent", "a"]).stdout),
-        "3\n"
-    );
+    assert_eq!(machine.stdout(&["state", "get", "bucket/n_val", "--agent", "a"]), "3\n");
     wait_for_metrics(&machine, &["bruit_state_refused_total{node=\"b\",key=\"bucket/mode\"} 1"]);
-    let output =
-        text(&machine.bruit(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]).stdout);
+    let output = machine.stdout(&["state", "reset", "bucket", "--from-peers", "--agent", "a"]);
     assert!(output.starts_with("rebuilt bucket: 2 keys from 1 writers in "), "{output}");
 }

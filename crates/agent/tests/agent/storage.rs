@@ -4,7 +4,7 @@ use crate::debian::require_root;
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
+use crate::machine::{Agent, Machine, assert_contains_all, assert_exit, assert_stderr, text};
 use crate::wait::until;
 use std::fs::{self, File};
 use std::io::Write;
@@ -104,10 +104,7 @@ fn a_limit_that_no_machine_can_hold_is_reported() {
     let (agent, _) = machine.start("a", &["--kv-max", "1000 TiB"]);
     agent.signal("-TERM");
     for warning in [text(&validated.stderr), agent.wait().1] {
-        assert!(
-            warning.contains("kv.max is 1000 TiB, but the") && warning.contains("give the agent"),
-            "{warning}"
-        );
+        assert_contains_all(&warning, &["kv.max is 1000 TiB, but the", "give the agent"]);
     }
 }
 

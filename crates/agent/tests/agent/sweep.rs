@@ -6,7 +6,7 @@ mod slurm;
 mod spreadsheet;
 mod topology;
 
-use crate::machine::{Machine, text};
+use crate::machine::{Machine, assert_contains, assert_contains_all, text};
 use crate::share::low_priority;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -59,6 +59,12 @@ impl Machine {
             text(&out.stderr)
         );
         text(&out.stderr)
+    }
+
+    /// Runs `bruit lab`, and asserts that it rejects its input with this `reason`.
+    #[track_caller]
+    fn refuses(&self, words: &str, reason: &str) {
+        assert_contains(&self.fails(words, 78), reason);
     }
 }
 
@@ -118,47 +124,28 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
         "{cells:?}"
     );
     let missing = folder.partial("report 0.csv 1.csv 2.csv 4.csv");
-    assert!(
-        missing.contains(
-            "unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ..."
-        ),
-        "{missing}"
+    assert_contains(
+        &missing,
+        "unfinished sweep: 9 of 48 runs are missing: 3, 8, 13, 18, 23, 28, 33, 38, ...",
     );
-    assert!(folder.fails("report whole.csv --svg ./whole.csv", 78).contains("would overwrite"));
+    folder.refuses("report whole.csv --svg ./whole.csv", "would overwrite");
     let duplicated = folder.fails("report whole.csv 4.csv", 78);
     assert!(duplicated.contains("9 of 48 runs are duplicated: 4, 9,"), "{duplicated}");
     let other = folder.fails("sweep rumor --runs 2 --to whole.csv", 78);
-    assert!(
-        other.contains(
-            "whole.csv belongs to another sweep: k is 1 in the file, but unset in this command; \
-             nodes"
-        ),
-        "{other}"
+    assert_contains(
+        &other,
+        "whole.csv belongs to another sweep: k is 1 in the file, but unset in this command; \
+         nodes",
     );
     let shard = folder.fails(&format!("{SWEEP} --shard 1/5 --to 0.csv"), 78);
-    assert!(
-        shard.contains("0.csv belongs to another shard: it was written with --shard 0/5"),
-        "{shard}"
-    );
+    assert_contains(&shard, "0.csv belongs to another shard: it was written with --shard 0/5");
     folder.succeeds("sweep rumor --runs 2 --to other.csv");
-    assert!(
-        folder
-            .fails("report whole.csv other.csv", 78)
-            .contains("the rows belong to two different sweeps")
-    );
+    folder.refuses("report whole.csv other.csv", "the rows belong to two different sweeps");
     folder.write("notes.csv", "some notes");
-    assert!(
-        folder
-            .fails(&format!("{SWEEP} --to notes.csv"), 78)
-            .contains("notes.csv is not a sweep file")
-    );
+    folder.refuses(&format!("{SWEEP} --to notes.csv"), "notes.csv is not a sweep file");
     assert_eq!(folder.read("notes.csv"), "some notes");
     folder.write("case.jsonl", "{\"seed\": 1}");
-    assert!(
-        folder
-            .fails(&format!("{SWEEP} --to case.jsonl"), 78)
-            .contains("case.jsonl is not a sweep file")
-    );
+    folder.refuses(&format!("{SWEEP} --to case.jsonl"), "case.jsonl is not a sweep file");
     let warning = folder.fails("sweep rumor --vary horizon=2,50 --runs 2 --to short.csv", 0);
     assert!(warning.contains("2 runs were cut off by the horizon"), "{warning}");
     let short = folder.succeeds("report short.csv");
@@ -169,15 +156,10 @@ fn shards_merge_and_inconsistent_files_are_rejected() {
     );
     assert!(short.contains("\n2 runs were cut off by the horizon"), "{short}");
     folder.write("notes.jsonl", "{\"run\": 1}\n");
-    assert!(
-        folder
-            .fails("report notes.jsonl", 78)
-            .contains("notes.jsonl is not a sweep file: line 1: missing field")
-    );
-    assert!(
-        folder
-            .fails(&format!("{SWEEP} --to it.txt"), 78)
-            .contains("it.txt: the file name must end in .csv or .jsonl")
+    folder.refuses("report notes.jsonl", "notes.jsonl is not a sweep file: line 1: missing field");
+    folder.refuses(
+        &format!("{SWEEP} --to it.txt"),
+        "it.txt: the file name must end in .csv or .jsonl",
     );
     for invalid in [
         "sweep",
@@ -197,10 +179,7 @@ fn sweep_is_plotted() {
     let output = folder.succeeds("report it.csv --plot --svg it.svg");
     assert!(output.contains("residue") && output.contains("traffic, per node"), "{output}");
     let svg = folder.read("it.svg");
-    assert!(
-        svg.contains("Over k: residue, traffic, t99") && svg.contains("exchange=pull loss=10"),
-        "{svg}"
-    );
+    assert_contains_all(&svg, &["Over k: residue, traffic, t99", "exchange=pull loss=10"]);
     folder.succeeds("report it.csv --x loss --svg it.svg");
     assert!(folder.read("it.svg").contains("Over loss: "));
     assert!(folder.fails("report it.csv --x nodes --plot", 1).contains("cannot plot over nodes"));
@@ -235,8 +214,6 @@ fn a_run_of_a_sweep_is_replayed() {
     let forged = line.replace("\"over\":true", "\"over\":false");
     folder.write("forged.jsonl", format!("{forged}\n"));
     folder.fails("replay forged.jsonl", 1);
-    assert!(
-        folder.fails("replay it.csv", 78).contains("it.csv has 48 runs: choose one with --run")
-    );
-    assert!(folder.fails("replay it.csv --run 48", 78).contains("it.csv has no run 48"));
+    folder.refuses("replay it.csv", "it.csv has 48 runs: choose one with --run");
+    folder.refuses("replay it.csv --run 48", "it.csv has no run 48");
 }

@@ -1,7 +1,7 @@
 //! Tags changed by commands: how they survive restarts and reloads, and when the settings take
 //! precedence.
 
-use crate::machine::{Agent, Machine, assert_stderr, text};
+use crate::machine::{Agent, Machine, assert_stderr};
 use serde_json::json;
 use std::fs;
 
@@ -70,7 +70,7 @@ fn without_its_data_directory_an_agent_is_unhealthy_and_changes_tags_with_an_err
     let agent = start(&machine, "");
     fs::rename(machine.path("data"), machine.path("old")).expect("the directory is moved");
     crate::wait::until("health names the cause", || {
-        text(&machine.bruit(&["health"]).stdout).contains("deleted or moved")
+        machine.stdout(&["health"]).contains("deleted or moved")
     });
     fs::remove_dir_all(machine.path("old")).expect("the directory is removed");
     assert!(!machine.bruit(&["kv", "put", "k", "v"]).status.success());

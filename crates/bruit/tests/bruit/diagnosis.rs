@@ -1,6 +1,7 @@
 //! What `wait_for_cluster`, `obstacle` and the log report about each problem.
 
 use crate::log::capture_log;
+use crate::nodes::seeded;
 use bruit::lifecycle::{Obstacle, Wait};
 use bruit::testkit::{Network, for_each_seed};
 use bruit::{Builder, CallError, Encrypt, Event, KeyRing, Membership, Node};
@@ -10,7 +11,7 @@ use tokio::time::sleep;
 const WAIT: Duration = Duration::from_secs(10);
 
 fn node(name: &str, key: Option<&str>) -> Builder {
-    let node = Node::bind("0.0.0.0:7946").name(name).seeds(["a"]);
+    let node = seeded(name);
     match key {
         Some(digit) => node.keys(KeyRing::read(digit.repeat(64).into_bytes()).unwrap()),
         None => node,

@@ -1,10 +1,11 @@
 //! Purges through the library: results, refusals, crashes and the data directory.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
-use crate::network::{SECOND, start_all};
+use crate::network::{SECOND, durable, start_all};
+use crate::nodes::seeded;
+use bruit::Node;
 use bruit::kv::{Config, LossCause, PurgeError, PurgeOptions, PurgeRefusal, PurgeStage, Write};
 use bruit::testkit::{Cluster, Network, simulate};
-use bruit::{Builder, Node};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -16,12 +17,8 @@ fn options() -> PurgeOptions {
     PurgeOptions::default().without_min_age().older_than(Duration::ZERO)
 }
 
-fn durable(builder: Builder) -> Builder {
-    builder.data_dir("data").kv(Config::default())
-}
-
 async fn restart(network: &Network, name: &str) -> Node {
-    let builder = durable(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]));
+    let builder = durable(seeded(name));
     network.host(name).run(builder.start()).await.unwrap()
 }
 

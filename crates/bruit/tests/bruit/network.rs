@@ -1,6 +1,7 @@
 //! Real nodes on the test kit's simulated network.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
+use crate::nodes::seeded;
 use bruit::query::Answer;
 use bruit::testkit::{Cluster, Network, for_each_seed, simulate};
 use bruit::{Builder, Event, KeyRing, Node, StartError, Status};
@@ -14,7 +15,7 @@ pub(crate) async fn start(
     name: &str,
     configure: impl FnOnce(Builder) -> Builder,
 ) -> Node {
-    let builder = configure(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]));
+    let builder = configure(seeded(name));
     let node = network.host(name).run(builder.start()).await.unwrap();
     node.wait_for_cluster(30 * SECOND).await.unwrap();
     node
@@ -32,11 +33,11 @@ pub(crate) async fn start_all<const N: usize>(
     nodes.try_into().unwrap()
 }
 
-async fn status(node: &Node, name: &str) -> Status {
+pub(crate) async fn status(node: &Node, name: &str) -> Status {
     node.member(name).await.unwrap().unwrap().status
 }
 
-fn durable(builder: Builder) -> Builder {
+pub(crate) fn durable(builder: Builder) -> Builder {
     builder.data_dir("data").kv(bruit::kv::Config::default())
 }
 

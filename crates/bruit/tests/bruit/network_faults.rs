@@ -1,7 +1,7 @@
 //! One-way partitions, suspends and wrong MTUs have the same effects in both parts of the test kit.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
-use crate::network::{SECOND, start_all};
+use crate::network::{SECOND, start_all, status};
 use bruit::testkit::{Cluster, Network, converged, for_each_seed, simulate};
 use bruit::{KeyRing, Node, Status};
 use tokio::time::sleep;
@@ -19,10 +19,6 @@ async fn replicas<const N: usize>(network: &Network) -> [Node; N] {
 
 async fn has(node: &Node, key: &str) -> bool {
     node.kv().get(key).await.unwrap().is_some()
-}
-
-async fn status(node: &Node, name: &str) -> Status {
-    node.member(name).await.unwrap().unwrap().status
 }
 
 #[test]

@@ -14,6 +14,11 @@ pub(crate) fn on_reserved_port(name: &str) -> Builder {
     Node::bind(ports::address()).name(name)
 }
 
+/// Returns the builder of a node that has a simulated host to itself. Its seed is the host `a`.
+pub(crate) fn seeded(name: &str) -> Builder {
+    Node::bind("0.0.0.0:7946").name(name).seeds(["a"])
+}
+
 pub(crate) async fn start(name: &str) -> Node {
     named(name).start().await.expect("the node starts")
 }

@@ -1,5 +1,6 @@
 //! Queries between nodes.
 
+use crate::nodes::named;
 use crate::simulation::in_simulation;
 use bruit::query::{
     Answer, Handler, InvalidQuery, MAX_PAYLOAD, MAX_TIMEOUT, Outcome, Query, QueryError, Replies,
@@ -17,12 +18,7 @@ async fn cluster(n: usize) -> Vec<Node> {
     let mut nodes: Vec<Node> = Vec::new();
     for i in 0..n {
         let role = if i % 2 == 1 { "web" } else { "db" };
-        let node = Node::bind("127.0.0.1:0")
-            .name(format!("n{i}"))
-            .tag("role", role)
-            .start()
-            .await
-            .unwrap();
+        let node = named(&format!("n{i}")).tag("role", role).start().await.unwrap();
         if let Some(first) = nodes.first() {
             first.join([node.local_addr().to_string()]).await.unwrap();
         }

@@ -1,5 +1,6 @@
 //! Key rotation among library nodes without endpoint state.
 
+use crate::nodes::seeded;
 use bruit::rotation::{ObstacleReason, Phase};
 use bruit::testkit::{Host, KeyRotation, Network, RotationError, for_each_seed, simulate};
 use bruit::{Builder, CallError, Encrypt, KeyId, KeyRing, Membership, Node, StartError};
@@ -16,7 +17,7 @@ fn old_key() -> KeyRing {
 }
 
 fn builder(name: &str) -> Builder {
-    Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).keys(old_key()).data_dir("data")
+    seeded(name).keys(old_key()).data_dir("data")
 }
 
 async fn start(network: &Network, name: &str) -> Node {

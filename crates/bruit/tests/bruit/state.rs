@@ -31,6 +31,11 @@ async fn own(node: &Node, of: &str, key: &str) -> Option<String> {
     node.state().get(of, key).await.unwrap().map(|value| value.value.to_string())
 }
 
+async fn own_generation(node: &Node) -> u64 {
+    let endpoint = node.state().endpoint(node.name()).await.unwrap();
+    endpoint.expect("the local endpoint").heart_beat.generation
+}
+
 async fn shared(node: &Node, key: &str) -> Option<String> {
     node.state().get_in("bucket", key).await.unwrap().map(|shared| shared.value.value.to_string())
 }
@@ -288,26 +293,12 @@ async fn shared_keys_survive_restart_and_own_keys_do_not() {
         node.handle().inspect(|full| full.state().expect("it has state").is_saved()).await.unwrap()
     })
     .await;
-    let generation = node
-        .state()
-        .endpoint("a")
-        .await
-        .unwrap()
-        .expect("the local endpoint")
-        .heart_beat
-        .generation;
+    let generation = own_generation(&node).await;
     node.stop().await;
     let node = start().await;
     assert_eq!(shared(&node, "n_val").await.as_deref(), Some("3"));
     assert_eq!(own(&node, "a", "load").await, None, "own keys belong to the previous generation");
-    let next = node
-        .state()
-        .endpoint("a")
-        .await
-        .unwrap()
-        .expect("the local endpoint")
-        .heart_beat
-        .generation;
+    let next = own_generation(&node).await;
     assert!((generation + 1..=generation + (1 << 16)).contains(&next), "{generation}, then {next}");
     node.stop().await;
     let _ = std::fs::remove_dir_all(dir);

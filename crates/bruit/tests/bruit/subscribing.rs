@@ -1,6 +1,6 @@
 //! Subscriptions that precede the start of their node.
 
-use crate::nodes::named;
+use crate::nodes::{named, seeded};
 use bruit::proto::{Context, Malformed, Origin, Protocol, Reader, Wire};
 use bruit::query::Answer;
 use bruit::testkit::{Network, for_each_seed};
@@ -12,7 +12,7 @@ use tokio::time::sleep;
 const SETTLE: Duration = Duration::from_secs(10);
 
 fn durable(name: &str) -> Builder {
-    Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).data_dir("data")
+    seeded(name).data_dir("data")
 }
 
 /// Returns the node `a`, which has sent `count` events since the crash of `b`.

@@ -1,8 +1,8 @@
 //! TLS, tokens and scopes on `--consul`.
 
+use super::scopes::{site_with_every_scope, token_name};
 use super::{Site, assert_contains, finish};
 use crate::debian::require;
-use bruit_api::access::Scope;
 use std::process::Command;
 
 /// Makes the site's port that of Consul's API.
@@ -14,14 +14,7 @@ fn serve_consul(site: &Site) {
 #[ignore = "needs curl"]
 fn every_route_with_every_scope() {
     require(&[("curl", "curl")]);
-    let scopes: Vec<String> =
-        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
-    let name = |scope: &str| scope.replace([':', '/'], "-");
-    let site = Site::new(&[]);
-    site.configure(
-        &scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>(),
-    );
-    site.generate("unknown", "admin");
+    let (site, scopes) = site_with_every_scope();
     serve_consul(&site);
     let _agent = site.start();
     let routes = bruit_daemon::consul_routes()
@@ -33,7 +26,7 @@ fn every_route_with_every_scope() {
         routes.chain(["PUT /v1/kv/other".into(), "DELETE /v1/kv/app?recurse".into()]).collect();
     for held in scopes.iter().map(|scope| Some(scope.as_str())).chain([Some("unknown"), None]) {
         for (request, (status, body)) in
-            requests.iter().zip(site.curl(held.map(name).as_deref(), &requests))
+            requests.iter().zip(site.curl(held.map(token_name).as_deref(), &requests))
         {
             let holders: &[&str] = match request.split_once(" /v1/").unwrap() {
                 ("GET", _) => &["admin", "read"],

@@ -3,6 +3,7 @@
 use super::{Site, assert_contains, finish};
 use crate::debian::require;
 use crate::handle::Process;
+use crate::machine::assert_has_line;
 use crate::wait::{TIMEOUT, until};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -167,10 +168,7 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
             ]),
             0,
         );
-        assert!(
-            handshake.lines().any(|line| line.contains("expire date") && line.contains(year)),
-            "{handshake}"
-        );
+        assert_has_line(&handshake, &["expire date", year]);
     };
     assert_serves("2100", "4102444800");
     let old_key = site.read("key.pem");

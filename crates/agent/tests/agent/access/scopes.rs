@@ -8,6 +8,22 @@ use serde_json::Value;
 const PUBLIC: [&str; 6] =
     ["/", "/page/{file}", "/livez", "/readyz", "/v1/access", "/v1/openapi.json"];
 
+pub(super) fn token_name(scope: &str) -> String {
+    scope.replace([':', '/'], "-")
+}
+
+/// Returns a site with a token for each scope, and the scopes. It rejects the token `unknown`.
+pub(super) fn site_with_every_scope() -> (Site, Vec<String>) {
+    let scopes: Vec<String> =
+        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
+    let site = Site::new(&[]);
+    site.configure(
+        &scopes.iter().map(|scope| site.generate(&token_name(scope), scope)).collect::<String>(),
+    );
+    site.generate("unknown", "admin");
+    (site, scopes)
+}
+
 /// The scopes that satisfy a declaration, besides `admin`.
 fn holders(declared: &str) -> &'static [&'static str] {
     match declared {
@@ -50,19 +66,12 @@ fn requests() -> (Vec<String>, Vec<Option<String>>) {
 #[ignore = "needs curl"]
 fn every_route_with_every_scope() {
     require(&[("curl", "curl")]);
-    let scopes: Vec<String> =
-        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
-    let name = |scope: &str| scope.replace([':', '/'], "-");
-    let site = Site::new(&[]);
-    site.configure(
-        &scopes.iter().map(|scope| site.generate(&name(scope), scope)).collect::<String>(),
-    );
-    site.generate("unknown", "admin");
+    let (site, scopes) = site_with_every_scope();
     let _agent = site.start();
     let (requests, declared) = requests();
     let mut refusals = [0, 0];
     for held in scopes.iter().map(|scope| Some(scope.as_str())).chain([Some("unknown"), None]) {
-        let responses = site.curl(held.map(name).as_deref(), &requests);
+        let responses = site.curl(held.map(token_name).as_deref(), &requests);
         for ((request, needed), (status, body)) in requests.iter().zip(&declared).zip(responses) {
             let expected = match (needed, held) {
                 (None, _) | (_, Some("admin")) => None,

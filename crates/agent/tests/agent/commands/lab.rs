@@ -1,7 +1,9 @@
 //! Output and exit codes of `bruit lab`.
 
 use super::{bruit, json, scratch};
-use crate::machine::{assert_exit, assert_stderr, json_lines, text};
+use crate::machine::{
+    assert_contains, assert_contains_all, assert_exit, assert_stderr, json_lines, text,
+};
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -52,10 +54,9 @@ fn paper_results_are_compared_with_published_values() {
         );
     }
     let output = text(&bruit(&["lab", "paper", "cassandra-wiki"]).stdout);
-    assert!(
-        output.contains("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61")
-            && output.contains("that were not requested"),
-        "{output}"
+    assert_contains_all(
+        &output,
+        &["10.0.0.1:1259909635:325 10.0.0.2:1259911052:61", "that were not requested"],
     );
     let paper = &json(&["lab", "paper", "cassandra-round", "--rounds", "20000"])[0];
     assert!(paper["ok"] == true && paper["verdicts"][0]["bound"][1].is_f64(), "{paper}");
@@ -172,12 +173,7 @@ fn state_run_is_printed_round_by_round() {
     );
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
     let output = text(&bruit(&["lab", "run", "state", "-n", "6", "--seed", "2"]).stdout);
-    assert!(
-        output.contains("round  1:")
-            && output.contains("6 of 6 have it; ")
-            && output.contains("0>"),
-        "{output}"
-    );
+    assert_contains_all(&output, &["round  1:", "6 of 6 have it; ", "0>"]);
     let many = text(&bruit(&["lab", "run", "state", "-n", "20", "--peers", "3"]).stdout);
     assert!(many.contains("20 of 20 have it; ") && many.contains("nodes were contacted"), "{many}");
 }
@@ -231,9 +227,9 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     for command in ["run", "compare"] {
         let cut_off = bruit(&["lab", command, "rumor", "--horizon", "2"]);
         assert_exit(&cut_off, 1);
-        assert!(
-            text(&cut_off.stdout)
-                .contains("cut off after 2 cycles: the item was still spreading at the horizon")
+        assert_contains(
+            &text(&cut_off.stdout),
+            "cut off after 2 cycles: the item was still spreading at the horizon",
         );
         let slow = bruit(&["lab", command, "direct-mail:burst=1", "--nodes", "1100", "-o", "json"]);
         assert_exit(&slow, 0);
@@ -454,10 +450,7 @@ fn setups_are_run_and_compared_under_the_same_faults() {
         table.lines().skip(2).zip(setups).all(|(line, setup)| line.starts_with(setup)),
         "{table}"
     );
-    assert!(
-        table.contains("tree:fan-out=4,repair=ack: this tree runs without a failure detector"),
-        "{table}"
-    );
+    assert_contains(&table, "tree:fan-out=4,repair=ack: this tree runs without a failure detector");
     for (invalid, message) in [
         (
             &["run", "humor"][..],

@@ -1,6 +1,6 @@
 //! What an agent reports about itself and its cluster, and `filter`.
 
-use super::Api;
+use super::{Api, start_api};
 use crate::machine::{Machine, assert_exit};
 use crate::wait::poll;
 use serde_json::json;
@@ -28,9 +28,7 @@ fn members_have_the_statuses_of_serf() {
 
 #[test]
 fn the_health_routes_answer_with_the_worst_check() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     api.register(&json!({ "Name": "web", "ID": "one", "Check": { "TTL": "1h" } }));
     api.register(&json!({ "Name": "web", "ID": "two" }));
     let health = |path: &str| api.send(&format!("GET /v1/agent/health/service/{path}"));
@@ -52,9 +50,7 @@ fn the_health_routes_answer_with_the_worst_check() {
 
 #[test]
 fn every_listing_applies_its_filter() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     for id in ["kept", "omitted"] {
         api.register(&json!({ "Name": "web", "ID": id, "Tags": [id], "Check": { "TTL": "1h" } }));
     }

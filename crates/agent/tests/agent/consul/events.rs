@@ -1,7 +1,7 @@
 //! Firing and listing events.
 
 use super::blocking::{until_waiting, wait_on};
-use super::{Api, Response};
+use super::{Api, Response, start_api};
 use crate::handle::{ECHO, Process};
 use crate::machine::{Machine, assert_exit};
 use crate::wait::until;
@@ -42,9 +42,7 @@ fn each_agent_lists_the_events_whose_filters_select_it() {
 
 #[test]
 fn the_list_is_bounded_and_has_the_rising_index_of_its_last_id() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     let waiting = wait_on(&api, "/v1/event/list?name=deploy");
     until_waiting(&machine, 1);
     let mut last = 1;
@@ -62,9 +60,7 @@ fn the_list_is_bounded_and_has_the_rising_index_of_its_last_id() {
 
 #[test]
 fn invalid_events_are_refused_and_anonymous_ones_run_no_handler_by_default() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     let strict = Process::handle(&machine, &["user"], &ECHO);
     let arguments = [&["handle", "user", "--allow-unauthenticated"][..], &ECHO].concat();
     let open = Process::spawn(&machine, "open", &mut machine.command(&arguments));

@@ -1,7 +1,7 @@
 //! The indexes of keys, and the cost of waiting for keys.
 
 use super::blocking::{until_waiting, wait_on};
-use super::{Api, Response};
+use super::{Api, Response, start_api};
 use crate::machine::{Machine, assert_exit};
 use crate::metrics::metric;
 use crate::wait::until;
@@ -17,9 +17,7 @@ fn indexes(api: &Api, key: &str) -> [i32; 2] {
 
 #[test]
 fn indexes_rise_with_writes_deletions_and_expiry() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     assert_eq!(api.ok("GET /v1/kv/?keys").json(), json!([]));
     api.ok("PUT /v1/kv/app/a 1");
     let [created, modified] = indexes(&api, "app/a");
@@ -71,9 +69,7 @@ fn indexes_rise_across_crashes_and_reads_outlast_a_failing_disk() {
 
 #[test]
 fn a_foreign_index_neither_hides_a_value_nor_lets_a_client_spin() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     api.ok("PUT /v1/kv/key value");
     let own = api.ok("GET /v1/kv/key").index();
     for index in [own - 1, own + 1, 1 << 32 | own] {
@@ -88,9 +84,7 @@ fn a_foreign_index_neither_hides_a_value_nor_lets_a_client_spin() {
 #[test]
 fn a_write_costs_one_rendering_for_all_who_wait() {
     const WAITERS: u64 = 50;
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     api.ok(&format!("PUT /v1/kv/app/large {}", "v".repeat(50_000)));
     let waiting = Vec::from_iter((0..WAITERS).map(|_| wait_on(&api, "/v1/kv/app/?recurse")));
     until_waiting(&machine, WAITERS);
@@ -106,9 +100,7 @@ fn a_write_costs_one_rendering_for_all_who_wait() {
 
 #[test]
 fn a_read_with_repeated_slashes_is_redirected_unless_the_key_exists() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     assert_exit(&machine.run("kv put old//key 1"), 0);
     for request in ["PUT /v1/kv/old//key 2", "GET /v1/kv/old//?keys", "DELETE /v1/kv/old//key"] {
         api.ok(request);
@@ -125,9 +117,7 @@ fn a_read_with_repeated_slashes_is_redirected_unless_the_key_exists() {
 
 #[test]
 fn a_change_with_repeated_slashes_reaches_only_the_keys_that_it_names() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     api.ok("PUT /v1/kv/a/b kept");
     for deletion in ["DELETE /v1/kv/a//b", "DELETE /v1/kv/a//?recurse"] {
         for (request, keys) in [("PUT /v1/kv/a//b 1", 2), (deletion, 1), (deletion, 1)] {

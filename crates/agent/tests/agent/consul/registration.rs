@@ -1,6 +1,6 @@
 //! What was registered on one agent, as another one returns it.
 
-use super::Api;
+use super::{Api, start_api};
 use crate::http::post;
 use crate::machine::Machine;
 use crate::wait::poll;
@@ -43,9 +43,7 @@ fn every_field_comes_back_as_it_was_sent() {
 
 #[test]
 fn registering_again_adds_to_the_checks_and_keeps_their_results() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     api.register(&json!({ "Name": "web", "Port": 80, "Check": { "TTL": "8760h" } }));
     api.ok("PUT /v1/agent/check/pass/service:web?note=fine");
     let separate = json!({ "Name": "a", "ServiceID": "web", "TTL": "1h", "Status": "warning" });
@@ -151,9 +149,7 @@ fn an_instance_cannot_take_the_id_of_a_check_of_the_node() {
 
 #[test]
 fn a_check_sends_its_method_as_written_and_a_line_for_each_value_of_a_header() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (_machine, api, _agent) = start_api();
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let check = json!({
         "HTTP": format!("http://{}", server.local_addr().unwrap()),
@@ -201,9 +197,7 @@ fn the_defaults_of_checks_survive_a_restart_outside_the_fields_that_0_3_reads() 
 
 #[test]
 fn the_output_of_a_report_is_limited_and_never_becomes_the_reason() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     for (limit, kept) in [(0, ""), (4096, "secret")] {
         let check = json!({ "id": "q", "ttl_ms": 3_600_000, "max_output_bytes": limit });
         let service = json!({ "port": 80, "checks": [check] });
@@ -226,9 +220,7 @@ fn the_output_of_a_report_is_limited_and_never_becomes_the_reason() {
 
 #[test]
 fn the_worst_of_the_checks_that_share_an_id_is_listed() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &[]);
+    let (machine, api, _agent) = start_api();
     let native = json!({ "port": 80, "checks": [{ "id": "q", "ttl_ms": 3_600_000 }] });
     assert_eq!(post(&machine, "PUT", "/v1/services/native", &native.to_string()).0, 200);
     for name in ["before", "past"] {

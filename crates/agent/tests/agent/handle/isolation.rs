@@ -1,7 +1,7 @@
 //! Timeouts, queues, signals, and commands that misbehave.
 
 use super::{Process, has_exited, read, send};
-use crate::machine::{assert_exit, start_one};
+use crate::machine::{assert_contains, assert_exit, start_one};
 use crate::wait;
 use serde_json::{Value, json};
 use std::fs;
@@ -37,11 +37,7 @@ fn handlers_that_hang_flood_or_leave_children_delay_no_other() {
     handler.wait_for_output("child e3");
     handler.stop();
     assert!(has_exited(&read(&machine.path("hung"))));
-    assert!(
-        handler.log().contains("[a-hangs] user:e1: the command was cancelled"),
-        "{}",
-        handler.log()
-    );
+    assert_contains(&handler.log(), "[a-hangs] user:e1: the command was cancelled");
     assert!(handler.output().len() < 33 << 10);
 }
 

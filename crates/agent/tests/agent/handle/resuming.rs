@@ -2,7 +2,7 @@
 
 use super::{ECHO, Process, read, send};
 use crate::http::connect;
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one};
+use crate::machine::{Agent, Machine, assert_contains, assert_exit, assert_stderr, start_one};
 use crate::{share, wait};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -156,11 +156,7 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
     send(&machine, "a", "last");
     let handler = start();
     handler.wait_for_output("user last");
-    assert!(
-        handler.log().contains("records are no longer in the agent's buffer"),
-        "{}",
-        handler.log()
-    );
+    assert_contains(&handler.log(), "records are no longer in the agent's buffer");
 }
 
 #[test]
@@ -185,11 +181,7 @@ fn event_in_the_window_runs_although_other_records_have_displaced_it() {
     }
     let handler = Process::handle(&machine, &CURSOR, &ECHO);
     handler.wait_for_output("user deploy");
-    assert!(
-        handler.log().contains("records are no longer in the agent's buffer"),
-        "{}",
-        handler.log()
-    );
+    assert_contains(&handler.log(), "records are no longer in the agent's buffer");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::{Cluster, obstacles};
 use crate::kv_faults::start_with_clock_offset;
-use crate::machine::assert_exit;
+use crate::machine::{assert_contains_all, assert_exit};
 use serde_json::json;
 
 #[test]
@@ -86,10 +86,7 @@ fn the_advised_command_removes_all_members_that_have_left() {
     let stopped = machine.bruit(&["keys", "rotate", "--agent", "a"]);
     assert_exit(&stopped, 5);
     let advice = String::from_utf8_lossy(&stopped.stderr);
-    assert!(
-        advice.contains("each of b, c has left") && advice.contains("`bruit force-leave --left`"),
-        "{advice}"
-    );
+    assert_contains_all(&advice, &["each of b, c has left", "`bruit force-leave --left`"]);
 
     assert_exit(&machine.bruit(&["force-leave", "b", "--left", "--agent", "a"]), 2);
     let prune = ["force-leave", "--left", "--agent", "a"];

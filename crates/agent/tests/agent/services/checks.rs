@@ -4,7 +4,7 @@ use super::server::{OK, Server};
 use super::{configure, local_checks, run, start, statuses, wait_for};
 use crate::debian::{self, require, require_root};
 use crate::http::{get, post};
-use crate::machine::{Agent, Machine, start_one};
+use crate::machine::{Agent, Machine, assert_contains, assert_has_line, start_one};
 use crate::{share, wait};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -126,8 +126,9 @@ fn an_agent_is_not_ready_before_its_first_checks_and_never_overlaps_them() {
     assert!(status == 503 && body.contains("first check"), "{body}");
     assert_eq!(statuses(&machine, "web"), "failing: not checked yet");
     wait::until("the check connects", || !server.requests().is_empty());
-    assert!(
-        get(&machine, "/metrics").1.contains("\nbruit_service_checks_total{result=\"fail\"} 0\n")
+    assert_contains(
+        &get(&machine, "/metrics").1,
+        "\nbruit_service_checks_total{result=\"fail\"} 0\n",
     );
     configure(&machine, "");
     run(&machine, "reload", 0);
@@ -341,8 +342,5 @@ fn a_renamed_check_keeps_its_status_and_is_logged_under_its_new_id() {
     server.respond_with(&OK.replace("200", "500"));
     wait_for(&machine, "web", "failing: HTTP 500");
     let log = agent.terminate();
-    assert!(
-        log.lines().any(|line| line.contains("check fails") && line.contains("latter")),
-        "{log}"
-    );
+    assert_has_line(&log, &["check fails", "latter"]);
 }

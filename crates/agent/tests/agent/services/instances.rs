@@ -3,7 +3,7 @@
 use super::server::Server;
 use super::{configure, run, start, statuses, wait_for};
 use crate::http::{get, post};
-use crate::machine::{Machine, assert_exit, start_one};
+use crate::machine::{Machine, assert_contains, assert_exit, start_one};
 use crate::wait::{poll, until};
 use serde_json::{Value, json};
 use std::net::TcpListener;
@@ -66,10 +66,9 @@ fn instances_and_the_drain_of_the_node_survive_a_crash() {
         machine.json(&["service", "ls", "--tag", "canary"])["instances"][0]["meta"],
         json!({ "owner": "ops" })
     );
-    assert!(
-        get(&machine, "/metrics")
-            .1
-            .contains("\nbruit_service_local_status{service=\"web\",status=\"passing\"} 2\n")
+    assert_contains(
+        &get(&machine, "/metrics").1,
+        "\nbruit_service_local_status{service=\"web\",status=\"passing\"} 2\n",
     );
 }
 

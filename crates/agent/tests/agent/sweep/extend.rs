@@ -104,11 +104,7 @@ fn smaller_or_different_sweep_leaves_the_file_unchanged() {
     }
     let other = fs::File::open(folder.0.join("it.csv")).expect("the file");
     other.lock().expect("a lock");
-    assert!(
-        folder
-            .fails(&format!("{LARGE} --to it.csv"), 78)
-            .contains("it.csv is in use by another sweep")
-    );
+    folder.refuses(&format!("{LARGE} --to it.csv"), "it.csv is in use by another sweep");
 }
 
 #[test]
@@ -126,10 +122,9 @@ fn old_file_is_reported_resumed_and_extended() {
     // One shard was written by the old version, and the other is written now.
     let even: Vec<&str> = OLD_FILE.split_inclusive('\n').collect();
     folder.write("0.csv", [even[0], even[1], even[3]].concat());
-    assert!(
-        folder
-            .fails(&format!("{sweep} --runs 2 --shard 1/2 --to 0.csv"), 78)
-            .contains("run 0 is not part of shard 1/2")
+    folder.refuses(
+        &format!("{sweep} --runs 2 --shard 1/2 --to 0.csv"),
+        "run 0 is not part of shard 1/2",
     );
     folder.succeeds(&format!("{sweep} --runs 2 --shard 1/2 --to 1.csv"));
     assert_eq!(folder.succeeds("report 0.csv 1.csv"), folder.succeeds("report new.csv"));
@@ -209,9 +204,5 @@ fn runs_that_a_fixed_horizon_cut_off_are_completed_under_the_default() {
     assert!(!report.contains("cut off") && !report.contains("horizon"), "{report}");
     folder.succeeds(sweep);
     assert!(folder.succeeds("replay it.csv --run 1").contains("the results match the file"));
-    assert!(
-        folder
-            .fails(&format!("{sweep} --horizon 1000"), 78)
-            .contains("in the file, but 1000 in this command")
-    );
+    folder.refuses(&format!("{sweep} --horizon 1000"), "in the file, but 1000 in this command");
 }

@@ -1,6 +1,6 @@
 //! `--topology` in `lab run`, `lab compare` and `lab sweep`.
 
-use crate::machine::Machine;
+use crate::machine::{Machine, assert_contains};
 use serde_json::{Value, json};
 use std::fs;
 
@@ -28,12 +28,12 @@ fn an_edge_list_sets_the_nodes_and_names_the_links() {
         .and_then(|command| command.strip_prefix("bruit lab "))
         .expect("a command");
     assert_eq!(dir.succeeds(&format!("{replay} -o json")), json);
-    assert!(
-        dir.succeeds("compare push pull --topology net,1.csv -n 6")
-            .contains("the graph is disconnected")
+    assert_contains(
+        &dir.succeeds("compare push pull --topology net,1.csv -n 6"),
+        "the graph is disconnected",
     );
     dir.write("net,1.csv", LINE);
-    assert!(dir.fails(replay, 78).contains("the graph has changed"));
+    dir.refuses(replay, "the graph has changed");
 }
 
 #[test]
@@ -89,9 +89,9 @@ fn a_sweep_varies_the_topology_and_can_be_extended_and_replayed() {
             ));
         }
         assert_eq!(dir.read(&format!("grown.{file}")), dir.read(&format!("fresh.{file}")));
-        assert!(
-            dir.succeeds(&format!("replay grown.{file} --run 5"))
-                .contains("the results match the file")
+        assert_contains(
+            &dir.succeeds(&format!("replay grown.{file} --run 5")),
+            "the results match the file",
         );
     }
     assert!(dir.read("grown.csv").contains(",replay,topology,link_mean,link_max,links_unused\n"));
@@ -108,9 +108,6 @@ fn a_changed_edge_list_is_another_experiment() {
     dir.write("net.csv", "# The same graph\nRome;New York\nBern;Oslo\nRome;Bern\n");
     dir.succeeds(&format!("{sweep} 2"));
     dir.write("net.csv", format!("{LINE}Oslo,Rome\n"));
-    assert!(
-        dir.fails(&format!("{sweep} 2"), 78)
-            .contains("belongs to another sweep: topology is net.csv@")
-    );
-    assert!(dir.fails("replay runs.csv --run 0", 78).contains("the graph has changed"));
+    dir.refuses(&format!("{sweep} 2"), "belongs to another sweep: topology is net.csv@");
+    dir.refuses("replay runs.csv --run 0", "the graph has changed");
 }

@@ -1,5 +1,6 @@
 //! The events of a node that leaves.
 
+use crate::nodes::seeded;
 use bruit::testkit::{Network, for_each_seed};
 use bruit::{CallError, Event, Node};
 use std::time::Duration;
@@ -8,11 +9,7 @@ use tokio::time::sleep;
 const SETTLE: Duration = Duration::from_secs(10);
 
 async fn start(network: &Network, name: &str) -> Node {
-    network
-        .host(name)
-        .run(Node::bind("0.0.0.0:7946").name(name).seeds(["a"]).data_dir("data").start())
-        .await
-        .unwrap()
+    network.host(name).run(seeded(name).data_dir("data").start()).await.unwrap()
 }
 
 /// An event is recorded as delivered before its subscribers get it, so a leave must not end between

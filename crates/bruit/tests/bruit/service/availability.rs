@@ -73,25 +73,33 @@ fn node_with_remembered_peers_is_unavailable_until_they_return_or_are_removed() 
     assert_eq!(answer(&mut cluster, 0), current([0]));
 }
 
+fn bare_stack(local: &Local) -> Full {
+    Full::full(
+        local.seed,
+        CoreConfig::default(),
+        Default::default(),
+        Arc::clone(&local.record),
+        &local.restored,
+    )
+}
+
+fn with_web(full: Full, local: &Local) -> Full {
+    full.with_state(Arc::default(), &local.restored).with_services(
+        vec![web()],
+        STALE_FOR,
+        Box::new(|_| {}),
+    )
+}
+
 /// Returns nodes that have no seeds and have not joined each other. Those in `stateless` lack
 /// endpoint state.
 fn separate_nodes(n: u32, stateless: &'static [&str]) -> Cluster {
     let make = move |local: &Local| {
-        let full = Full::full(
-            local.seed,
-            CoreConfig::default(),
-            Default::default(),
-            Arc::clone(&local.record),
-            &local.restored,
-        );
+        let full = bare_stack(local);
         if stateless.contains(&local.record.name()) {
             return full;
         }
-        full.with_state(Arc::default(), &local.restored).with_services(
-            vec![web()],
-            STALE_FOR,
-            Box::new(|_| {}),
-        )
+        with_web(full, local)
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
@@ -291,21 +299,11 @@ fn leaving_node_is_unavailable_at_once() {
 /// Returns nodes that expect seeds, but have not been given any yet. [`be_first`] gives one none.
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
     let make = |local: &Local| {
-        let full = Full::full(
-            local.seed,
-            CoreConfig::default(),
-            Default::default(),
-            Arc::clone(&local.record),
-            &local.restored,
-        );
+        let full = bare_stack(local);
         let mut config = lifecycle::Config::default();
         config.has_seeds = true;
         let full = full.with_lifecycle(config, Box::new(drop));
-        full.with_state(Arc::default(), &local.restored).with_services(
-            vec![web()],
-            STALE_FOR,
-            Box::new(|_| {}),
-        )
+        with_web(full, local)
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }

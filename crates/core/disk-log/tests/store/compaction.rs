@@ -1,5 +1,6 @@
 //! Incremental compaction with concurrent writes, crashes and corruption at every step.
 
+use crate::table::apply;
 use bruit_proto::{Batch, Rng};
 use bruit_store::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
 use std::io;
@@ -82,15 +83,6 @@ fn batch(rng: &mut Rng) -> Batch {
         (key, (rng.below(4) > 0).then(|| vec![rng.below(256) as u8]))
     };
     (0..1 + rng.below(200)).map(|_| change(rng)).collect()
-}
-
-fn apply(rows: &mut Rows, batch: &Batch) {
-    for (key, value) in batch {
-        match value {
-            Some(value) => drop(rows.insert(key.clone(), value.clone())),
-            None => drop(rows.remove(key)),
-        }
-    }
 }
 
 fn rows(memory: &Memory) -> Rows {

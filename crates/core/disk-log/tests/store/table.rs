@@ -11,7 +11,7 @@ fn batch(rng: &mut Rng, keys: u32) -> Batch {
     (0..1 + rng.below(4)).map(|_| change(rng)).collect()
 }
 
-fn apply(rows: &mut Rows, batch: &Batch) {
+pub(crate) fn apply(rows: &mut Rows, batch: &Batch) {
     for (key, value) in batch {
         match value {
             Some(value) => drop(rows.insert(key.clone(), value.clone())),

@@ -1,23 +1,13 @@
 //! End-to-end tests of encryption between nodes.
 
 use crate::world::*;
-use bruit_node::{Node, Settings};
-use bruit_proto::{Class, NoPeers, Reader, Wall};
+use bruit_node::Settings;
+use bruit_proto::{Class, Reader, Wall};
 use bruit_wire::{EncryptionConfig, KeyRing, Mode, take_message};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-static FRESH: AtomicU64 = AtomicU64::new(1_000);
-
 fn sealed(i: usize, mode: Mode, session: u64) -> Settings {
-    let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    settings(i).encryption(EncryptionConfig {
-        mode,
-        keys: KeyRing::generate([7; 32]),
-        session,
-        fresh,
-    })
+    settings(i).encryption(encryption_config(mode, 7, session))
 }
 
 /// Returns encrypting nodes `1..=n`. If `with_records`, they have each other's records.
@@ -26,20 +16,9 @@ fn world(n: usize, mode: Mode, with_records: bool) -> World {
     for i in 1..=n {
         // The default test records all have session 1, so the records below are built with each
         // node's real session.
-        w.nodes.insert(
-            i,
-            Node::new(sealed(i, mode, 100 + i as u64), TestProtocol::default(), Box::new(NoPeers)),
-        );
-        let now = w.clock();
-        w.node(i).start(now);
+        w.start(i, sealed(i, mode, 100 + i as u64));
         for j in (1..=n).filter(|j| *j != i && with_records) {
-            let record = bruit_proto::Record::new(
-                &format!("node-{j}"),
-                100 + j as u64,
-                vec![at(j)],
-                Default::default(),
-            );
-            let record = Arc::new(record.unwrap());
+            let record = record_with_session(j, 100 + j as u64);
             w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
     }
@@ -80,10 +59,7 @@ fn replayed_packets_are_ignored_even_after_a_restart() {
     let mut w = world(3, Mode::Require, true);
     (0..5).for_each(|_| [(1, 2), (2, 3), (3, 1)].iter().for_each(|(i, j)| ping(&mut w, *i, *j)));
     let recorded = w.sent.clone();
-    w.nodes.insert(
-        2,
-        Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)),
-    );
+    w.nodes.insert(2, new_node(sealed(2, Mode::Require, 202)));
     let log_lengths = |w: &World| [1, 2, 3].map(|i| w.log(i).len());
     let before = log_lengths(&w);
     for (from, _, bytes) in &recorded {
@@ -139,10 +115,7 @@ fn replayed_streams_are_rejected_even_after_a_restart() {
     fetch(&mut w, 3, Class::Ask);
     let recorded: Vec<u8> =
         w.written.iter().filter(|x| x.1 == 0).flat_map(|x| x.2.clone()).collect();
-    w.nodes.insert(
-        2,
-        Node::new(sealed(2, Mode::Require, 202), TestProtocol::default(), Box::new(NoPeers)),
-    );
+    w.nodes.insert(2, new_node(sealed(2, Mode::Require, 202)));
     let log_lengths = [1, 2, 3].map(|i| w.log(i).len());
     for j in 1..=3 {
         let now = w.clock();
@@ -233,11 +206,11 @@ fn a_stream_ends_when_its_key_is_removed_or_plaintext_is_no_longer_accepted() {
             w.pace = Duration::from_millis(10);
             w.turn(1, |p, cx| p.fetch(cx, id(2), 1_000, Class::Bulk));
             w.run(Duration::from_millis(100));
-            let (now, fresh) = (w.clock(), Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed)));
+            let now = w.clock();
             w.node(end).change_encryption(
                 now,
                 &settings(end).label,
-                Some(EncryptionConfig { mode, keys: keys.clone(), session: 9, fresh }),
+                Some(EncryptionConfig { keys: keys.clone(), ..encryption_config(mode, 7, 9) }),
             );
             assert_eq!(
                 w.node(end).streams(),
@@ -266,10 +239,7 @@ fn a_stream_that_is_opened_while_encryption_is_required_never_starts_in_plaintex
 #[test]
 fn encryption_can_be_enabled_and_disabled_at_runtime() {
     let mut w = World::new(2);
-    let config = |mode, session| {
-        let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-        Some(EncryptionConfig { mode, keys: KeyRing::generate([7; 32]), session, fresh })
-    };
+    let config = |mode, session| Some(encryption_config(mode, 7, session));
     let mut items = 0;
     let mut exchange = |w: &mut World, sealed: bool| {
         let (before, pongs_before) = (w.sent.len(), pongs(w, 1));
@@ -335,7 +305,7 @@ fn permissive_mode_works_with_encrypting_and_plaintext_peers() {
         w.sent[before..].iter().all(|x| x.2[0] & 0x80 != 0) && w.sent.len() == before + 2,
         "packets are encrypted once both nodes have exchanged one"
     );
-    w.nodes.insert(2, Node::new(settings(2), TestProtocol::default(), Box::new(NoPeers)));
+    w.nodes.insert(2, new_node(settings(2)));
     w.turn(2, |_, cx| cx.set_peer_record(id(1), Some(&record(1))));
     ping(&mut w, 2, 1);
     assert_eq!(pongs(&w, 1), 2, "node 2 has no key yet");

@@ -2,26 +2,15 @@
 //! allowed in a group.
 
 use crate::world::*;
-use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Settings};
-use bruit_proto::NoPeers;
+use bruit_node::{EncryptionConfig, Mode, Settings};
 use bruit_wire::{Envelope, put_message};
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 const GROUP: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::new(239, 77, 0, 1)), 7947);
 
-static FRESH: AtomicU64 = AtomicU64::new(1_000);
-
 fn session(i: usize) -> EncryptionConfig {
-    let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    EncryptionConfig {
-        mode: Mode::Require,
-        keys: KeyRing::generate([7; 32]),
-        session: 100 + i as u64,
-        fresh,
-    }
+    encryption_config(Mode::Require, 7, 100 + i as u64)
 }
 
 /// Returns nodes `1..=n` in a multicast group. All but the last have each other's records.
@@ -30,17 +19,9 @@ fn world(n: usize, encrypted: bool) -> World {
     for i in 1..=n {
         let settings =
             Settings { encryption: encrypted.then(|| session(i)), ..settings(i).group(GROUP) };
-        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
-        let now = w.clock();
-        w.node(i).start(now);
+        w.start(i, settings);
         for j in (1..n).filter(|j| *j != i && i < n) {
-            let record = bruit_proto::Record::new(
-                &format!("node-{j}"),
-                100 + j as u64,
-                vec![at(j)],
-                Default::default(),
-            );
-            let record = Arc::new(record.unwrap());
+            let record = record_with_session(j, 100 + j as u64);
             w.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record)));
         }
     }

@@ -2,28 +2,16 @@
 //! or absent peers cause none.
 
 use crate::world::*;
-use bruit_node::{
-    EncryptionConfig, KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Node, Now, Output, Settings,
-};
-use bruit_proto::{Class, NoPeers, Time, Wall};
+use bruit_node::{KeyRing, MAX_PARTIAL_BYTES, Mismatch, Mode, Now, Output, Settings};
+use bruit_proto::{Class, Time, Wall};
 use bruit_wire::Envelope;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-static FRESH: AtomicU64 = AtomicU64::new(1_000);
 
 /// Returns the settings of node `i` with this label and optional key.
 fn node(i: usize, label: &str, key: Option<u8>) -> Settings {
     let open = settings(i).label(label);
-    let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
-    let encryption = key.map(|key| EncryptionConfig {
-        mode: Mode::Require,
-        keys: KeyRing::generate([key; 32]),
-        session: 100 + i as u64,
-        fresh,
-    });
+    let encryption = key.map(|key| encryption_config(Mode::Require, key, 100 + i as u64));
     Settings { encryption, ..open }
 }
 
@@ -46,9 +34,7 @@ fn connect(one: Settings, two: Settings) -> [Vec<Mismatch>; 2] {
 fn connect_with_delay(one: Settings, two: Settings, extra_delay: Duration) -> [Vec<Mismatch>; 2] {
     let mut w = World::new(0);
     for (i, settings) in [(1, one), (2, two)] {
-        w.nodes.insert(i, Node::new(settings, TestProtocol::default(), Box::new(NoPeers)));
-        let now = w.clock();
-        w.node(i).start(now);
+        w.start(i, settings);
     }
     let contact = w.node(1).contact(at(2));
     w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
@@ -88,10 +74,7 @@ fn both_sides_report_a_mismatch() {
 fn hang_up_on_a_short_request_is_not_reported() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
-        w.nodes
-            .insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
-        let now = w.clock();
-        w.node(i).start(now);
+        w.start(i, node(i, label, None));
     }
     let contact = w.node(1).contact(at(2));
     for (class, expected) in [(Class::Ask, vec![]), (Class::Bulk, vec![(at(2), Mismatch::HungUp)])]
@@ -137,7 +120,7 @@ fn duplicate_name_is_reported_on_both_sides() {
 #[test]
 fn input_from_a_duplicate_name_is_not_buffered() {
     let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
-    let mut node = Node::new(node(1, "a", None), TestProtocol::default(), Box::new(NoPeers));
+    let mut node = new_node(node(1, "a", None));
     let stream = node.stream_accepted(now, at(2)).unwrap();
     let mut hello = Vec::new();
     Envelope::plaintext("a", id(1)).hello(id(1), &mut hello);
@@ -154,7 +137,7 @@ fn input_from_a_duplicate_name_is_not_buffered() {
 fn connection_to_self_is_detected() {
     for key in [None, Some(7)] {
         let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
-        let mut node = Node::new(node(1, "a", key), TestProtocol::default(), Box::new(NoPeers));
+        let mut node = new_node(node(1, "a", key));
         let contact = node.contact(at(1));
         let outbound = node.command(now, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
         let inbound = node.stream_accepted(now, at(1)).unwrap();
@@ -180,7 +163,7 @@ fn connection_to_self_is_detected() {
 fn reply_in_another_protocol_is_reported_but_a_request_is_not() {
     for key in [None, Some(7)] {
         let now = Now { mono: Time(5_000_000), wall: Wall(5_000) };
-        let mut node = Node::new(node(1, "a", key), TestProtocol::default(), Box::new(NoPeers));
+        let mut node = new_node(node(1, "a", key));
         let contact = node.contact(at(2));
         let outbound = node.command(now, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));
         node.stream_opened(now, outbound);
@@ -199,8 +182,7 @@ fn reply_in_another_protocol_is_reported_but_a_request_is_not() {
 fn mismatch_is_cleared_when_the_peer_is_gone() {
     let mut w = World::new(0);
     for (i, label) in [(1, "a"), (2, "b")] {
-        w.nodes
-            .insert(i, Node::new(node(i, label, None), TestProtocol::default(), Box::new(NoPeers)));
+        w.nodes.insert(i, new_node(node(i, label, None)));
     }
     let contact = w.node(1).contact(at(2));
     w.turn(1, |p, cx| p.fetch(cx, contact, 1, Class::Bulk));

@@ -92,20 +92,24 @@ fn a_turn_is_bounded() {
     World::new(2).turn(1, |_, cx| (0..10_001).for_each(|n| cx.send(id(2), TestMessage::Ping(n))));
 }
 
-#[test]
-fn pause_is_reported_before_overdue_timers() {
+/// Returns one node whose alarm is overdue by 20 seconds.
+fn paused() -> World {
     let mut w = World::new(1);
     w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.now = Time(5_000_000 + 21_000_000);
+    w
+}
+
+#[test]
+fn pause_is_reported_before_overdue_timers() {
+    let mut w = paused();
     w.run(Duration::ZERO);
     assert_eq!(w.log(1), ["start", "pause 20s", "alarm"]);
 }
 
 #[test]
 fn pause_is_reported_even_if_the_first_input_moves_the_timer() {
-    let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
-    w.now = Time(5_000_000 + 21_000_000);
+    let mut w = paused();
     w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
     w.run(Duration::from_millis(10));
     assert_eq!(w.log(1), ["start", "pause 20s"]);
@@ -113,9 +117,7 @@ fn pause_is_reported_even_if_the_first_input_moves_the_timer() {
 
 #[test]
 fn pause_is_reported_before_the_first_input() {
-    let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
-    w.now = Time(5_000_000 + 21_000_000);
+    let mut w = paused();
     w.turn(1, |_, cx| cx.notify("read".into()));
     w.run(Duration::ZERO);
     assert_eq!(w.log(1), ["start", "pause 20s", "event read", "alarm"]);
@@ -123,9 +125,7 @@ fn pause_is_reported_before_the_first_input() {
 
 #[test]
 fn second_pause_is_reported_without_a_tick_in_between() {
-    let mut w = World::new(1);
-    w.turn(1, |_, cx| cx.set(TestTimer::Alarm, Duration::from_secs(1)));
-    w.now = Time(5_000_000 + 21_000_000);
+    let mut w = paused();
     w.turn(1, |_, cx| cx.notify("read".into()));
     w.now = w.now + Duration::from_secs(60);
     w.turn(1, |_, cx| cx.notify("read".into()));

@@ -5,7 +5,7 @@ use crate::world::*;
 use bruit_node::{
     INBOUND_IDLE_TIMEOUT, MAX_INBOUND, MAX_PARTIAL_BYTES, MAX_REASONS, Node, Now, Output,
 };
-use bruit_proto::{Class, CloseReason, NoPeers, PeerId, StreamId, Time, Wall};
+use bruit_proto::{Class, CloseReason, PeerId, StreamId, Time, Wall};
 use bruit_wire::{Envelope, put_message};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ fn now(micros: u64) -> Now {
 }
 
 fn started_node() -> Node<TestProtocol> {
-    let mut node = Node::new(settings(1), TestProtocol::default(), Box::new(NoPeers));
+    let mut node = new_node(settings(1));
     node.start(now(0));
     node
 }

@@ -1,7 +1,7 @@
 //! Departed nodes add no traffic to idle rounds, keep their state, and can rejoin.
 
 use crate::common::stack::Members;
-use crate::common::{Cluster, id, secs};
+use crate::common::{Cluster, World, id, secs};
 use bruit_proto::{Change, PeerId, Protocol};
 use bruit_state::{Config, Detector};
 

@@ -1,7 +1,7 @@
 //! Measures the propagation time through the exchange alone, and the idle traffic with heartbeats.
 //! The results are kept as a golden file. The harness's links have a latency of 0.5 to 2 ms.
 
-use crate::common::{Cluster, id, secs, story};
+use crate::common::{Cluster, World, id, secs, story};
 use bruit_proto::{Duration, Wire};
 use bruit_state::{Ack, Ack2, Config, Exchange, Message, Round, Syn};
 

@@ -2,7 +2,7 @@
 //! the recorded messages.
 
 use crate::common::stack::Message;
-use crate::common::{self, Cluster, id, secs, story};
+use crate::common::{self, Cluster, World, id, secs, story};
 use bruit_proto::{Duration, Notation};
 use bruit_state::{Config, Detector, State};
 

@@ -1,6 +1,6 @@
 //! Tests of joins, restarts and failures with heartbeats and phi.
 
-use crate::common::{Cluster, id, secs};
+use crate::common::{Cluster, World, id, secs};
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 use bruit_state::{Ack, Config, Delta, Event, HeartBeat, Message, Refused, Status};
 

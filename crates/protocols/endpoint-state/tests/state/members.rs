@@ -2,12 +2,30 @@
 //! in every packet.
 
 use crate::common;
-use crate::common::secs;
 use crate::common::stack::Members;
+use crate::common::{World, secs};
 use bruit_kit::Hlc;
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 use bruit_state::{Breach, Config, Delta, Event, Key, Message, Refused, Schema, Status, Value};
 use std::collections::BTreeMap;
+
+/// Hands node 1 a new value of node 3, which node 3 has not written.
+fn forge_value(members: &mut Members, key: Key, value: &str, stamp: Option<Hlc>) {
+    let held = members.state(1).endpoint(PeerId(3)).unwrap().digest(PeerId(3));
+    let values = vec![(key, Value { value: value.into(), version: held.version + 1, stamp })];
+    let bad = Delta {
+        node: PeerId(3),
+        generation: held.generation,
+        status: Status::Running,
+        above: 0,
+        heartbeat: 0,
+        age: 0,
+        values,
+    };
+    let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
+    let message = common::stack::Message::State(Message::News(bad));
+    members.net.turn(1, |node, cx| node.on_message(cx, from, message));
+}
 
 fn message_counts(members: &Members) -> (u64, u64, u64) {
     (members.sum(|c| c.syns), members.sum(|c| c.acks), members.sum(|c| c.relayed + c.piggybacked))
@@ -246,23 +264,7 @@ fn schema_violations_are_refused_locally_and_dropped_on_receipt() {
     );
     members.run(5);
     // Node 3 bypasses its schema.
-    let held = members.state(1).endpoint(PeerId(3)).unwrap().digest(PeerId(3));
-    let values = vec![(
-        Key::own("load"),
-        Value { value: "1e300".into(), version: held.version + 1, stamp: None },
-    )];
-    let bad = Delta {
-        node: PeerId(3),
-        generation: held.generation,
-        status: Status::Running,
-        above: 0,
-        heartbeat: 0,
-        age: 0,
-        values,
-    };
-    let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
-    let message = common::stack::Message::State(Message::News(bad));
-    members.net.turn(1, |node, cx| node.on_message(cx, from, message));
+    forge_value(&mut members, Key::own("load"), "1e300", None);
     assert_eq!(members.value(1, 3, "load"), None);
     let key = Key::own("load");
     assert_eq!(members.state(1).refusals().collect::<Vec<_>>(), [(PeerId(3), &key, 1)]);
@@ -275,20 +277,7 @@ fn value_with_far_future_timestamp_is_dropped() {
     let mut members = Members::new(3, 11, 0);
     members.set_in(1, "bucket", "w", "1");
     members.run(5);
-    let held = members.state(1).endpoint(PeerId(3)).unwrap().digest(PeerId(3));
-    let value = Value { value: "9".into(), version: held.version + 1, stamp: Some(Hlc(u64::MAX)) };
-    let bad = Delta {
-        node: PeerId(3),
-        generation: held.generation,
-        status: Status::Running,
-        above: 0,
-        heartbeat: 0,
-        age: 0,
-        values: vec![(Key::shared("bucket", "w"), value)],
-    };
-    let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
-    let message = common::stack::Message::State(Message::News(bad));
-    members.net.turn(1, |node, cx| node.on_message(cx, from, message));
+    forge_value(&mut members, Key::shared("bucket", "w"), "9", Some(Hlc(u64::MAX)));
     assert_eq!(members.state(1).counters().too_far, 1);
     members.set_in(2, "bucket", "w", "2");
     members.run(5);

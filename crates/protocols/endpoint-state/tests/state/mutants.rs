@@ -4,7 +4,7 @@
 #![cfg(feature = "mutants")]
 
 use crate::common::stack::Members;
-use crate::common::swarm;
+use crate::common::{World, swarm};
 use bruit_proto::plant;
 use bruit_state::{Config, Detector};
 

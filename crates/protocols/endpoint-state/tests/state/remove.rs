@@ -1,7 +1,7 @@
 //! Tests that a removed key disappears on all nodes and is never restored.
 
-use crate::common::secs;
 use crate::common::stack::Members;
+use crate::common::{World, secs};
 use bruit_proto::PeerId;
 use bruit_state::{Config, Detector, Event, Key, NotRemoved, Refused};
 

@@ -28,6 +28,13 @@ fn interrupt_bootstrap(cluster: &mut Cluster) {
     cluster.h.kill(1);
 }
 
+#[track_caller]
+fn assert_filling(cluster: &Cluster, i: u32) {
+    let site = cluster.h.site(i);
+    let stage = site.stage();
+    assert!(matches!(stage, Stage::Filling(_)), "{i}: {stage:?} with {} rows", site.table().len());
+}
+
 /// Sites 2 and 3 are new, and site 2 is still bootstrapping when its donor fails.
 #[test]
 fn partial_copy_cannot_bootstrap_another_node() {
@@ -35,20 +42,11 @@ fn partial_copy_cannot_bootstrap_another_node() {
     cluster.h.kill(2);
     cluster.h.kill(3);
     interrupt_bootstrap(&mut cluster);
-    assert!(
-        matches!(cluster.h.site(2).stage(), Stage::Filling(_)),
-        "{:?} {}",
-        cluster.h.site(2).stage(),
-        cluster.h.site(2).table().len()
-    );
+    assert_filling(&cluster, 2);
     cluster.restart_with(3, Restored::default());
     cluster.h.run(millis(10_000));
     for i in 2..=3 {
-        assert!(
-            matches!(cluster.h.site(i).stage(), Stage::Filling(_)),
-            "{i}: {:?}",
-            cluster.h.site(i).stage()
-        );
+        assert_filling(&cluster, i);
     }
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
@@ -66,11 +64,7 @@ fn stale_empty_replica_cannot_complete_a_bootstrap() {
     cluster.restart(3);
     cluster.h.run(millis(10_000));
     assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
-    assert!(
-        matches!(cluster.h.site(2).stage(), Stage::Filling(_)),
-        "{:?}",
-        cluster.h.site(2).stage()
-    );
+    assert_filling(&cluster, 2);
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert_eq!(cluster.h.site(2).table().len(), 100);

@@ -5,11 +5,12 @@
 mod test_protocol;
 pub use test_protocol::*;
 
-use bruit_node::{Node, Now, Output, Settings};
+use bruit_node::{EncryptionConfig, KeyRing, Mode, Node, Now, Output, Settings};
 use bruit_proto::{CloseReason, Context, NoPeers, PeerId, Record, StreamId, Tags, Time, Wall};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 pub const DELAY: Duration = Duration::from_millis(1);
@@ -23,11 +24,26 @@ pub fn id(i: usize) -> PeerId {
 }
 
 pub fn record(i: usize) -> Arc<Record> {
-    Arc::new(Record::new(&format!("node-{i}"), 1, vec![at(i)], Tags::default()).unwrap())
+    record_with_session(i, 1)
+}
+
+pub fn record_with_session(i: usize, session: u64) -> Arc<Record> {
+    Arc::new(Record::new(&format!("node-{i}"), session, vec![at(i)], Tags::default()).unwrap())
 }
 
 pub fn settings(i: usize) -> Settings {
     Settings::new(id(i), 1).label("test")
+}
+
+/// Returns an encryption configuration whose only key is derived from `key`.
+pub fn encryption_config(mode: Mode, key: u8, session: u64) -> EncryptionConfig {
+    static FRESH: AtomicU64 = AtomicU64::new(1_000);
+    let fresh = Arc::new(|| FRESH.fetch_add(1, Ordering::Relaxed));
+    EncryptionConfig { mode, keys: KeyRing::generate([key; 32]), session, fresh }
+}
+
+pub fn new_node(settings: Settings) -> Node<TestProtocol> {
+    Node::new(settings, TestProtocol::default(), Box::new(NoPeers))
 }
 
 /// A scheduled input for a node.
@@ -86,17 +102,20 @@ impl World {
             order: 0,
         };
         for i in 1..=n {
-            world
-                .nodes
-                .insert(i, Node::new(settings(i), TestProtocol::default(), Box::new(NoPeers)));
-            let now = world.clock();
-            world.node(i).start(now);
+            world.start(i, settings(i));
             for j in (1..=n).filter(|j| *j != i) {
                 world.turn(i, |_, cx| cx.set_peer_record(id(j), Some(&record(j))));
             }
             world.drain(i);
         }
         world
+    }
+
+    /// Adds node `i` and starts it.
+    pub fn start(&mut self, i: usize, settings: Settings) {
+        self.nodes.insert(i, new_node(settings));
+        let now = self.clock();
+        self.node(i).start(now);
     }
 
     pub fn clock(&self) -> Now {

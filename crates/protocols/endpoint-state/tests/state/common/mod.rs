@@ -7,10 +7,13 @@ pub mod stack;
 #[path = "../../../../events/tests/events/common/story.rs"]
 pub mod story;
 pub mod swarm;
+mod world;
+
+pub use world::World;
 
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Context, Duration, PeerId, Restored};
-use bruit_state::{Config, Counters, Event, State};
+use bruit_state::{Config, Event, State};
 use std::sync::Arc;
 
 pub fn secs(n: u64) -> Duration {
@@ -67,10 +70,6 @@ impl Cluster {
         cluster
     }
 
-    pub fn run(&mut self, seconds: u64) {
-        self.net.run(secs(seconds));
-    }
-
     pub fn until(&mut self, span: Duration, done: impl Fn(&Self) -> bool) -> Option<Duration> {
         let start = self.net.now();
         while !done(self) {
@@ -82,58 +81,12 @@ impl Cluster {
         Some(self.net.now().since(start))
     }
 
-    pub fn turn<R>(
-        &mut self,
-        i: u32,
-        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
-    ) -> R {
-        self.net.turn(i, f)
-    }
-
-    pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value))
-            .expect("the write is within the limits");
-    }
-
-    pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value))
-            .expect("the write is within the limits");
-    }
-
-    pub fn kill(&mut self, i: u32) {
-        self.net.kill(i);
-    }
-
-    pub fn restart(&mut self, i: u32, stored: Option<u64>) {
-        let fresh = node(id(i), &self.config, &self.seeds, stored);
-        self.net.restart(i, fresh);
-    }
-
-    /// Cuts the link between two nodes in both directions.
-    pub fn partition(&mut self, a: u32, b: u32) {
-        self.net.cut(a, b);
-        self.net.cut(b, a);
-    }
-
     pub fn isolate(&mut self, i: u32) {
         (1..=self.n).filter(|other| *other != i).for_each(|other| self.partition(i, other));
     }
 
-    pub fn state(&self, i: u32) -> &State {
-        self.net.site(i)
-    }
-
-    /// Returns the numbers of the running nodes.
-    pub fn up(&self) -> Vec<u32> {
-        (1..=self.n).filter(|i| self.net.is_up(*i)).collect()
-    }
-
     pub fn sees(&self, i: u32, of: u32) -> bool {
         self.state(i).is_alive(id(of))
-    }
-
-    pub fn value(&self, i: u32, of: u32, key: &str) -> Option<String> {
-        self.state(i).get(id(of), key).map(|value| value.value.to_string())
     }
 
     pub fn generation(&self, i: u32, of: u32) -> Option<u64> {
@@ -153,10 +106,6 @@ impl Cluster {
             .all(|i| !self.sees(i, of))
     }
 
-    pub fn all_have(&self, of: u32, key: &str, value: &str) -> bool {
-        self.up().into_iter().all(|i| self.value(i, of, key).as_deref() == Some(value))
-    }
-
     /// Returns the events of node `i` since the last call.
     pub fn events(&mut self, i: u32) -> Vec<Event> {
         self.net.events(i)
@@ -165,9 +114,38 @@ impl Cluster {
     pub fn forget_events(&mut self) {
         (1..=self.n).for_each(|i| drop(self.net.events(i)));
     }
+}
 
-    pub fn sum(&self, of: impl Fn(Counters) -> u64) -> u64 {
-        (1..=self.n).map(|i| of(self.state(i).counters())).sum()
+impl World for Cluster {
+    type Node = State;
+
+    fn net_mut(&mut self) -> &mut Harness<State> {
+        &mut self.net
+    }
+
+    fn size(&self) -> u32 {
+        self.n
+    }
+
+    fn is_up(&self, i: u32) -> bool {
+        self.net.is_up(i)
+    }
+
+    fn state(&self, i: u32) -> &State {
+        self.net.site(i)
+    }
+
+    fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+        self.net.turn(i, f)
+    }
+
+    fn kill(&mut self, i: u32) {
+        self.net.kill(i);
+    }
+
+    fn restart(&mut self, i: u32, stored: Option<u64>) {
+        let fresh = node(id(i), &self.config, &self.seeds, stored);
+        self.net.restart(i, fresh);
     }
 }
 

@@ -1,10 +1,10 @@
 //! A test stack of endpoint state and a protocol that only generates packets, which stands in for
 //! `swim`.
 
-use super::{disk, secs};
+use super::{World, disk, secs};
 use bruit_proto::harness::{Beat, Harness, Links};
 use bruit_proto::{Change, Context, Duration, PeerId, Protocol, Restored, Rng, Wiring, compose};
-use bruit_state::{Config, Counters, Event, State};
+use bruit_state::{Config, Event, State};
 use std::sync::Arc;
 
 /// A node that runs the packet generator and endpoint state.
@@ -88,24 +88,6 @@ impl Members {
         Members { net, n, seed, config }
     }
 
-    pub fn turn<R>(
-        &mut self,
-        i: u32,
-        f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
-    ) -> R {
-        self.net.turn(i, |node, cx| node.in_state(cx, f))
-    }
-
-    pub fn set(&mut self, i: u32, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set(cx, key, value))
-            .expect("the write is within the limits");
-    }
-
-    pub fn set_in(&mut self, i: u32, namespace: &str, key: &str, value: &str) {
-        self.turn(i, |state, cx| state.set_in(cx, namespace, key, value))
-            .expect("the write is within the limits");
-    }
-
     /// Reports a membership change of node `of` to all other running nodes.
     pub fn membership(&mut self, of: u32, change: Change) {
         let peer = PeerId(of.into());
@@ -115,18 +97,6 @@ impl Members {
             .for_each(|i| self.net.turn(i, |node, cx| node.on_peer(cx, peer, change)));
     }
 
-    pub fn kill(&mut self, i: u32) {
-        self.net.kill(i);
-        self.membership(i, Change::Down);
-    }
-
-    pub fn restart(&mut self, i: u32, stored: Option<u64>) {
-        let node = Node::new(PeerId(i.into()), self.seed, self.config.clone(), stored);
-        self.net.restart(i, node);
-        self.net.turn(i, Node::meet_all);
-        self.membership(i, Change::Up);
-    }
-
     /// Restarts node `i` with everything that it persisted.
     pub fn restart_from_disk(&mut self, i: u32) {
         let rows = Restored::new(self.net.disk(i).clone()).part::<at::State<Node>>();
@@ -134,27 +104,6 @@ impl Members {
         self.net.restart(i, node);
         self.net.turn(i, Node::meet_all);
         self.membership(i, Change::Up);
-    }
-
-    pub fn partition(&mut self, a: u32, b: u32) {
-        self.net.cut(a, b);
-        self.net.cut(b, a);
-    }
-
-    pub fn state(&self, i: u32) -> &State {
-        &self.net.site(i).state
-    }
-
-    pub fn up(&self) -> Vec<u32> {
-        (1..=self.n).filter(|i| self.net.is_up(*i)).collect()
-    }
-
-    pub fn value(&self, i: u32, of: u32, key: &str) -> Option<String> {
-        self.state(i).get(PeerId(of.into()), key).map(|value| value.value.to_string())
-    }
-
-    pub fn all_have(&self, of: u32, key: &str, value: &str) -> bool {
-        self.up().into_iter().all(|i| self.value(i, of, key).as_deref() == Some(value))
     }
 
     pub fn all_have_shared(&self, namespace: &str, key: &str, value: &str) -> bool {
@@ -178,12 +127,40 @@ impl Members {
         }
         Some(self.net.now().since(start))
     }
+}
 
-    pub fn run(&mut self, seconds: u64) {
-        self.net.run(secs(seconds));
+impl World for Members {
+    type Node = Node;
+
+    fn net_mut(&mut self) -> &mut Harness<Node> {
+        &mut self.net
     }
 
-    pub fn sum(&self, of: impl Fn(Counters) -> u64) -> u64 {
-        (1..=self.n).map(|i| of(self.state(i).counters())).sum()
+    fn size(&self) -> u32 {
+        self.n
+    }
+
+    fn is_up(&self, i: u32) -> bool {
+        self.net.is_up(i)
+    }
+
+    fn state(&self, i: u32) -> &State {
+        &self.net.site(i).state
+    }
+
+    fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
+        self.net.turn(i, |node, cx| node.in_state(cx, f))
+    }
+
+    fn kill(&mut self, i: u32) {
+        self.net.kill(i);
+        self.membership(i, Change::Down);
+    }
+
+    fn restart(&mut self, i: u32, stored: Option<u64>) {
+        let node = Node::new(PeerId(i.into()), self.seed, self.config.clone(), stored);
+        self.net.restart(i, node);
+        self.net.turn(i, Node::meet_all);
+        self.membership(i, Change::Up);
     }
 }

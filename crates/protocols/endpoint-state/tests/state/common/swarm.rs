@@ -1,9 +1,9 @@
 //! Random fault scenarios for both failure detectors, and the invariants that must hold throughout.
 
 use super::stack::Members;
-use super::{Cluster, id};
+use super::{Cluster, World, id};
 use bruit_proto::harness::Links;
-use bruit_proto::{Context, Duration, PeerId, Rng};
+use bruit_proto::{Duration, PeerId, Rng};
 use bruit_state::{Config, HeartBeat, Key, State, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,55 +20,6 @@ const INITIAL_GENERATION: u64 = 2_000_000_000;
 type NodeCopy = (PeerId, u64, Status, Vec<(Key, String)>);
 /// A generation and a version.
 type Point = (u64, u64);
-
-/// The operations that a scenario performs on a cluster.
-pub trait World {
-    fn state(&self, i: u32) -> &State;
-    fn is_up(&self, i: u32) -> bool;
-    fn pass(&mut self, millis: u64);
-    fn kill(&mut self, i: u32);
-    fn restart(&mut self, i: u32, stored: Option<u64>);
-    fn partition(&mut self, a: u32, b: u32);
-    fn heal(&mut self);
-    fn turn<R>(&mut self, i: u32, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R;
-}
-
-macro_rules! world {
-    ($of:ty) => {
-        impl World for $of {
-            fn state(&self, i: u32) -> &State {
-                <$of>::state(self, i)
-            }
-            fn is_up(&self, i: u32) -> bool {
-                self.net.is_up(i)
-            }
-            fn pass(&mut self, millis: u64) {
-                self.net.run(Duration::from_millis(millis));
-            }
-            fn kill(&mut self, i: u32) {
-                <$of>::kill(self, i);
-            }
-            fn restart(&mut self, i: u32, stored: Option<u64>) {
-                <$of>::restart(self, i, stored);
-            }
-            fn partition(&mut self, a: u32, b: u32) {
-                <$of>::partition(self, a, b);
-            }
-            fn heal(&mut self) {
-                self.net.heal();
-            }
-            fn turn<R>(
-                &mut self,
-                i: u32,
-                f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R,
-            ) -> R {
-                <$of>::turn(self, i, f)
-            }
-        }
-    };
-}
-world!(Cluster);
-world!(Members);
 
 struct Swarm<W> {
     cluster: W,
@@ -139,7 +90,7 @@ impl<W: World> Swarm<W> {
             4 => self.cluster.kill(i),
             5 | 6 => self.restart(i),
             7 if i != other => self.cluster.partition(i, other),
-            8 => self.cluster.heal(),
+            8 => self.cluster.net_mut().heal(),
             9 if self.running(i) => self.leave(i),
             10 | 11 if self.running(i) => self.remove(i, other),
             _ => {}
@@ -147,7 +98,7 @@ impl<W: World> Swarm<W> {
         self.record_issued();
         let millis = u64::from(self.rng.below(12_000));
         for _ in 0..=millis / 1000 {
-            self.cluster.pass(1000.min(millis));
+            self.cluster.net_mut().run(Duration::from_millis(1000.min(millis)));
             self.record_issued();
         }
     }
@@ -179,7 +130,7 @@ impl<W: World> Swarm<W> {
     fn leave(&mut self, i: u32) {
         self.cluster.turn(i, |state, cx| state.shutdown(cx));
         self.record_issued();
-        self.cluster.pass(500);
+        self.cluster.net_mut().run(Duration::from_millis(500));
         self.cluster.kill(i);
     }
 
@@ -248,14 +199,14 @@ impl<W: World> Swarm<W> {
     /// Heals all faults, restarts the killed nodes that were not removed, and checks that the
     /// cluster converges.
     fn settle(&mut self) -> Result<(), String> {
-        self.cluster.heal();
+        self.cluster.net_mut().heal();
         for i in 1..=NODES {
             if !self.cluster.is_up(i) && !self.removed.contains(&i) {
                 self.restart(i);
             }
         }
         for _ in 0..SETTLE_TIME.as_secs() {
-            self.cluster.pass(1000);
+            self.cluster.net_mut().run(Duration::from_millis(1000));
             self.record_issued();
         }
         self.check()?;
