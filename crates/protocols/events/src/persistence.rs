@@ -293,6 +293,10 @@ impl<S: Spread> Events<S> {
             let serial = u32::try_from(cx.wall.0.div_ceil(1_000)).unwrap_or(u32::MAX);
             let marker = Stamp { ltime: 0, id: EventId { origin: PeerId::NONE, serial } };
             persistence.set_marker(cx, marker, cx.wall);
+            // After a power cut, the node must not remember its members but forget its join.
+            if !mutant("event ids synced late") {
+                self.flush(cx);
+            }
         }
     }
 
