@@ -61,7 +61,7 @@ pub struct Composite<Q: Protocol, R: Protocol = Never> {
     optional: Slot<R>,
     pub(crate) custom: Slot<AnyProtocol>,
     aggregate: Slot<Aggregate>,
-    kv: Slot<Kv>,
+    pub(crate) kv: Slot<Kv>,
     pub(crate) agreement: Slot<Agreement>,
     pub(crate) ring_control: Slot<Control, Role>,
     /// The sink replies whether it accepted an incoming message.

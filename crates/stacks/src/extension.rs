@@ -12,6 +12,7 @@
 //! support, or its sender must cope with silence.
 
 use crate::Never;
+use crate::lifecycle::Vote;
 use bruit_proto::{
     Context, Duration, Malformed, Notation, Origin, PeerId, Protocol, Reader, Record, Wire,
     put_varint,
@@ -25,6 +26,13 @@ const MISSING_LIST: u8 = 67;
 const STATE_QUERY: u8 = 68;
 const NO_STATE: u8 = 69;
 const MISSING_CONFIRMED: u8 = 70;
+const INTRODUCTION: u8 = 71;
+const INIT_REQUEST: u8 = 72;
+const INIT_ANSWER: u8 = 73;
+const STOPPING: u8 = 74;
+
+/// The id of a database, and as many merged ones as it records.
+const MAX_CLUSTER_IDS: u8 = 17;
 
 /// A message that belongs to no protocol's own enum.
 #[derive(Clone, Debug, PartialEq)]
@@ -46,6 +54,15 @@ pub enum Extension {
     /// The reply to `StateQuery` from a process without endpoint state, which may still run the
     /// key-value store or aggregation.
     NoState { session: u64, runs_kv: bool, runs_aggregation: bool },
+    /// The id of the sender's cluster and those merged into it, or none. It answers input from
+    /// outside that cluster, or with `is_reply` another introduction.
+    Introduction { ids: Vec<u64>, is_reply: bool },
+    /// Asks the seed `token` whether the sender may create a cluster, at `sent_ms` on its clock.
+    InitRequest { token: u16, sent_ms: u64 },
+    /// The reply to `InitRequest`, whose fields it repeats.
+    InitAnswer { token: u16, sent_ms: u64, vote: Vote },
+    /// The sender's process `session` will stop, whatever becomes of its handover.
+    Stopping { session: u64 },
 }
 
 impl Wire for Extension {
@@ -75,6 +92,25 @@ impl Wire for Extension {
                 out.extend(session.to_be_bytes());
                 out.push(u8::from(*runs_kv) | u8::from(*runs_aggregation) << 1);
             }
+            Extension::Introduction { ids, is_reply } => {
+                out.extend([INTRODUCTION, u8::from(*is_reply), ids.len() as u8]);
+                out.extend(ids.iter().flat_map(|id| id.to_be_bytes()));
+            }
+            Extension::InitRequest { token, sent_ms } => {
+                out.push(INIT_REQUEST);
+                out.extend(token.to_be_bytes());
+                put_varint(out, *sent_ms);
+            }
+            Extension::InitAnswer { token, sent_ms, vote } => {
+                out.push(INIT_ANSWER);
+                out.extend(token.to_be_bytes());
+                put_varint(out, *sent_ms);
+                out.push(*vote as u8);
+            }
+            Extension::Stopping { session } => {
+                out.push(STOPPING);
+                out.extend(session.to_be_bytes());
+            }
         }
     }
 
@@ -99,8 +135,35 @@ impl Wire for Extension {
                     runs_aggregation: flags & 2 != 0,
                 })
             }
+            INTRODUCTION => {
+                let is_reply = decode_flag(input)?;
+                let count @ 0..=MAX_CLUSTER_IDS = input.u8()? else {
+                    return Err(Malformed("too many databases in one"));
+                };
+                let ids = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
+                Ok(Extension::Introduction { ids, is_reply })
+            }
+            INIT_REQUEST => {
+                Ok(Extension::InitRequest { token: input.u16()?, sent_ms: input.varint()? })
+            }
+            INIT_ANSWER => Ok(Extension::InitAnswer {
+                token: input.u16()?,
+                sent_ms: input.varint()?,
+                vote: match input.u8()? {
+                    0 => Vote::Agrees,
+                    1 => Vote::Busy,
+                    2 => Vote::HasCluster,
+                    _ => return Err(Malformed("invalid flag")),
+                },
+            }),
+            STOPPING => Ok(Extension::Stopping { session: input.u64()? }),
             _ => Err(Malformed::UNKNOWN),
         }
+    }
+
+    fn crosses_boundary(&self) -> bool {
+        use Extension::{InitAnswer, InitRequest, Introduction};
+        matches!(self, Introduction { .. } | InitRequest { .. } | InitAnswer { .. })
     }
 }
 
@@ -148,6 +211,10 @@ impl Notation for Extension {
             Extension::MissingConfirmed { .. } => "lifecycle.missing-confirmed",
             Extension::StateQuery { .. } => "lifecycle.state-query",
             Extension::NoState { .. } => "lifecycle.no-state",
+            Extension::Introduction { .. } => "lifecycle.introduction",
+            Extension::InitRequest { .. } => "lifecycle.init-request",
+            Extension::InitAnswer { .. } => "lifecycle.init-answer",
+            Extension::Stopping { .. } => "lifecycle.stopping",
         }
     }
 
@@ -164,6 +231,12 @@ impl Notation for Extension {
             Extension::MissingConfirmed { missing, .. } => {
                 format!("missing {missing:08x} confirmed")
             }
+            Extension::Introduction { ids, .. } => {
+                ids.first().map_or("no cluster".into(), |id| format!("cluster {id:016x}"))
+            }
+            Extension::InitRequest { .. } => "request to create a cluster".into(),
+            Extension::InitAnswer { vote, .. } => format!("vote on a new cluster: {vote:?}"),
+            Extension::Stopping { .. } => "stopping".into(),
             Extension::StateQuery { .. } => "query for endpoint state".into(),
             Extension::NoState { runs_kv: false, .. } => "no endpoint state".into(),
             Extension::NoState { runs_kv: true, .. } => {
@@ -220,6 +293,16 @@ mod tests {
                 Extension::MissingDigest { missing: 0x0102_0304, needs_witness: true },
                 vec![65, 1, 2, 3, 4, 1],
             ),
+            (
+                Extension::Introduction { ids: vec![2], is_reply: false },
+                vec![71, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2],
+            ),
+            (Extension::InitRequest { token: 1, sent_ms: 2 }, vec![72, 0, 1, 2]),
+            (
+                Extension::InitAnswer { token: 1, sent_ms: 3, vote: Vote::HasCluster },
+                vec![73, 0, 1, 3, 2],
+            ),
+            (Extension::Stopping { session: 1 }, vec![74, 0, 0, 0, 0, 0, 0, 0, 1]),
             (Extension::MissingRequest, vec![66]),
             (Extension::MissingList(vec![member]), list),
             (Extension::MissingConfirmed { missing: 1, live: 2 }, vec![70, 0, 0, 0, 1, 0, 0, 0, 2]),

@@ -19,7 +19,8 @@
 //! |---|---|
 //! | `link` | the states behind `Searching`, `Member` and `CutOff`, and their transitions |
 //! | `decision`, `inputs` | what a node waits for, and the evidence for that |
-//! | `marker` | what a restart needs to know about the search |
+//! | `identity`, `init`, `founding` | which cluster a node belongs to, and how an operator creates one |
+//! | `row` | what a restart needs to know |
 //! | `missing` | passing the missing members on to joiners, which may witness their absence |
 //! | `listening` | how long a node waits to be called |
 //! | `probes`, `message` | asking other nodes where they stand, and answering them |
@@ -30,22 +31,27 @@
 
 mod decision;
 mod departure;
+mod founding;
 mod hook;
+mod identity;
+mod init;
 mod inputs;
 mod invariants;
 mod link;
 mod listening;
-mod marker;
 mod message;
 mod missing;
 mod obstacle;
 mod probes;
 mod readiness;
+mod row;
 mod seeds;
 mod status;
 
 pub use crate::deprecated::Standing;
 pub use departure::{DEFAULT_HANDOVER_TIMEOUT, Departure};
+pub use identity::{Bootstrap, ForeignCluster};
+pub use init::{InitRefusal, Vote};
 pub use message::{Answer, ClusterStatus};
 pub use obstacle::Obstacle;
 pub use readiness::Unready;
@@ -60,11 +66,13 @@ use bruit_proto::{
     StreamEvent, StreamId, Time,
 };
 use bruit_swim::Swim;
+use identity::Identity;
+use init::Init;
 use link::Link;
 use listening::Listening;
-use marker::Marker;
 use missing::MissingLists;
 use probes::Probes;
+use row::Row;
 use seeds::Seeds;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -98,13 +106,19 @@ pub struct Config {
     /// system has just chosen.
     pub may_be_seed: bool,
     /// The number of nodes, including this one, that must have met before they form a new cluster.
+    /// Manual bootstrap ignores it.
     pub bootstrap_expect: u32,
+    /// Who creates a cluster.
+    pub bootstrap: Bootstrap,
     /// Whether to record in the history that the node has joined, once it has a peer.
     pub records_join: bool,
 }
 
 /// A callback that receives the status whenever it changes. It is called during the node's turn.
 pub type Listener = Box<dyn FnMut(Status) + Send>;
+
+/// A callback that receives the outcome of [`init`](crate::Full::init).
+pub type InitListener = Box<dyn FnOnce(Result<(), InitRefusal>) + Send>;
 
 /// The only timer of the lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -138,6 +152,8 @@ pub enum Request {
     FetchMissing(StreamId),
     /// Report that the missing members with this digest have not answered.
     ConfirmMissing { to: PeerId, digest: u32 },
+    /// Tell a node outside this node's cluster which one that is.
+    Introduce { path: Path, is_reply: bool },
 }
 
 /// The lifecycle state machine. Its callbacks only collect input, which it handles at the end of
@@ -147,7 +163,20 @@ pub struct Lifecycle {
     config: Config,
     link: Link,
     has_met_peer: bool,
-    marker: Marker,
+    /// Present if the node has never found its cluster. The members on its disk are then only nodes
+    /// that it met while searching, and it must not resume with them.
+    marker: Row,
+    identity: Identity,
+    /// The id of the cluster, with manual bootstrap.
+    stored_cluster: Row,
+    foreign: Option<ForeignCluster>,
+    /// Whether a peer has an empty database, which the store takes once the node is a member.
+    is_offered_database: bool,
+    init: Init,
+    /// Whether this process has created its cluster for the operator.
+    has_founded: bool,
+    /// Whether this node has told its peers that it stops.
+    pub(crate) is_stopping: bool,
     listening: Listening,
     missing: MissingLists,
     seeds: Seeds,
@@ -163,13 +192,24 @@ type Cx<'a, 'b> = &'a mut Context<'b, Lifecycle>;
 impl Lifecycle {
     /// Creates the state machine from what earlier processes stored, before `swim` has started.
     pub(crate) fn new(swim: &Swim, restored: &Restored) -> Lifecycle {
-        let marker = Marker::restore(restored);
-        let is_returning = swim.has_stored_members() && !marker.is_set();
+        let marker = Row::restore(restored, b"searching");
+        let stored_cluster = Row::restore(restored, b"cluster");
+        let id = stored_cluster.get().and_then(|id| id.try_into().ok()).map(u64::from_be_bytes);
+        let mut identity = Identity::default();
+        identity.set(id.map(|id| (id, &[][..])));
+        let is_returning = swim.has_stored_members() && marker.get().is_none();
         Lifecycle {
             config: Config::default(),
             link: if is_returning { Link::returning(BTreeSet::new()) } else { Link::default() },
             has_met_peer: false,
             marker,
+            identity,
+            stored_cluster,
+            foreign: None,
+            is_offered_database: false,
+            init: Init::default(),
+            has_founded: false,
+            is_stopping: false,
             listening: Listening::new(swim.probe_interval()),
             missing: MissingLists::default(),
             seeds: Seeds::default(),
@@ -239,12 +279,14 @@ impl Lifecycle {
             self.probes.discard_input(cx);
             return None;
         }
+        self.store_cluster(cx);
         self.handle_answers(cx, swim);
         let decision = self.decide(cx, swim, has_overlay);
         self.answer_probes(cx, swim);
         let probe =
             if has_overlay || swim.is_partial() { None } else { self.send_probes(cx, swim) };
-        earliest(earliest(decision, probe), self.advance_missing(cx, swim))
+        let founding = earliest(self.identity.deadline(), self.init.deadline());
+        earliest(earliest(decision, probe), earliest(self.advance_missing(cx, swim), founding))
     }
 
     pub(crate) fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
@@ -262,6 +304,7 @@ impl Protocol for Lifecycle {
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         self.start_link(cx);
+        self.init.on_start(cx.now);
         // The join through the seeds goes first.
         self.probes.next_call = cx.now + CALL_INTERVAL;
     }
@@ -287,6 +330,11 @@ impl Protocol for Lifecycle {
         outcome: Result<(), PersistError>,
     ) {
         self.marker.on_stored(receipt, outcome.is_ok());
+        self.stored_cluster.on_stored(receipt, outcome.is_ok());
+    }
+
+    fn on_foreign_input(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        cx.notify(Request::Introduce { path: from.path, is_reply: false });
     }
 
     fn on_stray_packet(&mut self, cx: &mut Context<'_, Self>) {

@@ -7,6 +7,7 @@ use crate::scratch::Scratch;
 use crate::stream::Stream;
 use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
+use bruit_proto::boundary::{Boundary, Mark};
 use bruit_proto::{
     Batch, Class, CloseReason, MAX_PER_TURN, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
     StreamId, Time, Timers, Wire,
@@ -40,6 +41,7 @@ pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) diagnostics: Option<Box<Diagnostics>>,
     packet: usize,
     pub(crate) group: Option<Box<Group>>,
+    pub(crate) boundary: Option<Box<Boundary>>,
     receipts: u64,
     effect_count: u32,
 }
@@ -64,6 +66,7 @@ impl<P: Protocol> EffectSink<P> {
             diagnostics: None,
             packet,
             group: group.map(|address| Box::new(Group::new(address))),
+            boundary: None,
             receipts: 0,
             effect_count: 0,
         }
@@ -74,10 +77,31 @@ impl<P: Protocol> EffectSink<P> {
         self.effect_count = 0;
     }
 
+    fn mark(&self, to: PeerId) -> Option<Mark> {
+        self.boundary.as_ref()?.mark(to)
+    }
+
+    pub(crate) fn refuses(&self, mark: Option<Mark>) -> bool {
+        self.boundary.as_ref().zip(mark).is_some_and(|(boundary, mark)| boundary.refuses(mark))
+    }
+
+    /// Returns the bytes that a packet to `to` must leave free for its mark.
+    fn mark_size(&self, to: PeerId) -> usize {
+        self.mark(to).map_or(0, |_| Mark::SIZE)
+    }
+
+    fn marked_draft(&self, to: PeerId, packer: Packer) -> Vec<u8> {
+        let mut draft = packer.into_draft();
+        if let Some(mark) = self.mark(to) {
+            mark.insert(&mut draft, Envelope::HEADER);
+        }
+        draft
+    }
+
     /// Finishes a packet and sends it. An encrypted packet is held back until the receiver's
     /// session is known.
     pub(crate) fn dispatch(&mut self, to: Destination, packer: Packer) {
-        let draft = packer.into_draft();
+        let draft = self.marked_draft(to.peer, packer);
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
         let closed = self.envelope.finish(self.now, to.peer, to.address, draft);
         if let ([Some(bytes), _], Some(body)) = (&closed, body) {
@@ -171,14 +195,15 @@ where
 {
     fn enqueue(&mut self, to: Destination, message: &P::Message) {
         assert!(to.peer != self.me, "message addressed to the local node: {message:?}");
+        let mark_size = self.mark_size(to.peer);
         let EffectSink { scratch, book, envelope, packet, .. } = self;
-        let new = || Packer::new(envelope, book.limit(to.address, *packet));
+        let new = || Packer::new(envelope, book.limit(to.address, *packet) - mark_size);
         let draft = scratch.get_or_insert_default().draft(to, new);
         match draft.packer.append(envelope, message) {
             Ok(None) => {}
             Ok(Some(full)) => self.dispatch(to, full),
             Err(_) => {
-                if let Some(packer) = self.pack_alone(to.address, message) {
+                if let Some(packer) = self.pack_alone(to, message) {
                     self.dispatch(to, packer);
                 }
             }
@@ -190,9 +215,9 @@ where
     ///
     /// Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would resend a dropped
     /// message forever.
-    fn pack_alone(&mut self, to: SocketAddr, message: &P::Message) -> Option<Packer> {
-        let mut packer =
-            Packer::new(&self.envelope, self.book.limit(to, self.packet.max(DEFAULT_PACKET)));
+    fn pack_alone(&mut self, to: Destination, message: &P::Message) -> Option<Packer> {
+        let limit = self.book.limit(to.address, self.packet.max(DEFAULT_PACKET));
+        let mut packer = Packer::new(&self.envelope, limit - self.mark_size(to.peer));
         if packer.push(message) {
             return Some(packer);
         }
@@ -232,17 +257,13 @@ where
         self.count_effect();
         assert!(message.for_group(), "message is not allowed in a multicast group: {message:?}");
         let Some(group) = self.group.as_ref().map(|group| group.address) else { return };
-        let Some(packer) = self.pack_alone(group, &message) else { return };
-        let draft = packer.into_draft();
+        let to = Destination { peer: PeerId::NONE, address: group };
+        let Some(packer) = self.pack_alone(to, &message) else { return };
+        let draft = self.marked_draft(PeerId::NONE, packer);
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
         let bytes = self.envelope.finish_group(draft);
         if let Some(body) = body {
-            self.tap(
-                Direction::Out,
-                Destination { peer: PeerId::NONE, address: group },
-                &bytes,
-                body,
-            );
+            self.tap(Direction::Out, to, &bytes, body);
         }
         if let Some(group) = &mut self.group {
             group.sent += 1;
@@ -350,6 +371,10 @@ where
 
     fn reject(&mut self, from: Origin, why: &'static str) {
         self.reject_from(from.peer, None, why);
+    }
+
+    fn set_boundary(&mut self, boundary: Option<Boundary>) {
+        self.boundary = boundary.map(Box::new);
     }
 
     fn label(&mut self, stream: StreamId, exchange: &'static str) {

@@ -1,5 +1,6 @@
 //! [`Node`]: its accessors, and the turns that datagrams, timers and commands cause.
 
+mod delivery;
 mod stream_input;
 
 use crate::address_book::{Destination, Directory};
@@ -11,6 +12,7 @@ use crate::refusals::Refusal;
 use crate::scratch::Scratch;
 use crate::settings::{Now, Settings};
 use crate::tap::{Direction, Tap, Tapped};
+use bruit_proto::boundary::Mark;
 use bruit_proto::{
     Context, Malformed, Origin, Path, PeerId, Peers, PersistError, Protocol, Reader, Receipt, Rng,
     Time, Wall, Wire,
@@ -407,6 +409,9 @@ where
             return Err(Malformed("group packet of no member"));
         }
         let mut input = Reader::new(&opened.body);
+        if self.effects.refuses(Mark::take(&mut input)) {
+            return Err(Malformed("group packet of another cluster"));
+        }
         while !input.is_empty() {
             if take_message::<P::Message>(&mut input)?.is_some_and(|message| !message.for_group()) {
                 return Err(Malformed("not for a group"));
@@ -488,28 +493,5 @@ where
         self.effects.begin_turn();
         let Node { protocol, effects, rng, outer, wall, .. } = self;
         f(protocol, &mut Context::new(effects.now, *wall, rng, &**outer, effects))
-    }
-
-    /// Delivers each message in `body` as one turn, and returns whether all were delivered.
-    ///
-    /// Unknown messages are skipped. A malformed message makes the rest unreadable, so the rest is
-    /// dropped.
-    fn deliver(&mut self, origin: Origin, body: &[u8]) -> bool {
-        let mut input = Reader::new(body);
-        let mut all_delivered = true;
-        while !input.is_empty() {
-            match take_message(&mut input) {
-                Ok(Some(message)) => self.turn(|p, cx| p.on_message(cx, origin, message)),
-                Ok(None) => {
-                    self.effects.counters.drop().unknown_message += 1;
-                    all_delivered = false;
-                }
-                Err(why) => {
-                    self.effects.reject_from(origin.peer, None, why.0);
-                    return false;
-                }
-            }
-        }
-        all_delivered
     }
 }

@@ -158,6 +158,7 @@ impl<P: Protocol> EffectSink<P> {
 
     fn flush(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get(id) else { return };
+        stream.mark(self.boundary.as_ref().and_then(|boundary| boundary.mark(stream.peer)));
         let Flushed { bytes, frames, shut } = stream.flush(self.now, &self.envelope);
         if !bytes.is_empty() {
             self.counters.streams.sent += frames;

@@ -1,3 +1,4 @@
+use bruit_proto::boundary::Mark;
 use bruit_proto::{Class, CloseReason, PeerId, StreamId, Time, Wire};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
 use std::net::SocketAddr;
@@ -80,6 +81,11 @@ pub(crate) struct Stream {
     /// The idle timeout by which activity extends the deadline, or `None` for a fixed deadline.
     idle_timeout: Option<Duration>,
     close_state: CloseState,
+    /// Whether the peer is outside the node's boundary.
+    pub(crate) is_foreign: bool,
+    /// The size of the first message, or zero before it.
+    first_size: usize,
+    is_marked: bool,
     /// The body of the next frame.
     body: Vec<u8>,
     /// The number of bytes passed to the driver that the connection has not accepted yet.
@@ -141,6 +147,9 @@ impl Stream {
             deadline,
             idle_timeout,
             close_state: CloseState::default(),
+            is_foreign: false,
+            first_size: 0,
+            is_marked: false,
             body: Vec::new(),
             unsent: 0,
         }
@@ -165,11 +174,28 @@ impl Stream {
         STREAM_BUFFER_SIZE.saturating_sub(self.unsent + self.body.len() + FRAME_HEADER)
     }
 
+    fn append<M: Wire>(&mut self, message: &M) {
+        put_message(&mut self.body, message);
+        if self.first_size == 0 {
+            self.first_size = self.body.len();
+        }
+    }
+
+    /// Adds the mark to the first frame, once that can be sent. It follows the first message, by
+    /// which earlier releases assign the stream to a protocol.
+    pub(crate) fn mark(&mut self, mark: Option<Mark>) {
+        let is_due = self.open && !self.body.is_empty() && !self.is_marked;
+        self.is_marked |= is_due;
+        if let Some(mark) = mark.filter(|_| is_due && self.body.len() + Mark::SIZE <= MAX_FRAME) {
+            mark.insert(&mut self.body, self.first_size);
+        }
+    }
+
     /// Buffers a message if it fits or the buffer is empty. Returns whether it did.
     pub(crate) fn write<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.body.len();
         let room = self.room();
-        put_message(&mut self.body, message);
+        self.append(message);
         let size = self.body.len() - start;
         assert!(size <= MAX_FRAME, "a message of {size} bytes exceeds the maximum frame size");
         let fits = size <= room || (start == 0 && self.unsent == 0);
@@ -183,7 +209,7 @@ impl Stream {
     /// whether it fit.
     pub(crate) fn write_reply<M: Wire>(&mut self, message: &M) -> bool {
         let start = self.body.len();
-        put_message(&mut self.body, message);
+        self.append(message);
         let fits = self.body.len() <= MAX_FRAME;
         if !fits {
             self.body.truncate(start);

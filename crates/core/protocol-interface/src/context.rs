@@ -1,3 +1,4 @@
+use crate::boundary::Boundary;
 use crate::compose::{Part, PartSink, Wiring};
 use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
@@ -59,6 +60,9 @@ pub trait Sink<P: Protocol> {
     fn is_filling(&self) -> bool {
         false
     }
+    /// Applies [`Context::set_boundary`]. Ignored by default.
+    #[doc(hidden)]
+    fn set_boundary(&mut self, _boundary: Option<Boundary>) {}
     /// Names the exchange on a stream, for [`Context::label`]. Ignored by default.
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         let _ = (stream, exchange);
@@ -182,6 +186,12 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// events.
     pub fn is_filling(&self) -> bool {
         self.sink.is_filling()
+    }
+
+    /// Sets the clusters with which the node exchanges messages. Only its outermost protocol can.
+    #[doc(hidden)]
+    pub fn set_boundary(&mut self, boundary: Option<Boundary>) {
+        self.sink.set_boundary(boundary);
     }
 
     /// Names the exchange on a stream that this protocol opened. If the stream fails, the driver

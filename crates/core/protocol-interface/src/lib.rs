@@ -40,6 +40,8 @@
 //!
 //! `bruit-events` is a good example: it is small, and uses direct sends, piggybacking and a stream.
 
+#[doc(hidden)]
+pub mod boundary;
 mod compose;
 pub mod conformance;
 mod context;

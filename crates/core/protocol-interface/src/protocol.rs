@@ -61,6 +61,11 @@ pub trait Protocol: Sized {
         let _ = cx;
     }
 
+    /// Called in place of `on_message` for a datagram or stream from outside the node's
+    /// [boundary](crate::boundary).
+    #[doc(hidden)]
+    fn on_foreign_input(&mut self, _cx: &mut Context<'_, Self>, _from: Origin) {}
+
     /// Piggybacks messages on an outgoing packet, or writes to a stream that has send credit. Offer
     /// messages to `room` until it returns one.
     ///

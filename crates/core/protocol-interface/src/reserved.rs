@@ -41,6 +41,11 @@ pub const STATE_STREAMS_QUERY_SEQ: u32 = 0xffff_ffff;
 /// The sequence number with which a nack on a stream confirms that the sender exchanges endpoint
 /// state over streams.
 pub const STATE_STREAMS_REPLY_SEQ: u32 = 0xffff_fffe;
+/// The message that carries a [cluster mark](crate::boundary): the reply to a name check. A new tag
+/// cannot, because a joiner does not know the release of its seed, which would reset the stream.
+pub const CLUSTER_MARK_TAG: u8 = 11;
+/// The sequence numbers that make that message a mark.
+pub const CLUSTER_MARK_SEQS: RangeInclusive<u32> = 0x8000_0000..=0xffff_ffff;
 
 // Events.
 

@@ -190,6 +190,15 @@ macro_rules! compose {
                 self.drain(cx);
             }
 
+            fn on_foreign_input(
+                &mut self,
+                cx: &mut $crate::Context<'_, Self>,
+                from: $crate::Origin,
+            ) {
+                $(_ = self.$accessor(cx, |part, cx| part.on_foreign_input(cx, from));)+
+                self.drain(cx);
+            }
+
             fn fill(
                 &mut self,
                 cx: &mut $crate::Context<'_, Self>,
@@ -262,6 +271,9 @@ macro_rules! compose {
             }
             fn for_group(&self) -> bool {
                 match self { $(Message::$part(message) => message.for_group(),)+ }
+            }
+            fn crosses_boundary(&self) -> bool {
+                match self { $(Message::$part(message) => message.crosses_boundary(),)+ }
             }
             fn size(&self) -> usize {
                 match self { $(Message::$part(message) => message.size(),)+ }

@@ -18,6 +18,11 @@ pub trait Wire: Sized {
     fn for_group(&self) -> bool {
         false
     }
+    /// Returns whether the message is delivered even if its sender belongs to another cluster.
+    #[doc(hidden)]
+    fn crosses_boundary(&self) -> bool {
+        false
+    }
     /// Returns the number of bytes that [`encode`](Wire::encode) appends.
     fn size(&self) -> usize {
         let mut out = Vec::new();

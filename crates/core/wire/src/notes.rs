@@ -1,4 +1,5 @@
 use crate::message::take_message;
+use bruit_proto::boundary::Mark;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 
 /// A message formatted for display.
@@ -16,6 +17,7 @@ pub fn messages<M: Wire>(body: &[u8]) -> Vec<M> {
     let mut input = Reader::new(body);
     let mut messages = Vec::new();
     while !input.is_empty() {
+        Mark::take(&mut input);
         let Ok(message) = take_message(&mut input) else { break };
         messages.extend(message);
     }
@@ -31,6 +33,10 @@ pub fn notes<M: Wire + Notation>(
     let mut input = Reader::new(body);
     let mut notes = Vec::new();
     while !input.is_empty() {
+        if Mark::take(&mut input).is_some() {
+            notes.push(Note { kind: "cluster", text: "cluster mark".into() });
+            continue;
+        }
         let at = body.len() - input.rest().len();
         match take_message::<M>(&mut input) {
             Ok(Some(message)) => {

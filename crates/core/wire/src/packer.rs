@@ -1,6 +1,7 @@
 use crate::envelope::Envelope;
 use crate::local_session::ENCRYPTION_OVERHEAD;
 use crate::message::{length_size, put_message};
+use bruit_proto::boundary::Mark;
 use bruit_proto::{MAX_MESSAGE, Offer, PeerId, Wire};
 
 /// The default packet size limit, in bytes of UDP payload: the IPv6 minimum MTU of 1,280 (RFC 8200,
@@ -8,7 +9,7 @@ use bruit_proto::{MAX_MESSAGE, Offer, PeerId, Wire};
 pub const DEFAULT_PACKET: usize = 1_200;
 
 const _: () = assert!(
-    Envelope::HEADER + ENCRYPTION_OVERHEAD + length_size(MAX_MESSAGE) + MAX_MESSAGE
+    Envelope::HEADER + ENCRYPTION_OVERHEAD + Mark::SIZE + length_size(MAX_MESSAGE) + MAX_MESSAGE
         <= DEFAULT_PACKET
 );
 

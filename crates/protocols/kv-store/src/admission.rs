@@ -62,7 +62,7 @@ pub(crate) struct Admission {
     pub(crate) owner: PeerId,
     pub(crate) standing: Standing,
     /// Whether the database has ever had a second replica. Copies of one log count only once they
-    /// are admitted.
+    /// are admitted. The database of a cluster that the operator has created counts as replicated.
     pub(crate) is_replicated: bool,
 }
 

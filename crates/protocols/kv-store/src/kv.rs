@@ -28,6 +28,7 @@ mod turn;
 mod write;
 
 pub use acks::Durability;
+pub use discovery::MergeEffect;
 pub use handover::HandoverState;
 pub use write::{Accepted, Ack, Expected, Mutation};
 

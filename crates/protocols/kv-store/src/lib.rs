@@ -68,7 +68,9 @@ pub use deprecated::{BadPlace, BadStamp, Base, Done, Name, Order, Place, SHARED,
 pub use generation::{Generation, PURGE_WRITER};
 pub use item::{Gone, Item};
 pub use key_hash::KeyHash;
-pub use kv::{Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, Mutation, Timer};
+pub use kv::{
+    Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, MergeEffect, Mutation, Timer,
+};
 pub use message::Message;
 pub use origin::Origin;
 pub use purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};

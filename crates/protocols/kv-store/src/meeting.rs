@@ -14,6 +14,8 @@ pub(crate) struct Meeting<'a> {
     pub(crate) admission: Admission,
     /// The local replica holds entries that another may need.
     pub(crate) has_data: bool,
+    /// The database identifies the node's cluster, so it only completes earlier merges.
+    pub(crate) is_pinned: bool,
     /// The operator has requested a merge.
     pub(crate) is_merge_requested: bool,
     /// The node has just adopted a database, or is following a generation.
@@ -107,8 +109,10 @@ impl Meeting<'_> {
         let has_donor = !must_copy || (theirs.whole && theirs.filled);
         let can_adopt = !self.is_busy && is_supplied && has_donor && !must_follow;
         let can_unite = is_purged && mine.whole && !mine.is_related_to(theirs);
+        let keeps_identity = is_theirs_first == Some(false) && lead == Decision::Lead;
 
         match is_theirs_first {
+            _ if self.is_pinned && !was_merged && !keeps_identity => Decision::Conflict,
             Some(true) if may_follow && can_adopt => Decision::Adopt { yields },
             Some(true) if may_follow && must_follow => Decision::Follow(Join::Adopt),
             Some(true) if may_follow => Decision::Defer,
@@ -142,7 +146,7 @@ mod tests {
                 "has-merged" => origin.add_merged(&[other]),
                 "has-absorbed" => origin.absorb(&Origin { id: other, ..Origin::NONE }),
                 "purged" => generation = generation.next(id, Hlc(1)),
-                _ => assert!(["copied", "requests", "busy"].contains(&fact), "{fact}"),
+                _ => assert!(["copied", "requests", "busy", "pinned"].contains(&fact), "{fact}"),
             }
         }
         (origin, generation)
@@ -160,6 +164,7 @@ mod tests {
             admission: Admission { owner: PeerId(1), standing, is_replicated: !is_copied },
             has_data: mine.0.filled,
             is_merge_requested: facts.contains("requests"),
+            is_pinned: facts.contains("pinned"),
             is_busy: facts.contains("busy"),
         };
         meeting.decide()
@@ -185,6 +190,9 @@ mod tests {
             ("has-merged", "has-merged", [Lead, adopts]),
             ("young copied", "younger", [yields, Defer]),
             ("copied", "empty", [adopts, Defer]),
+            ("empty pinned", "", [Conflict, Lead]),
+            ("younger", "young pinned", [Lead, Conflict]),
+            ("pinned", "has-merged pinned", [adopts, Lead]),
             ("purged", "purged", [Conflict, Conflict]),
             ("purged requests", "", [Follow(Join::Unite), Conflict]),
             ("", "purged has-merged", [Follow(Join::Adopt), Lead]),

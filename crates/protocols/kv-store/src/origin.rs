@@ -129,6 +129,18 @@ impl Origin {
         self.has_database() && self.filled && is_automatic && protects_established()
     }
 
+    /// Returns `true` if this lists an operator's merge that `other` does not.
+    pub(crate) fn has_explicit_merge_unknown_to(&self, other: &Origin) -> bool {
+        self.merged
+            .iter()
+            .any(|id| !other.merged.contains(id) && !self.has_merged_automatically(*id))
+    }
+
+    /// Returns `true` if this is the database `id`, or that was merged into it.
+    pub(crate) fn includes(&self, id: u64) -> bool {
+        self.id == id || self.merged.contains(&id)
+    }
+
     fn has_merged_automatically(&self, id: u64) -> bool {
         self.merged.contains(&automatic_mark(id))
     }

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | `v` + key hash | an [`Item`], with deadlines in node time. A tombstone that a sweep must spare is followed by the id of that generation |
 //! | `h` + key hash | a zero byte and an [`Item`] that a merge holds back |
-//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that has been discarded. A byte of 1 follows if a purge was the cause |
+//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that has been discarded. A byte of 1 follows if a purge was the cause, and of 2 if an operator's merge was |
+//! | `x` | the timestamp at which the node last learned of an operator's merge |
 //! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
 //! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
@@ -41,6 +42,7 @@ const ITEM: u8 = b'v';
 const HELD: u8 = b'h';
 const LOST: u8 = b'l';
 const MERGING: u8 = b'm';
+const MERGED_AT: u8 = b'x';
 const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
 const TIME: u8 = b't';
@@ -141,6 +143,7 @@ impl Saver {
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
                 Some(&MERGING) => saver.held_at = Some(0),
+                Some(&MERGED_AT) => table.set_merged_at(Hlc(input.u64().unwrap_or_default())),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => {
@@ -339,6 +342,9 @@ impl Saver {
             let origin = Origin { whole: is_complete, ..origin() };
             if let Some(stored) = table.stored_generation(origin.id) {
                 batch.push((vec![GENERATION_KEY], Some(encoded(Vec::new(), &stored))));
+            }
+            if let Some(at) = table.merged_at() {
+                batch.push((vec![MERGED_AT], Some(at.0.to_be_bytes().to_vec())));
             }
             let mut row = encoded(Vec::new(), &origin);
             if let Some(admission) = self.admission {

@@ -201,6 +201,18 @@ impl Swim {
         self.begin_round(cx);
     }
 
+    /// Tries again at once, because the reason for which `failed` or another contact has turned the
+    /// node away has ended.
+    pub fn retry_join(&mut self, cx: &mut Context<'_, Self>, failed: Option<PeerId>) {
+        match failed.filter(|contact| self.active.join.explicit_contacts.contains(contact)) {
+            Some(contact) => self.join(cx, &[contact]),
+            None => {
+                self.cancel_automatic_round(cx);
+                self.begin_round(cx);
+            }
+        }
+    }
+
     /// Replaces the contacts that the seed hostnames resolve to.
     ///
     /// If any are new, a node without live peers tries to join immediately. Any other node pings

@@ -150,7 +150,7 @@ impl Member {
 
     /// Returns whether a restored member was dead already, as opposed to live when an earlier
     /// process stored it.
-    pub(crate) fn has_died_earlier(&self) -> bool {
+    pub fn has_died_earlier(&self) -> bool {
         self.earlier_secs > 0
     }
 

@@ -7,6 +7,9 @@
 //!
 //! A member that leaves is deleted from disk. If no live peer remains, it is marked as left
 //! instead: it is then still a join contact after a restart, but is not listed.
+//!
+//! A member that was stored as live is stored as dead only while another member shares this node's
+//! view. A stored death has therefore had a witness.
 
 use crate::member::Status;
 use crate::members::Members;
@@ -61,6 +64,10 @@ pub(crate) struct Persistence {
     /// When the last batch was started, and whether the one before it failed.
     last_write: Time,
     is_failing: bool,
+    /// Whether no other member is known to share this node's view.
+    is_unconfirmed: bool,
+    /// The sessions of the live members that have begun to stop irrevocably.
+    stopping: BTreeMap<PeerId, u64>,
     /// The records read from disk, each with its time of death if it was dead. Consumed when the
     /// node starts.
     loaded: Vec<(Arc<Record>, Option<Wall>)>,
@@ -137,6 +144,35 @@ impl Swim {
         has_peer || has_enough || persistence.is_failing || is_stalled
     }
 
+    /// Reports whether another member shares this node's view, or none has to.
+    pub fn set_confirmed(&mut self, is_confirmed: bool) {
+        if let Some(persistence) = &mut self.active.persistence
+            && std::mem::replace(&mut persistence.is_unconfirmed, !is_confirmed)
+            && is_confirmed
+        {
+            persistence.last_view = None;
+        }
+    }
+
+    /// Notes that a process has begun to stop irrevocably. If this node leaves first, it stores
+    /// that member as left. Returns whether that is news.
+    pub fn note_stopping(&mut self, peer: PeerId, session: u64) -> bool {
+        let Some(persistence) = &mut self.active.persistence else { return false };
+        let is_new = persistence.stopping.insert(peer, session) != Some(session);
+        persistence.stopping.retain(|peer, session| {
+            self.members
+                .get(*peer)
+                .is_some_and(|it| it.is_live() && it.record.session() == *session)
+        });
+        is_new && persistence.stopping.contains_key(&peer)
+    }
+
+    /// Returns whether a live member has [begun to stop](Swim::note_stopping).
+    pub fn is_stopping(&self, member: &Member) -> bool {
+        let session = self.active.persistence.as_ref().and_then(|it| it.stopping.get(&member.id()));
+        member.is_live() && session == Some(&member.record.session())
+    }
+
     /// Returns whether a write of the members is in flight.
     pub fn is_storing(&self) -> bool {
         self.active.persistence.as_ref().is_some_and(|persistence| persistence.in_flight.is_some())
@@ -173,8 +209,10 @@ impl Swim {
         };
         for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
             let cause = if dead_since.is_some_and(is_left) { Cause::Left } else { Cause::Failed };
+            // An age of zero stands for a member that was stored as live.
             let age = Duration::from_millis(
-                dead_since.map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG)),
+                dead_since
+                    .map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG).max(1000)),
             );
             self.add_absent(
                 cx,
@@ -216,7 +254,7 @@ impl Swim {
         // contacts.
         let selected = match &self.active.persistence {
             Some(persistence) if self.members.live_count() > 0 && persistence.last_view != view => {
-                Some(self.select_members(cx, &persistence.persisted))
+                Some(self.select_members(cx, persistence))
             }
             _ => None,
         };
@@ -251,7 +289,8 @@ impl Swim {
     /// The [`RESERVED_FOR_DEAD`] dead members that are most likely to return come first, then the
     /// live ones, then the remaining dead ones. Live members that are already stored take priority
     /// over other live ones.
-    fn select_members(&self, cx: &Context<'_, Self>, persisted: &Persisted) -> Selection {
+    fn select_members(&self, cx: &Context<'_, Self>, persistence: &Persistence) -> Selection {
+        let persisted = &persistence.persisted;
         let mut live: Vec<&Member> =
             self.members.iter().skip(1).filter(|member| member.is_live()).collect();
         live.sort_by_cached_key(|member| {
@@ -259,26 +298,22 @@ impl Swim {
         });
         let mut dead = self.ranked(self.missing_members(), cx.now);
         let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
+        // A stored time is kept. Recomputing it would give a different value as the clocks drift.
         let time_of_death = |member: &Member| {
-            // Keep the stored time. Recomputing it would give a different value as the clocks
-            // drift.
-            let stored = persisted
-                .members
-                .get(&member.id())
-                .and_then(|stored| stored.1)
-                .filter(|stored| !is_left(*stored));
-            stored.unwrap_or(Wall(
-                cx.wall.0.saturating_sub(member.status_age(cx.now).as_millis() as u64),
-            ))
+            let stored = persisted.members.get(&member.id()).map(|stored| stored.1);
+            let age = member.status_age(cx.now).as_millis() as u64;
+            let stops_too = self.is_leaving() && self.is_stopping(member);
+            match stored {
+                Some(Some(at)) if stops_too && is_left(at) => Some(at),
+                _ if stops_too => Some(Wall(cx.wall.0 | LEFT_FLAG)),
+                _ if member.is_live() => None,
+                Some(None) if persistence.is_unconfirmed => None,
+                Some(Some(at)) if !is_left(at) => Some(at),
+                _ => Some(Wall(cx.wall.0.saturating_sub(age))),
+            }
         };
         let all = dead.into_iter().chain(live).chain(remaining_dead).take(MAX_STORED);
-        all.map(|member| {
-            (
-                member.id(),
-                (member.record.clone(), (!member.is_live()).then(|| time_of_death(member))),
-            )
-        })
-        .collect()
+        all.map(|member| (member.id(), (member.record.clone(), time_of_death(member)))).collect()
     }
 
     pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {

@@ -4,12 +4,16 @@
 use super::{Composite, Message, at};
 use crate::extension::Extension;
 use crate::lifecycle::{Answer, Lifecycle, Offer, Request};
-use bruit_proto::{Context, Origin, Path, PeerId, Peers, Protocol, Wire};
-use bruit_swim::{self as swim, MissingMember, Swim};
+use bruit_proto::{Context, Duration, Origin, Path, PeerId, Peers, Protocol, Wire, mutant};
+use bruit_swim::{self as swim, Member, MissingMember, Status, Swim};
 
 /// The maximum size of the records in a list of missing members: half a frame. It shortens only
 /// lists with very large tags.
 const MAX_LIST_BYTES: usize = 128 * 1024;
+/// In a larger cluster, a node does not tell its peers that it stops: it stores only this many.
+const MAX_TOLD_OF_STOP: u32 = 256;
+/// For this long, a member that has announced its leave may still be running.
+const LEAVE_TIME: Duration = Duration::from_secs(2);
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Runs `f` on the lifecycle, which may read the member list.
@@ -57,6 +61,14 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
                 cx.send(to, Message::Lifecycle(answer));
             }
             Request::Reply { path, answer } => self.reply_to_probe(cx, path, answer),
+            Request::Introduce { path, is_reply } => {
+                if let Some(lifecycle) = self.lifecycle.get_mut() {
+                    cx.reply(path, Message::Extension(lifecycle.introduction(is_reply)));
+                }
+                if let Some(stream) = path.stream() {
+                    cx.close(stream);
+                }
+            }
             Request::OfferMissing(to) => self.offer_missing(cx, to),
             Request::FetchMissing(stream) => {
                 _ = cx.write(stream, Message::Extension(Extension::MissingRequest))
@@ -70,6 +82,52 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
                     }),
                 );
             }
+        }
+    }
+
+    pub(super) fn on_init_request(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        token: u16,
+        sent_ms: u64,
+    ) {
+        if let Some((lifecycle, asker)) = self.lifecycle.get_mut().zip(from.peer) {
+            let vote = lifecycle.vote(asker, self.core.swim.me().id(), cx.now);
+            cx.reply(from.path, Message::Extension(Extension::InitAnswer { token, sent_ms, vote }));
+        }
+        if let Some(stream) = from.path.stream() {
+            cx.close(stream);
+        }
+    }
+
+    /// Tells the members that this node stops, so that those that stop with it do not wait for it
+    /// after a restart.
+    pub(crate) fn announce_stop(&self, cx: &mut Context<'_, Self>) {
+        let swim = &self.core.swim;
+        if swim.is_partial() || swim.has_lost_name() || swim.len() > MAX_TOLD_OF_STOP {
+            return;
+        }
+        let now = cx.now;
+        let may_run = |member: &&Member| {
+            member.is_live() || (member.status == Status::Left && now < member.since + LEAVE_TIME)
+        };
+        for member in swim.members().skip(1).filter(may_run) {
+            cx.send(member.id(), self.stopping());
+        }
+    }
+
+    fn stopping(&self) -> Message<Q::Message, R::Message> {
+        Message::Extension(Extension::Stopping { session: self.core.swim.me().record.session() })
+    }
+
+    /// A node that stops too answers, in case its own announcement was lost.
+    pub(super) fn on_stopping(&mut self, cx: &mut Context<'_, Self>, from: Origin, session: u64) {
+        let sender = self.live_sender(from).filter(|_| !mutant("stopping peer is stored as live"));
+        if sender.is_some_and(|peer| self.core.swim.note_stopping(peer, session))
+            && self.lifecycle.get().is_some_and(|lifecycle| lifecycle.is_stopping)
+        {
+            cx.reply(from.path, self.stopping());
         }
     }
 

@@ -4,6 +4,7 @@ use super::{Composite, Event, Said};
 use crate::arrival::Runs;
 use crate::core::{self, CoreWiring};
 use crate::extension::Extension;
+use crate::lifecycle::Lifecycle;
 use bruit_aggregate as aggregate;
 use bruit_proto::{Change, Context, Origin, PeerId, Protocol, Time};
 use bruit_unicast as unicast;
@@ -80,6 +81,13 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
                     self.notify_peer_change(cx, *peer, Change::Suspected)
                 }
                 Event::Core(core::Event::Joined { .. }) => self.notify_kv_of_join(cx),
+                // The join has not failed if the node only had to choose its cluster first.
+                Event::Core(core::Event::JoinFailed { contact, .. })
+                    if self.lifecycle.get_mut().is_some_and(Lifecycle::choose_cluster) =>
+                {
+                    self.call_swim(cx, |swim, cx| swim.retry_join(cx, Some(*contact)));
+                    continue;
+                }
                 Event::Also(event) => self.on_state_event(cx, event),
                 _ => {}
             }
@@ -158,6 +166,19 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             Extension::MissingConfirmed { missing, live } => {
                 self.on_missing_confirmed(cx, from, missing, live)
             }
+            Extension::Introduction { ids, is_reply } => {
+                self.call_lifecycle(cx, |it, cx| it.on_introduction(cx, from, &ids, is_reply));
+            }
+            Extension::InitRequest { token, sent_ms } => {
+                self.on_init_request(cx, from, token, sent_ms)
+            }
+            Extension::InitAnswer { token, sent_ms, vote } => {
+                self.call_lifecycle(cx, |it, cx| it.on_vote(token, sent_ms, vote, cx.now));
+                if let Some(stream) = from.path.stream() {
+                    cx.close(stream);
+                }
+            }
+            Extension::Stopping { session } => self.on_stopping(cx, from, session),
             Extension::StateQuery { session } => self.on_state_query(cx, from, session),
             Extension::NoState { session, runs_kv: kv, runs_aggregation: aggregation } => {
                 self.on_no_state(cx, from, session, Runs { kv, aggregation })

@@ -3,8 +3,8 @@
 //! | the node | is confirmed when |
 //! |---|---|
 //! | any | a member has the same member list |
-//! | is new | nobody has called, its seeds are live and agree, and enough nodes have met |
-//! | has belonged to a cluster | a witness has the same member list, or no member is missing |
+//! | is new, with automatic bootstrap | nobody has called, its seeds are live and agree, and enough nodes have met |
+//! | has belonged to a cluster | a witness has the same member list, or every missing member's death had one |
 
 use super::Wait;
 use super::link::{Absence, Link};
@@ -27,6 +27,10 @@ pub(super) struct Evidence {
     pub(super) expected: u32,
     /// Whether membership reports that no peer answers.
     pub(super) is_isolated: bool,
+    /// Whether only the operator creates a cluster.
+    pub(super) is_manual: bool,
+    /// Whether such a node knows of none.
+    pub(super) needs_init: bool,
 }
 
 /// What a node knows about its seeds. The default describes a node without any.
@@ -48,6 +52,7 @@ impl Evidence {
     /// Returns what a node with full membership waits for, or `None` if it is confirmed.
     pub(super) fn wait(&self, link: &Link) -> Option<Wait> {
         match link {
+            _ if self.needs_init => self.listens(Reason::Callers).or(Some(Wait::Init)),
             Link::New(_) => self.wait_as_new_node(),
             Link::Returning(_, absence) => self.wait_after_restart(absence),
             // The network has just returned, so the member that confirms this node may be on one
@@ -72,6 +77,11 @@ impl Evidence {
     pub(super) fn obstacle_to_founding(&self) -> Option<Wait> {
         if self.listening.has(Reason::Confirmation) || self.listening.has(Reason::UnknownPeer) {
             return Some(Wait::Confirmation);
+        }
+        if self.is_manual {
+            let peers = (self.peers > 0).then_some(Wait::SeedsSearching);
+            let wait = self.listens(Reason::Callers).or(peers).or(self.wait_for_seeds());
+            return wait.or(Some(Wait::Confirmation));
         }
         let too_few = (self.met < self.expected)
             .then_some(Wait::Nodes { met: self.met, expected: self.expected });
@@ -110,7 +120,7 @@ impl Evidence {
                 Some(Wait::Seeds)
             }
             Some(_) => None,
-            None if !has_lost_none => Some(Wait::Members),
+            None if !absence.lost.is_subset(&absence.witnessed) => Some(Wait::Members),
             None if self.seeds.is_pending => Some(Wait::Lookup),
             // The node stopped last. The others may be running again, at addresses that its seeds
             // do not lead to yet.
@@ -190,6 +200,8 @@ mod tests {
                 "seeds-search" => evidence.seeds.are_searching = true,
                 "expects-3" => evidence.expected = 3,
                 "2-peers" => evidence = Evidence { peers: 2, met: 3, ..evidence },
+                "manual" => evidence.is_manual = true,
+                "no-cluster" => evidence.needs_init = true,
                 "isolated" => evidence.is_isolated = true,
                 _ => panic!("unknown fact {fact}"),
             }
@@ -209,6 +221,7 @@ mod tests {
         let stopped_last = Link::returning([].into());
         let met_unknown_peer = after(stopped_last.clone(), Input::Up(PeerId(2)));
         let met_all = after(crashed.clone(), Input::Up(PeerId(1)));
+        let saw_death = after(crashed.clone(), Input::DiedEarlier(PeerId(1)));
         let gave_up = after(stopped_last.clone(), Input::GaveUp);
         let stranded = after(stopped_last.clone(), Input::Waits(Wait::Members));
         let member = Link::Member { is_isolation_outdated: false };
@@ -225,6 +238,11 @@ mod tests {
             (&new, "expects-3", Some(Wait::Nodes { met: 1, expected: 3 })),
             (&new, "member-agrees listens silent-seeds expects-3", None),
             (&new, "member-agrees still-calling", Some(Wait::Listening)),
+            (&new, "manual no-cluster member-agrees", Some(Wait::Init)),
+            (&new, "manual 2-peers", Some(Wait::SeedsSearching)),
+            (&new, "manual member-agrees", None),
+            (&saw_death, "", None),
+            (&saw_death, "silent-seeds expects-3", Some(Wait::Members)),
             (&crashed, "", Some(Wait::Members)),
             (&crashed, "called", Some(Wait::Confirmation)),
             (&crashed, "member-agrees listens", None),

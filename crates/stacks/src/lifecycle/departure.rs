@@ -85,6 +85,7 @@ enum Step {
 pub(super) struct Departing {
     step: Step,
     pub(super) unconfirmed: Unconfirmed,
+    pub(super) was_last_replica: bool,
     /// The requesters of the joins that are not in the history yet. A node learns the history
     /// before it appends to it.
     pending_joins: VecDeque<Arc<str>>,
@@ -102,6 +103,15 @@ impl Departing {
             | Step::Announcing { .. }
             | Step::Storing { .. } => Some(Phase::Leaving),
             Step::Left => Some(Phase::Left),
+        }
+    }
+
+    /// Returns whether the node will leave, whatever becomes of its handover.
+    pub(super) fn is_irrevocable(&self) -> bool {
+        match &self.step {
+            Step::None => false,
+            Step::HandingOver { request, .. } => !request.stays_on_failure,
+            _ => true,
         }
     }
 
@@ -240,6 +250,8 @@ impl Departing {
             full.in_kv(cx, Kv::cancel_handover);
         } else {
             let requester = Arc::clone(&request.requester);
+            self.was_last_replica =
+                full.kv().is_some_and(|kv| kv.identity().is_some() && kv.is_last_replica());
             self.begin_recording(cx.now, requester);
         }
         None

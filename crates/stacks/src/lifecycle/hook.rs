@@ -5,18 +5,21 @@ use super::departure::Departing;
 use super::link::Input;
 use super::probes::examine_seed;
 use super::{
-    Config, Departure, Lifecycle, Listener, Phase, Seed, SeedAddress, Status, Wait, earliest,
+    Bootstrap, Config, Departure, InitListener, InitRefusal, Lifecycle, Listener, Phase, Seed,
+    SeedAddress, Status, Wait, earliest,
 };
 use crate::composite::{TurnHook, at};
 use crate::{Event, Full, FullEvent};
 use bruit_history::{self as history, EntryId, Operation};
-use bruit_proto::{Change, Context, Duration, Peers, Restored};
+use bruit_kv::MergeEffect;
+use bruit_proto::{Change, Context, Duration, Peers, Restored, mutant};
 use std::sync::Arc;
 
 #[derive(Default)]
 struct LifecycleHook {
     departing: Departing,
     listener: Option<Listener>,
+    init_listener: Option<InitListener>,
     has_started: bool,
 }
 
@@ -53,14 +56,23 @@ impl TurnHook<Full> for LifecycleHook {
             full.learn_missing(cx, list);
         }
         let departure = self.departing.advance(full, cx);
+        if self.departing.is_irrevocable() && !full.lifecycle().is_stopping {
+            full.lifecycle_mut().is_stopping = true;
+            full.announce_stop(cx);
+        }
+        let init = full.advance_init(cx);
+        full.advance_identity(cx);
+        let has_database = is_first_turn && full.kv().is_some_and(|kv| kv.state().is_readable());
         let has_overlay = full.has_partial_neighbours();
         full.in_lifecycle(cx, |lifecycle, cx, swim| {
             if is_first_turn {
-                lifecycle.restore_members(swim);
+                lifecycle.restore_members(swim, has_database, cx.now);
             }
             let link = lifecycle.advance(cx, swim, has_overlay);
             lifecycle.arm(cx, earliest(link, departure));
         });
+        let is_confirmed = full.lifecycle().link.phase() == Phase::Member;
+        full.core.swim.set_confirmed(is_confirmed || mutant("death without a witness is stored"));
         let is_new = !full.lifecycle().link.knows_cluster();
         if full.events().is_searching() != is_new {
             full.in_events(cx, |events, cx| events.set_searching(cx, is_new));
@@ -76,12 +88,18 @@ impl TurnHook<Full> for LifecycleHook {
             data_unconfirmed: self.departing.unconfirmed.data,
             events_unconfirmed: self.departing.unconfirmed.events,
             leave_unconfirmed,
+            was_last_replica: self.departing.was_last_replica,
         };
         if std::mem::replace(&mut full.lifecycle_mut().status, status) != status {
             full.request_pass();
             if let Some(listener) = &mut self.listener {
                 listener(status);
             }
+        }
+        if let Some(outcome) = init
+            && let Some(listener) = self.init_listener.take()
+        {
+            listener(outcome);
         }
     }
 }
@@ -97,7 +115,11 @@ impl Full {
 
     /// Configures the lifecycle. Call this before the node starts.
     #[must_use]
-    pub fn with_lifecycle(mut self, config: Config, listener: Listener) -> Full {
+    pub fn with_lifecycle(mut self, mut config: Config, listener: Listener) -> Full {
+        if config.bootstrap == Bootstrap::Manual {
+            // One newcomer is a witness, and a node whose seeds are silent does not resume alone.
+            config.bootstrap_expect = 2;
+        }
         let me: Arc<str> = self.swim().me().record.name().into();
         self.lifecycle_mut().config = config;
         self.lifecycle_mut().seeds.expect_lookup(config.has_seeds);
@@ -143,10 +165,22 @@ impl Full {
     }
 
     /// Applies the operator's override: the node stops waiting, and takes the members that it has
-    /// for its cluster.
+    /// for its cluster. With manual bootstrap, it must know which cluster that is.
     pub fn bootstrap(&mut self, cx: &mut Context<'_, Self>) {
-        self.lifecycle_mut().link.apply(Input::Overridden);
+        if !self.lifecycle().is_manual() || self.lifecycle().cluster_id().is_some() {
+            self.lifecycle_mut().link.apply(Input::Overridden);
+        }
         self.end_command(cx);
+    }
+
+    /// Creates a cluster, if neither this node nor a seed belongs to one. Every seed must confirm
+    /// that, unless it is silent and the caller passes `force`. `listener` receives the outcome.
+    pub fn init(&mut self, cx: &mut Context<'_, Self>, force: bool, listener: InitListener) {
+        if self.lifecycle().init.is_running() {
+            return listener(Err(InitRefusal::Concurrent));
+        }
+        self.lifecycle_mut().init.begin(cx.now, force);
+        self.with_hook(cx, |hook: &mut LifecycleHook, _, _| hook.init_listener = Some(listener));
     }
 
     /// Ends the wait of a returning node whose seeds are silent, since the operator does not expect
@@ -160,9 +194,13 @@ impl Full {
     /// operator has declared that no other cluster has the data, so the node also stops searching.
     /// Returns `None` if the store is not enabled.
     pub fn merge_kv(&mut self, cx: &mut Context<'_, Self>) -> Option<()> {
-        let accepts_copy = !self.kv()?.state().is_readable();
+        let ends_search = match self.kv()?.merge_effect(cx.now) {
+            MergeEffect::AcceptCopy | MergeEffect::CreateDatabase => true,
+            MergeEffect::RefusedWhileCopying | MergeEffect::RefusedWhileManual => false,
+            _ => self.lifecycle().is_searching() && self.swim().is_empty(),
+        };
         self.in_kv(cx, |kv, cx| kv.merge(cx));
-        if accepts_copy || (self.lifecycle().is_searching() && self.swim().is_empty()) {
+        if ends_search {
             self.bootstrap(cx);
         }
         Some(())

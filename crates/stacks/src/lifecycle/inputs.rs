@@ -26,14 +26,19 @@ impl Lifecycle {
             self.config.may_be_seed && !mutant("new node does not listen for its cluster");
         self.listening.start_as_new(cx.now, expects_calls);
         if self.config.has_seeds || self.config.bootstrap_expect > 1 {
-            self.marker.set(cx, true);
+            self.marker.set(cx, Some(&[1]));
         }
     }
 
     /// Takes the members that an earlier process stored as lost, once membership has restored them.
-    pub(super) fn restore_members(&mut self, swim: &Swim) {
-        if matches!(self.link, Link::Returning(..)) {
+    /// With manual bootstrap, a node that `has_database` resumes even without any.
+    pub(super) fn restore_members(&mut self, swim: &Swim, has_database: bool, now: Time) {
+        if self.link.knows_cluster() || (self.is_manual() && has_database) {
+            self.listening.start_as_returning(now);
             self.link = Link::returning(swim.missing_members().map(Member::id).collect());
+            for member in swim.missing_members().filter(|member| member.has_died_earlier()) {
+                self.link.apply(Input::DiedEarlier(member.id()));
+            }
         }
     }
 
@@ -126,7 +131,11 @@ impl Lifecycle {
         }
         self.forget_evicted_members(swim);
         let is_overridden = self.link.search().is_some_and(|search| search.is_overridden);
-        let wait = if is_overridden || has_overlay { None } else { self.wait(cx.now, swim) };
+        let wait = if is_overridden || (has_overlay && !self.needs_init()) {
+            None
+        } else {
+            self.wait(cx.now, swim)
+        };
         match wait {
             Some(wait) => self.link.apply(Input::Waits(wait)),
             None => self.confirm(cx, swim),
@@ -186,6 +195,8 @@ impl Lifecycle {
             met: self.count_nodes(swim),
             expected: self.config.bootstrap_expect,
             is_isolated: swim.is_isolated(),
+            is_manual: self.is_manual(),
+            needs_init: self.needs_init(),
         }
     }
 
@@ -215,7 +226,7 @@ impl Lifecycle {
     }
 
     fn confirm(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
-        self.marker.set(cx, false);
+        self.marker.set(cx, None);
         if self.is_searching() {
             let peer = self
                 .confirmation(swim)
@@ -229,7 +240,8 @@ impl Lifecycle {
         }
         self.listening.stop(Reason::Callers);
         self.link.apply(Input::Confirmed(MembershipView {
-            has_met_peer: self.has_met_peer,
+            // A founder would give its cluster up for that of its first peer.
+            has_met_peer: self.has_met_peer || self.has_founded || self.is_manual(),
             is_alone: swim.is_empty(),
             is_joining: swim.is_joining(),
             is_isolated: swim.is_isolated(),

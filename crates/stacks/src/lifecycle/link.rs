@@ -73,6 +73,8 @@ pub(super) struct Absence {
     /// The stored members that have not appeared, and those that this node has declared dead
     /// without a witness.
     pub(super) lost: BTreeSet<PeerId>,
+    /// The lost members whose death an earlier process has stored, which takes a witness.
+    pub(super) witnessed: BTreeSet<PeerId>,
     /// The members that were lost and are live again.
     returned: BTreeSet<PeerId>,
     /// The live peers that this node had not known.
@@ -89,6 +91,8 @@ pub(super) enum Input {
     Up(PeerId),
     /// A peer is dead, and another member has reported or confirmed that.
     Died(PeerId),
+    /// An earlier process has stored that a peer is dead.
+    DiedEarlier(PeerId),
     /// A peer is dead on the evidence of this node alone.
     Vanished(PeerId),
     /// A peer has left or was removed.
@@ -133,6 +137,7 @@ impl Absence {
     fn after(mut self, input: Input) -> Absence {
         match input {
             Input::Up(peer) if !mutant("returned member stays lost") => {
+                self.witnessed.remove(&peer);
                 let peers =
                     if self.lost.remove(&peer) { &mut self.returned } else { &mut self.newcomers };
                 peers.insert(peer);
@@ -145,6 +150,9 @@ impl Absence {
                 self.lost.remove(&peer);
                 self.returned.remove(&peer);
                 self.newcomers.remove(&peer);
+            }
+            Input::DiedEarlier(peer) if !mutant("witnessed death delays a start") => {
+                self.witnessed.insert(peer);
             }
             Input::GaveUp => self.has_given_up = true,
             _ => {}

@@ -28,7 +28,7 @@ const ASK_INTERVAL: Duration = LISTEN_TIME;
 /// leaving that to membership.
 const ESCALATION_THRESHOLD: u32 = 2;
 /// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 17 are opened in that time.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of peers that are told of a change. The others learn of it with their next
 /// probe.
 const MAX_ASKERS: usize = 1024;

@@ -176,21 +176,34 @@ impl Seeds {
         }
     }
 
+    fn find_missing(&mut self) {
+        self.missing = self.indices_without(|seed| seed.member.is_some());
+    }
+
+    /// Returns the addresses that have to answer, and have not.
+    pub(super) fn unreached(&self, has_answered: impl Fn(&Tracked) -> bool) -> Vec<SocketAddr> {
+        self.indices_without(has_answered).iter().map(|at| self.tracked[*at].address).collect()
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Tracked> {
+        self.tracked.iter()
+    }
+
     /// Each address may be another node, except that the IPv4 and IPv6 addresses of a name lead to
     /// the same nodes, so either family suffices.
-    fn find_missing(&mut self) {
+    fn indices_without(&self, has_answered: impl Fn(&Tracked) -> bool) -> Vec<usize> {
         let mut has_any = self.own_families.clone();
         let mut has_missing = vec![[false; 2]; has_any.len()];
         for address in &self.tracked {
             has_any[address.seed][family(address.address)] = true;
-            has_missing[address.seed][family(address.address)] |= address.member.is_none();
+            has_missing[address.seed][family(address.address)] |= !has_answered(address);
         }
         let is_reached =
             |seed: usize| (0..2).any(|family| has_any[seed][family] && !has_missing[seed][family]);
         let is_missing = |index: &usize| {
-            self.tracked[*index].member.is_none() && !is_reached(self.tracked[*index].seed)
+            !has_answered(&self.tracked[*index]) && !is_reached(self.tracked[*index].seed)
         };
-        self.missing = (0..self.tracked.len()).filter(is_missing).collect();
+        (0..self.tracked.len()).filter(is_missing).collect()
     }
 
     pub(super) fn missing(&self) -> impl ExactSizeIterator<Item = &Tracked> + Clone {

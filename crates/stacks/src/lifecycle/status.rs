@@ -89,6 +89,9 @@ pub enum Wait {
     /// A mistake in the setup keeps the node from its cluster. Only errors have this reason:
     /// [`Status::wait`] shows whom the node waits for.
     Blocked(Obstacle),
+    /// With manual bootstrap, the node has found no cluster. Make its cluster reachable, or create
+    /// one with `init` if this is the first start.
+    Init,
 }
 
 impl fmt::Display for Wait {
@@ -107,6 +110,7 @@ impl fmt::Display for Wait {
                 f.write_str("its member list has not matched that of a member yet")
             }
             Wait::Members => f.write_str("it has lost contact with the other members"),
+            Wait::Init => f.write_str("it has found no cluster, and only `init` creates one"),
             Wait::Blocked(obstacle) => obstacle.fmt(f),
         }
     }
@@ -139,6 +143,10 @@ pub struct Status {
     /// Whether the node has left without an acknowledgement from any member. They may then list it
     /// as dead instead.
     pub leave_unconfirmed: bool,
+    /// Whether the node has left as the last replica of the key-value store. That ends the cluster,
+    /// whose keys are then only in the data directories.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub was_last_replica: bool,
 }
 
 impl Status {
@@ -159,6 +167,7 @@ impl Default for Status {
             data_unconfirmed: false,
             events_unconfirmed: false,
             leave_unconfirmed: false,
+            was_last_replica: false,
         }
     }
 }

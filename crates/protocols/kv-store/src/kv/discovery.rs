@@ -1,6 +1,9 @@
 //! The handshake, in which nodes learn which database their peers have.
 
 mod creation;
+mod operator;
+
+pub use operator::MergeEffect;
 
 use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
@@ -57,6 +60,10 @@ pub(super) struct Discovery {
     has_joined: bool,
     /// Whether the operator has requested a merge with the next independently created database.
     merge_requested: bool,
+    /// Whether only the operator creates a database, which then never gives way to another.
+    is_manual: bool,
+    /// The only database that such a node may take, once it has chosen a cluster.
+    cluster: Option<u64>,
     /// When this node last adopted another database.
     adopted_at: Option<Time>,
     /// The last member that sent a handshake without being among the peers.
@@ -108,6 +115,8 @@ impl Discovery {
             provisional: false,
             has_joined: false,
             merge_requested: false,
+            is_manual: false,
+            cluster: None,
             adopted_at: None,
             unlisted: None,
         }
@@ -132,6 +141,10 @@ impl Discovery {
 
     pub(super) fn merged(&self) -> &[u64] {
         &self.origin.merged
+    }
+
+    pub(super) fn is_manual(&self) -> bool {
+        self.is_manual
     }
 
     pub(super) fn end_merge_request(&mut self) {
@@ -169,23 +182,6 @@ impl Discovery {
 }
 
 impl Kv {
-    /// Applies the operator's override. A replica that is not readable accepts its copy as
-    /// complete. A readable one merges its database with the next independently created one that it
-    /// encounters.
-    pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
-        if self.state().is_readable() {
-            self.discovery.merge_requested = true;
-            for peer in self.conflicting_peers().collect::<Vec<_>>() {
-                self.send_handshake(cx, peer);
-            }
-        } else {
-            self.create_if_missing(cx);
-            self.table_mut().set_partial(false);
-            self.apply(cx, Input::OperatorAccepted);
-            self.flush(cx);
-        }
-    }
-
     /// Reports that the node has joined a cluster. A database that it created while alone is no
     /// longer considered up to date.
     pub fn on_joined(&mut self, cx: &mut Context<'_, Self>) {
@@ -309,11 +305,13 @@ impl Kv {
 
     fn classify(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: &Origin, claim: Claim) {
         let is_new = !self.discovery.has_database();
+        let is_foreign = self.discovery.cluster.is_some_and(|id| !theirs.includes(id));
         let is_discovering = self.state() == SyncState::Discovering;
         let role = match claim {
             Claim::NoDatabase { is_declining: true, .. } if self.replicas.is_active(peer) => return,
             Claim::NoDatabase { is_declining: false, data_exists: false, .. } => Role::New,
             Claim::NoDatabase { .. } => Role::Unsettled,
+            Claim::Database if is_new && is_foreign => Role::Unsettled,
             Claim::Database if is_new && (theirs.filled || (theirs.whole && !is_discovering)) => {
                 self.adopt_database(cx, theirs, false)
             }
@@ -341,11 +339,23 @@ impl Kv {
             theirs: Part { origin: theirs, generation: generation.unwrap_or(&unpurged) },
             admission: self.admission(),
             has_data: self.has_data(),
+            is_pinned: self.discovery.is_manual,
             is_merge_requested: self.discovery.merge_requested,
             is_busy: has_just_adopted || self.is_following(),
         };
         let conflicting = Role::Conflicting { database: theirs.id, readable: theirs.whole };
-        match meeting.decide() {
+        let decision = meeting.decide();
+        let is_explicit_merge = match decision {
+            Decision::Same => theirs.has_explicit_merge_unknown_to(&mine),
+            Decision::Adopt { yields } | Decision::Merge { yields } => !yields && self.has_data(),
+            Decision::Follow(_) => !self.is_following(),
+            _ => false,
+        };
+        if is_explicit_merge && !mutant("explicit merge saves nothing") {
+            self.table_mut().begin_explicit_merge();
+            self.saver.save_metadata();
+        }
+        match decision {
             Decision::Same => {
                 self.detect_newcomer(peer, &mine, theirs);
                 self.learn_merged(theirs);

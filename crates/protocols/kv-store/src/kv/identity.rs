@@ -102,7 +102,11 @@ impl Kv {
         }
         evidence.other = evidence.other_offered.or(evidence.other);
         let old = self.admission();
-        let new = old.next(evidence);
+        let mut new = old.next(evidence);
+        // The database stays the identity of its cluster even if it loses all values.
+        if self.discovery.is_manual() && !new.is_pending() && !self.is_vacant() {
+            new = Admission::shared(self.me);
+        }
         self.saver.set_admission(new);
         if old.is_pending() && old.standing != new.standing {
             self.discovery.announce();

@@ -19,6 +19,12 @@ impl Kv {
         self.table().lost()
     }
 
+    /// Returns the local writes that an operator's [merge](Kv::merge) has overwritten. They are kept
+    /// and forgotten like the [lost](Kv::lost) ones.
+    pub fn overwritten(&self) -> impl ExactSizeIterator<Item = LostWrite> {
+        self.table().overwritten()
+    }
+
     /// Returns the number of writes that this process has [lost](Kv::lost) or restored as lost,
     /// forgotten ones included.
     pub fn lost_total(&self) -> u64 {

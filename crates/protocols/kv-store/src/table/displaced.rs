@@ -4,6 +4,9 @@
 //! them, while it copies the established database. Then it puts back those whose keys are free. The
 //! others are *lost*, and are kept until the application has saved them, like the values that a
 //! [horizon](super::horizon) drops.
+//!
+//! In the operator's merge the last write wins. The values that lose are kept in the same way, but
+//! as *overwritten*: that was asked for, and is no fault.
 
 use super::{Entry, Table};
 use crate::generation::PURGE_WRITER;
@@ -21,6 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MAX_NEWCOMERS: usize = 1024;
 /// Ends the row of a lost write whose cause is a purge.
 const PURGED: u8 = 1;
+/// Ends the row of an overwritten value.
+const OVERWRITTEN: u8 = 2;
 
 /// The reason why a write was discarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +36,8 @@ pub enum LossCause {
     /// It is older than the horizon of a purge, and the purging node did not have it. It had either
     /// been deleted, or never been replicated to that node.
     Purge,
+    /// A later write of the other database has replaced it in a merge that the operator requested.
+    ExplicitMerge,
 }
 
 /// A put or delete that an automatic merge of two databases or a purge has discarded.
@@ -66,6 +73,9 @@ pub(super) struct Displaced {
     lost: BTreeMap<(KeyHash, Version), Lost>,
     /// The number of lost writes that this process has recorded or restored.
     lost_total: u64,
+    overwritten: BTreeMap<(KeyHash, Version), Lost>,
+    /// When this node last learned of an operator's merge. Earlier writes may be of either database.
+    merged_at: Option<Hlc>,
     /// The rows that must be written together with the entry of their key.
     dirty: BTreeSet<RowId>,
     /// The writers that have come from a younger database, and when. Earlier releases do not hold
@@ -75,8 +85,29 @@ pub(super) struct Displaced {
 
 impl Displaced {
     fn add_lost(&mut self, hash: KeyHash, lost: Lost) {
-        self.lost.insert((hash, lost.row.version()), lost);
-        self.lost_total += 1;
+        if lost.cause == LossCause::ExplicitMerge {
+            self.overwritten.insert((hash, lost.row.version()), lost);
+        } else {
+            self.lost.insert((hash, lost.row.version()), lost);
+            self.lost_total += 1;
+        }
+    }
+
+    fn get(&self, id: (KeyHash, Version)) -> Option<&Lost> {
+        self.lost.get(&id).or_else(|| self.overwritten.get(&id))
+    }
+}
+
+impl Lost {
+    fn to_write(&self) -> LostWrite {
+        let Lost { row, is_delete, cause } = self;
+        LostWrite {
+            key: row.key().to_owned(),
+            version: row.version(),
+            value: (!is_delete).then(|| row.value().to_vec()),
+            ttl: row.lifetime().map(|lifetime| Duration::from_millis(lifetime.until)),
+            cause: *cause,
+        }
     }
 }
 
@@ -87,13 +118,23 @@ fn is_shared(entry: &Entry) -> bool {
 impl Table {
     /// Returns the writes that automatic merges and purges have discarded on this node.
     pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
-        self.displaced.lost.values().map(|Lost { row, is_delete, cause }| LostWrite {
-            key: row.key().to_owned(),
-            version: row.version(),
-            value: (!is_delete).then(|| row.value().to_vec()),
-            ttl: row.lifetime().map(|lifetime| Duration::from_millis(lifetime.until)),
-            cause: *cause,
-        })
+        self.displaced.lost.values().map(Lost::to_write)
+    }
+
+    pub(crate) fn overwritten(&self) -> impl ExactSizeIterator<Item = LostWrite> {
+        self.displaced.overwritten.values().map(Lost::to_write)
+    }
+
+    pub(crate) fn begin_explicit_merge(&mut self) {
+        self.set_merged_at(Hlc::at(self.clock.wall()));
+    }
+
+    pub(crate) fn set_merged_at(&mut self, at: Hlc) {
+        self.displaced.merged_at = Some(at);
+    }
+
+    pub(crate) fn merged_at(&self) -> Option<Hlc> {
+        self.displaced.merged_at
     }
 
     /// Returns the version of a key that a running merge holds back.
@@ -111,7 +152,8 @@ impl Table {
 
     pub(crate) fn forget_lost(&mut self, key: &str, version: Version) {
         let hash = KeyHash::of(key);
-        if self.displaced.lost.remove(&(hash, version)).is_some() {
+        let Displaced { lost, overwritten, .. } = &mut self.displaced;
+        if lost.remove(&(hash, version)).or(overwritten.remove(&(hash, version))).is_some() {
             self.mark_dirty((hash, Some(version)));
         }
     }
@@ -164,13 +206,13 @@ impl Table {
                         self.set(hash, Some(held));
                     }
                 }
-                Some(kept) => self.record_loss(hash, &held, &kept),
+                Some(kept) => self.record_loss(hash, &held, &kept, LossCause::Merge),
             }
         }
     }
 
     /// Records `loser` as lost, unless `winner` has the same effect or it has expired.
-    fn record_loss(&mut self, hash: KeyHash, loser: &Entry, winner: &Entry) {
+    fn record_loss(&mut self, hash: KeyHash, loser: &Entry, winner: &Entry, cause: LossCause) {
         let version = loser.version();
         if version == winner.version()
             || loser.row().map(Row::value) == winner.row().map(Row::value)
@@ -180,13 +222,11 @@ impl Table {
         let lost = match (loser, winner) {
             (Entry::Value(row), _) if self.remaining_ttl(row) != Some(0) => {
                 let lifetime = self.remaining_ttl(row).map(|until| Lifetime { until, horizon: 0 });
-                Lost { row: row.with_lifetime(lifetime), is_delete: false, cause: LossCause::Merge }
+                Lost { row: row.with_lifetime(lifetime), is_delete: false, cause }
             }
-            (Entry::Tombstone(_), Entry::Value(row)) => Lost {
-                row: Row::new(version, None, row.key(), &[]),
-                is_delete: true,
-                cause: LossCause::Merge,
-            },
+            (Entry::Tombstone(_), Entry::Value(row)) => {
+                Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true, cause }
+            }
             _ => return,
         };
         self.displaced.add_lost(hash, lost);
@@ -216,8 +256,8 @@ impl Table {
         self.displaced.newcomers.contains_key(&writer)
     }
 
-    /// Records a key's value as lost if `entry`, which is about to replace it, was written in a
-    /// younger database or stands for a horizon.
+    /// Records a key's value as lost if `entry`, which is about to replace it, was written in
+    /// another database or stands for a horizon.
     pub(super) fn save_overwritten(&mut self, hash: KeyHash, entry: &Entry) {
         let Version { at, by } = entry.version();
         if by == PURGE_WRITER
@@ -225,19 +265,20 @@ impl Table {
         {
             return self.save_purged(&row);
         }
-        if self.displaced.newcomers.get(&by).is_none_or(|joined| at >= *joined) {
+        let Displaced { newcomers, merged_at, lost, overwritten, .. } = &self.displaced;
+        let (cause, saved) = if newcomers.get(&by).is_some_and(|joined| at < *joined) {
+            (LossCause::Merge, lost)
+        } else if Some(at) < *merged_at {
+            (LossCause::ExplicitMerge, overwritten)
+        } else {
             return;
-        }
-        // Only the first value was the established one, which also bounds what a peer can cause to
-        // be kept.
-        let is_first = self
-            .displaced
-            .lost
-            .range((hash, Version::default())..)
-            .next()
-            .is_none_or(|(id, _)| id.0 != hash);
+        };
+        // Only the first value was that of the local database, which also bounds what a peer can
+        // cause to be kept.
+        let is_first =
+            saved.range((hash, Version::default())..).next().is_none_or(|(id, _)| id.0 != hash);
         if let Some(old) = self.entry(hash).filter(|old| is_first && !is_shared(old)).cloned() {
-            self.record_loss(hash, &old, entry);
+            self.record_loss(hash, &old, entry, cause);
         }
     }
 
@@ -258,9 +299,10 @@ impl Table {
         };
         let contents = match id.1 {
             None => self.displaced.held.get(&hash).map(|entry| encode(entry.to_disk(hash), false)),
-            Some(version) => self.displaced.lost.get(&(hash, version)).map(|lost| {
+            Some(version) => self.displaced.get((hash, version)).map(|lost| {
                 let mut out = encode(Item::Value(lost.row.clone()), lost.is_delete);
                 out.extend((lost.cause == LossCause::Purge).then_some(PURGED));
+                out.extend((lost.cause == LossCause::ExplicitMerge).then_some(OVERWRITTEN));
                 out
             }),
         };
@@ -276,7 +318,11 @@ impl Table {
         let is_delete = input.u8()? != 0;
         let item = Item::decode(input)?;
         let hash = item.version().key;
-        let cause = if input.u8() == Ok(PURGED) { LossCause::Purge } else { LossCause::Merge };
+        let cause = match input.u8() {
+            Ok(PURGED) => LossCause::Purge,
+            Ok(OVERWRITTEN) => LossCause::ExplicitMerge,
+            _ => LossCause::Merge,
+        };
         match item {
             Item::Value(row) if is_lost => {
                 self.displaced.add_lost(hash, Lost { row, is_delete, cause })

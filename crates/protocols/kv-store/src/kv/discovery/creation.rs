@@ -9,10 +9,11 @@ use crate::sync::{Awaiting, Input};
 use bruit_proto::{Duration, PeerId, Time, mutant};
 
 impl Kv {
-    /// Returns the database that was set aside, unless it is a copy: clusters from one image must
-    /// not have the same id.
+    /// Returns the database that was set aside, unless it may be a copy: clusters from one image
+    /// must not have the same id.
     fn resumable_database(&self) -> Option<u64> {
-        if self.admission().is_withheld() { None } else { self.discovery.set_aside }
+        let may_be_copy = self.admission().is_withheld() || self.discovery.is_manual;
+        self.discovery.set_aside.filter(|_| !may_be_copy)
     }
 
     pub(super) fn create_if_missing(&mut self, cx: Cx<'_, '_>) {
@@ -23,10 +24,16 @@ impl Kv {
             Some(id) => {
                 Origin { id, age: self.database_age(cx.now), ..self.discovery.origin.clone() }
             }
-            None => Origin { id: origin::new_id(cx.rng), age: 0, ..self.discovery.origin.clone() },
+            None => {
+                let id = self.discovery.cluster.unwrap_or_else(|| origin::new_id(cx.rng));
+                Origin { id, age: 0, ..self.discovery.origin.clone() }
+            }
         };
         self.set_origin(cx.now, origin);
         self.discovery.adopted_at = None;
+        if self.discovery.is_manual {
+            return;
+        }
         self.discovery.provisional = cx.peers.is_empty();
         let standing = if cx.peers.is_empty() { Standing::Alone } else { Standing::Admitted };
         self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
@@ -42,7 +49,8 @@ impl Kv {
         } else if self.replicas.outlook().unknown_members || !self.replicas.all_replied() {
             Some(Awaiting::Members)
         } else {
-            self.replicas.having(|role| role != Role::New).next().map(|_| Awaiting::Donor)
+            let may_exist = self.replicas.having(|role| role != Role::New).next().is_some();
+            (may_exist || self.discovery.is_manual).then_some(Awaiting::Donor)
         }
     }
 

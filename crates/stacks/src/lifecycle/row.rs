@@ -1,39 +1,39 @@
-//! The stored mark of a node that has never found its cluster. The members on its disk are then
-//! only nodes that it met while searching, and it must not resume with them as if they were its
-//! cluster.
+//! A row that the lifecycle keeps on disk for the next process.
 
 use super::{Cx, STORE_TIMEOUT};
 use bruit_proto::{Duration, Receipt, Restored, Time};
 
-const KEY: &[u8] = b"searching";
 /// The interval at which a failed write is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(super) struct Marker {
-    is_set: bool,
+pub(super) struct Row {
+    key: &'static [u8],
+    value: Option<Vec<u8>>,
     /// The write in flight.
     receipt: Option<Receipt>,
     written_at: Time,
     has_failed: bool,
 }
 
-impl Marker {
-    pub(super) fn restore(restored: &Restored) -> Marker {
-        Marker {
-            is_set: restored.get(KEY).is_some(),
+impl Row {
+    pub(super) fn restore(restored: &Restored, key: &'static [u8]) -> Row {
+        Row {
+            key,
+            value: restored.get(key).map(<[u8]>::to_vec),
             receipt: None,
             written_at: Time::ZERO,
             has_failed: false,
         }
     }
 
-    pub(super) fn is_set(&self) -> bool {
-        self.is_set
+    pub(super) fn get(&self) -> Option<&[u8]> {
+        self.value.as_deref()
     }
 
-    pub(super) fn set(&mut self, cx: Cx<'_, '_>, is_set: bool) {
-        if std::mem::replace(&mut self.is_set, is_set) != is_set {
+    pub(super) fn set(&mut self, cx: Cx<'_, '_>, value: Option<&[u8]>) {
+        if self.get() != value {
+            self.value = value.map(<[u8]>::to_vec);
             self.write(cx);
         }
     }
@@ -46,7 +46,7 @@ impl Marker {
     }
 
     fn write(&mut self, cx: Cx<'_, '_>) {
-        self.receipt = Some(cx.persist(vec![(KEY.to_vec(), self.is_set.then(|| vec![1]))]));
+        self.receipt = Some(cx.persist(vec![(self.key.to_vec(), self.value.clone())]));
         self.written_at = cx.now;
         self.has_failed = false;
     }
