@@ -175,7 +175,7 @@ impl<S: Spread> Events<S> {
     /// An event is recorded only now, so that a restart fetches those that were still waiting.
     fn on_released(&mut self, cx: &mut Context<'_, Self>, Released { stored, is_late }: Released) {
         let StoredEvent { event, arrival, sent_to_member, .. } = &stored;
-        let is_new = *sent_to_member && self.record_received(cx, event.stamp, true);
+        let is_new = *sent_to_member && self.record_received(cx, &stored);
         if !self.matches_filter(event) {
             return;
         }

@@ -287,7 +287,7 @@ impl<S: Spread> Events<S> {
                 self.last_new_event = Some(cx.now);
                 self.mismatches = 0;
                 if !sent_to_member {
-                    self.record_received(cx, event.stamp, false);
+                    self.record_received(cx, &stored);
                 }
                 self.track_coverage(cx, &event, arrival);
                 self.deliver_in_order(cx, stored, is_after_join);

@@ -135,6 +135,14 @@ impl Ledger {
         })
     }
 
+    /// Adds the time at which the last event of a run was sent, unless that is known.
+    pub(crate) fn restore_end(&mut self, last: Stamp, sent: Moment) {
+        let mut runs = self.runs.get_mut(&last.id.origin).into_iter().flatten();
+        if let Some(run) = runs.find(|run| run.last == last) {
+            run.ended.get_or_insert(sent);
+        }
+    }
+
     /// If the ledger is over its limit, drops the older half of the runs and returns the greatest
     /// Lamport time in them.
     pub(crate) fn shrink(&mut self) -> Option<u64> {

@@ -81,7 +81,7 @@ pub(crate) struct Losses {
     unattributed: Vec<Range<u64>>,
     /// Reported events that entered the ledger since [`take_reported`](Losses::take_reported) was
     /// last called.
-    reported: Vec<Stamp>,
+    reported: Vec<(Stamp, Option<Moment>)>,
 }
 
 impl Losses {
@@ -103,6 +103,14 @@ impl Losses {
         self.has_news = false;
         self.restored = self.pending.len();
         self.reported.clear();
+    }
+
+    /// Adds the time at which a restored event was sent.
+    pub(crate) fn restore_time(&mut self, stamp: Stamp, at: Moment) {
+        match self.pending.get_mut(&stamp) {
+            Some(Evidence::Received(sent) | Evidence::Reported(sent)) => _ = sent.get_or_insert(at),
+            None => self.ledger.restore_end(stamp, at),
+        }
     }
 
     /// Starts counting at the clock with which the node joined. Only the first call has an effect.
@@ -131,10 +139,10 @@ impl Losses {
     /// examination of the restored stamps.
     pub(crate) fn ledger(&self) -> Cow<'_, Ledger> {
         let mut ledger = Cow::Borrowed(&self.ledger);
-        for (stamp, _) in
-            self.pending.iter().filter(|(_, evidence)| matches!(evidence, Evidence::Received(_)))
-        {
-            ledger.to_mut().insert(*stamp, None);
+        for (stamp, evidence) in &self.pending {
+            if let Evidence::Received(sent) = evidence {
+                ledger.to_mut().insert(*stamp, *sent);
+            }
         }
         ledger
     }
@@ -150,7 +158,7 @@ impl Losses {
         std::mem::take(&mut self.has_news)
     }
 
-    pub(crate) fn take_reported(&mut self) -> Vec<Stamp> {
+    pub(crate) fn take_reported(&mut self) -> Vec<(Stamp, Option<Moment>)> {
         std::mem::take(&mut self.reported)
     }
 
@@ -225,7 +233,7 @@ impl Losses {
             self.count_skipped_times(stamp.ltime + u64::from(is_lost));
         }
         if is_lost {
-            self.reported.push(stamp);
+            self.reported.push((stamp, sent));
             let times = stamp.ltime..stamp.ltime + 1;
             self.count_gap(stamp.id.origin, Gap { events: 1, times, since: sent });
         }

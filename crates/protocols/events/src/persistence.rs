@@ -3,8 +3,8 @@
 //! delivered or counted as missed. The Lamport clock follows from both.
 //!
 //! ```text
-//! received event   key: ltime 8 | origin 8 | serial 4   value: empty
-//! reported event   key: the same                        value: 1
+//! received event   key: ltime 8 | origin 8 | serial 4   value: [wall time of sending 8]
+//! reported event   key: the same                        value: 1 [| wall time of sending 8]
 //! join marker      key: ltime 8 | zeros 12              value: empty, or join wall time 8
 //!                                                       | losses counted up to ltime 8
 //!                                                       [| stamps 8]
@@ -19,7 +19,8 @@
 //! are complete.
 //!
 //! Besides the newest stamps, one older or reported stamp is kept for each origin. The next process
-//! counts lost serials from it.
+//! counts lost serials from it. The newest stamp of an origin has the time of sending, without which
+//! later members could not tell the event of a lagging sender from one before their join.
 //!
 //! A stamp is [written ahead](Context::write_ahead) of its delivery, which protects it from a crash
 //! of the process, and is persisted with the next batch, which protects it from a power cut.
@@ -30,6 +31,7 @@ use crate::id::{EventId, Stamp};
 use crate::ledger::Moment;
 use crate::losses::Resumed;
 use crate::spread::Spread;
+use crate::store::StoredEvent;
 use bruit_proto::{
     Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant,
 };
@@ -58,6 +60,8 @@ pub(crate) struct Persistence {
     has_rewritten: bool,
     /// For each origin, the newest event that was dropped from `stamps` or that a peer reported.
     anchors: BTreeMap<PeerId, Stamp>,
+    /// For each origin, the newest event that has a row, and when it was sent.
+    sent_at: BTreeMap<PeerId, (Stamp, Wall)>,
     /// The join marker, a stamp above all events known to precede the join. Its origin is
     /// `PeerId::NONE`, so no event has it.
     marker: Option<Stamp>,
@@ -127,6 +131,11 @@ impl Persistence {
         }
     }
 
+    fn note_sent(&mut self, stamp: Stamp, at: Wall) {
+        let newest = self.sent_at.entry(stamp.id.origin).or_insert((stamp, at));
+        *newest = (stamp, at).max(*newest);
+    }
+
     fn has_row(&self, stamp: &Stamp) -> bool {
         self.stamps.contains(stamp)
             || self.marker == Some(*stamp)
@@ -181,7 +190,12 @@ impl Persistence {
 
     fn value_of(&self, stamp: &Stamp) -> Vec<u8> {
         if stamp.id.origin != PeerId::NONE {
-            return if self.stamps.contains(stamp) { Vec::new() } else { REPORTED.to_vec() };
+            let mut value =
+                if self.stamps.contains(stamp) { Vec::new() } else { REPORTED.to_vec() };
+            if let Some((_, at)) = self.sent_at.get(&stamp.id.origin).filter(|it| it.0 == *stamp) {
+                value.extend(at.0.to_be_bytes());
+            }
+            return value;
         }
         let len = (self.recorded_len > MIN_STAMPS).then_some(self.recorded_len as u64);
         let fields = [self.joined_at.map_or(u64::MAX, |wall| wall.0), self.losses_counted_to];
@@ -225,13 +239,16 @@ impl<S: Spread> Events<S> {
                     clock = clock.max(marker.ltime.saturating_sub(1));
                     persistence.restore_marker(marker, value);
                 }
-                Some(stamp) if value == REPORTED => {
-                    clock = clock.max(stamp.ltime);
-                    persistence.set_anchor(stamp);
-                }
                 Some(stamp) => {
                     clock = clock.max(stamp.ltime);
-                    persistence.stamps.insert(stamp);
+                    if value.starts_with(&REPORTED) {
+                        persistence.set_anchor(stamp);
+                    } else {
+                        persistence.stamps.insert(stamp);
+                    }
+                    if let Some(at) = value.last_chunk() {
+                        persistence.note_sent(stamp, Wall(u64::from_be_bytes(*at)));
+                    }
                 }
                 None => self.counters.unreadable += 1,
             }
@@ -278,6 +295,10 @@ impl<S: Spread> Events<S> {
         losses.process_joined_at = Moment::ago(Duration::ZERO, cx.now);
         losses.node_joined_at = losses.process_joined_at;
         let Some(persistence) = &self.persistence else { return };
+        for (stamp, at) in persistence.sent_at.values().filter(|(_, at)| *at <= cx.wall) {
+            losses
+                .restore_time(*stamp, Moment::ago(Duration::from_millis(cx.wall.0 - at.0), cx.now));
+        }
         if let (Some(_), Some(at)) = (persistence.restored_marker, persistence.joined_at) {
             let age = Duration::from_millis(cx.wall.0.saturating_sub(at.0));
             losses.node_joined_at = Moment::ago(age, cx.now);
@@ -323,9 +344,10 @@ impl<S: Spread> Events<S> {
     pub(crate) fn record_received(
         &mut self,
         cx: &mut Context<'_, Self>,
-        stamp: Stamp,
-        sent_to_member: bool,
+        stored: &StoredEvent,
     ) -> bool {
+        let stamp = stored.event.stamp;
+        let sent_to_member = stored.sent_to_member;
         let joined_at = self.joined_at(cx);
         let Some(persistence) = &mut self.persistence else { return true };
         if !sent_to_member {
@@ -338,6 +360,7 @@ impl<S: Spread> Events<S> {
             cx.write_ahead(encode_key(&stamp));
         }
         persistence.schedule_put(cx, stamp);
+        persistence.note_sent(stamp, ago(cx.wall, stored.age(cx.now)));
         persistence.drop_oldest_stamps(self.config.window.max(MIN_STAMPS));
         true
     }
@@ -363,7 +386,7 @@ impl<S: Spread> Events<S> {
 
     /// Returns the wall time at which this process became a member.
     fn joined_at(&self, cx: &Context<'_, Self>) -> Wall {
-        Wall(cx.wall.0.saturating_sub(cx.now.since(self.member_since).as_millis() as u64))
+        ago(cx.wall, cx.now.since(self.member_since))
     }
 
     /// Records how far losses have been counted, if there are new ones, so that the next process
@@ -372,7 +395,10 @@ impl<S: Spread> Events<S> {
         let losses = &mut self.store.losses;
         let reported = losses.take_reported();
         let Some(persistence) = &mut self.persistence else { return };
-        for stamp in reported {
+        for (stamp, sent) in reported {
+            if let Some(sent) = sent {
+                persistence.note_sent(stamp, ago(cx.wall, sent.age(cx.now)));
+            }
             persistence.schedule_put(cx, stamp);
             persistence.set_anchor(stamp);
         }
@@ -404,6 +430,9 @@ impl<S: Spread> Events<S> {
         else {
             return;
         };
+        let mut sent_at = std::mem::take(&mut persistence.sent_at);
+        sent_at.retain(|_, (stamp, _)| persistence.has_row(stamp));
+        persistence.sent_at = sent_at;
         persistence.record_len();
         persistence.rewrite_restored();
         let put = std::mem::take(&mut persistence.put);
@@ -439,6 +468,10 @@ impl<S: Spread> Events<S> {
             cx.set(Timer::Keep, persistence.flush_delay);
         }
     }
+}
+
+fn ago(now: Wall, age: Duration) -> Wall {
+    Wall(now.0.saturating_sub(age.as_millis() as u64))
 }
 
 fn is_early(marker: Stamp) -> bool {

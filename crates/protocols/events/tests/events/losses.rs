@@ -247,3 +247,17 @@ fn later_members_pass_on_lagging_events_that_they_do_not_count() {
     cluster.run(60);
     assert_eq!([1, 2, 3, 4, 5].map(|i| cluster.events(i).missed()), [0, 0, 3, 0, 0]);
 }
+
+#[test]
+fn lagging_events_are_counted_although_all_that_knew_of_them_have_restarted() {
+    let mut cluster = with_lagging_sender(0);
+    send(&mut cluster, &[6], 3);
+    cluster.net.kill(3);
+    cluster.net.heal();
+    cluster.run(60);
+    for i in [1, 2, 4, 5, 6, 3] {
+        cluster.restart_from_disk(i, 80 + u64::from(i));
+    }
+    cluster.run(60);
+    assert_eq!([1, 2, 3, 4, 5].map(|i| cluster.events(i).missed()), [0, 0, 3, 0, 0]);
+}
