@@ -140,7 +140,7 @@ pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Durati
 
 /// Passes node `i` the current addresses of its seeds, which may include itself, as a lookup would.
 /// Returns the time until the next lookup.
-pub(crate) fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Duration {
+pub fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Duration {
     let others = seeds.iter().filter(|seed| **seed != i);
     let seeds: Vec<Seed> =
         others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();

@@ -179,7 +179,7 @@ impl Full {
         let mut streams = Vec::new();
         self.in_lifecycle(cx, |Lifecycle { seeds, init, .. }, cx, _| {
             for seed in
-                seeds.all().filter(|seed| !init.has_vote_of(seed.token, now)).take(MAX_CALLS)
+                seeds.all().filter(|seed| init.needs_vote_of(seed.token, now)).take(MAX_CALLS)
             {
                 streams.push((cx.open(seed.contact, Class::Ask, STREAM_TIMEOUT), seed.token));
             }

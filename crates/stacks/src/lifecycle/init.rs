@@ -154,8 +154,10 @@ impl Init {
         matches!(self.step, Some(Step::Storing { .. }))
     }
 
-    pub(super) fn has_vote_of(&self, token: u16, now: Time) -> bool {
-        matches!(&self.step, Some(Step::Asking(attempt)) if attempt.is_backed_by(token, now))
+    /// Returns whether a seed's agreement is missing, or will be before a slow answer arrives.
+    pub(super) fn needs_vote_of(&self, token: u16, now: Time) -> bool {
+        let soon = now + RELIANCE_TIME / 2;
+        matches!(&self.step, Some(Step::Asking(attempt)) if !attempt.is_backed_by(token, soon))
     }
 
     /// Answers `asker`, if this node knows of no cluster. Of two that ask each other, the one

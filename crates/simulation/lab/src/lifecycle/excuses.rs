@@ -92,8 +92,10 @@ impl Truth {
     /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from
     /// the first start of a cluster.
     pub(super) fn looks_like_first_start(&self, node: u32, side: &[u32]) -> bool {
-        side.iter()
-            .all(|other| self.process(*other).is_blank() && !self.holds(*other, Write::Original))
+        !self.setup.is_manual
+            && side.iter().all(|other| {
+                self.process(*other).is_blank() && !self.holds(*other, Write::Original)
+            })
             && self.has_all_seeds_among(node, side)
             && side.len() >= self.process(node).bootstrap_expect as usize
     }
@@ -175,7 +177,10 @@ impl Truth {
         } else if !host.members.contains_key(&member) {
             (!self.must_await_seeds(node)).then_some(Excuse::UnknownMember)
         } else {
-            (host.has_had_witness || was_only_peer).then_some(Excuse::PartitionSide)
+            let had_witness_earlier =
+                host.witnessed.contains(&member) && !self.must_await_seeds(node);
+            (host.has_had_witness || had_witness_earlier || was_only_peer)
+                .then_some(Excuse::PartitionSide)
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod actions;
 mod episodes;
+mod identity;
 mod machines;
 mod plan;
 mod purge_actions;
@@ -135,7 +136,8 @@ impl Settings {
         let setup = Setup {
             seeds: self.seeds,
             seed_count: MIN_SIZE,
-            bootstrap_expect: self.bootstrap_expect,
+            bootstrap_expect: if self.is_manual { 2 } else { self.bootstrap_expect },
+            is_manual: self.is_manual,
             // Every machine may have a replacement beside it, and an episode adds fewer than ten.
             addresses: 2 * self.size + 20,
             retention: Some(RETENTION),
@@ -164,6 +166,7 @@ fn prepare(seed: u64) -> (Run, Plan) {
         size,
         seeds,
         bootstrap_expect,
+        is_manual: seed.is_multiple_of(2),
         seed: rng.bits(),
         founding: Founding::draw(&mut rng, size),
         image_seed: rng.bits(),

@@ -4,13 +4,15 @@
 use super::scenario::SeedList;
 use super::truth::{Dns, Truth};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
-use crate::cluster::{encryption_config, full_with, gauge, id, name, restore_replica};
+use crate::cluster::{
+    encryption_config, full_with, gauge, id, name, report_seeds, restore_replica,
+};
 use bruit_kv::{self as kv, Kv, PurgeOptions, Version};
 use bruit_node::{Mode, Node};
 use bruit_proto::{Context, PeerId, Time};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
-use bruit_stacks::lifecycle::{self, Seed, SeedAddress};
+use bruit_stacks::lifecycle::{self, Bootstrap, Seed, SeedAddress};
 use bruit_stacks::parts::{KvPart, RingPart, ServicesPart};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
 use bruit_stacks::ring_membership::{self, RingStatus};
@@ -285,6 +287,9 @@ impl Hosts {
         lifecycle.has_seeds = truth.has_seeds(node);
         lifecycle.may_be_seed = true;
         lifecycle.bootstrap_expect = process.bootstrap_expect;
+        if truth.setup.is_manual {
+            lifecycle.bootstrap = Bootstrap::Manual;
+        }
         lifecycle.records_join = lifecycle.has_seeds && self.disk(node).rows().is_empty();
         let retention = truth.setup.retention;
         self.settings.set(Settings {
@@ -296,6 +301,16 @@ impl Hosts {
         });
         self.machines[node as usize].looked_up = None;
         self.world.start(process.address);
+    }
+
+    /// Starts a process of another cluster, with manual bootstrap and the name of `node`.
+    pub(super) fn start_foreign(&mut self, node: u32, address: u32, seeds: &[u32]) {
+        let mut lifecycle = lifecycle::Config::default();
+        lifecycle.has_seeds = true;
+        lifecycle.bootstrap = Bootstrap::Manual;
+        self.settings.set(Settings { node, retention: None, lifecycle, has_disk: true, port: 80 });
+        self.world.start(address);
+        report_seeds(&mut self.world, address, seeds);
     }
 
     /// Makes the lookups that are due.
@@ -419,6 +434,11 @@ impl Hosts {
             .swim()
             .member(self.machines[other as usize].id)
             .is_some_and(|member| member.status == bruit_stacks::swim::Status::Left)
+    }
+
+    pub(super) fn lists_as_stopping(&self, node: u32, other: u32) -> bool {
+        let swim = self.stack(node).swim();
+        swim.member(id(other)).is_some_and(|member| swim.is_stopping(member))
     }
 
     /// Returns whether a node lists the running process of another as live.

@@ -100,8 +100,9 @@ impl Run {
     /// Records the leaves that a stopping node has heard of, although they have not ended yet.
     fn record_heard_leaves(&mut self, node: u32) {
         let has_left = |other: &u32| {
-            self.truth.process(*other).announced_at.is_some()
-                && self.hosts.lists_as_left(node, *other)
+            let process = self.truth.process(*other);
+            (process.announced_at.is_some() && self.hosts.lists_as_left(node, *other))
+                || (process.leaving_since.is_some() && self.hosts.lists_as_stopping(node, *other))
         };
         for other in self.truth.running().filter(has_left).collect::<Vec<_>>() {
             self.truth.host_mut(node).members.remove(&other);

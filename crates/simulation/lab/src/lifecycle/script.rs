@@ -25,6 +25,7 @@ impl Run {
             bootstrap_expect: if scenario.expects_founders { scenario.size() } else { 0 },
             addresses: scenario.hosts(),
             retention: None,
+            is_manual: false,
         };
         let mut rng = Rng::named(seed, PeerId(0), &scenario.to_string());
         let mut run = Run::new(setup, rng.bits(), rng);

@@ -18,6 +18,8 @@ pub(super) struct Setup {
     /// The number of addresses in [`SeedList::All`], which are the first ones.
     pub(super) seed_count: u32,
     pub(super) bootstrap_expect: u32,
+    /// Whether only the operator creates a cluster. Nodes then wait like those that expect two.
+    pub(super) is_manual: bool,
     /// The number of addresses in the network.
     pub(super) addresses: u32,
     /// How long nodes remember absent members and their state, if not as long as an agent does.
@@ -117,6 +119,8 @@ pub(super) struct Host {
     /// The missing members of peers that have left. It has received them in their lists, even if it
     /// has never met them.
     pub(super) inherited: BTreeSet<u32>,
+    /// The members that it could not reach while it was in service together with another node.
+    pub(super) witnessed: BTreeSet<u32>,
     /// The writes that its replica has had.
     pub(super) writes: BTreeSet<Write>,
     /// Those that were on its disk when a purge began.
@@ -376,6 +380,11 @@ impl Truth {
         {
             let address = self.process(other).address;
             self.host_mut(node).members.insert(other, address);
+        }
+        if self.contacts(node).next().is_some() {
+            let members = self.host(node).members.keys().copied();
+            let absent = members.filter(|other| self.contact_since(node, *other).is_none());
+            self.host_mut(node).witnessed = absent.collect();
         }
     }
 

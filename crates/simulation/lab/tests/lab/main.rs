@@ -17,6 +17,7 @@ mod experiment;
 mod fleets;
 mod group;
 mod horizon;
+mod identity;
 mod lifecycle;
 mod miss;
 mod multicast;

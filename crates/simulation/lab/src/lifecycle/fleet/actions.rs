@@ -53,11 +53,19 @@ impl<'a> Fleet<'a> {
     ) -> Result<Fleet<'a>, Violation> {
         let Settings { size, seeds, bootstrap_expect, founding, image_seed, .. } = settings;
         run.log(|| {
-            format!("a fleet of {size} (seeds: {seeds:?}, bootstrap_expect: {bootstrap_expect})")
+            let bootstrap = if settings.is_manual {
+                "manual bootstrap".into()
+            } else {
+                format!("bootstrap_expect: {bootstrap_expect}")
+            };
+            format!("a fleet of {size} (seeds: {seeds:?}, {bootstrap})")
         });
         for address in 0..size {
             let node = run.add_node(address);
             run.spawn(node, run.new_process(Origin::Empty));
+        }
+        if settings.is_manual {
+            run.init_everywhere()?;
         }
         Ok(Fleet {
             backup: run.establish_cluster(founding)?.swap_remove(0),
@@ -105,6 +113,11 @@ impl<'a> Fleet<'a> {
                 self.run.truth.dns = Dns::Stale(self.run.truth.running_addresses());
                 self.run.record_change(|| "the seed name becomes stale".into());
             }
+            Action::PointDns(addresses) => {
+                self.run.truth.dns = Dns::Stale(addresses.clone());
+                self.run.record_change(|| format!("the seed name now lists {addresses:?}"));
+            }
+            Action::SecondCluster(nodes) => self.run_second_cluster(&nodes)?,
             Action::Repair => self.run.repair(),
             Action::Put(node) => self.put(node),
             Action::LogIn { node, session } => {
@@ -223,7 +236,7 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    fn image(&self, writes: &[Write]) -> Backup {
+    pub(super) fn image(&self, writes: &[Write]) -> Backup {
         // Its database is older or younger than the cluster's.
         let built_at = Duration::from_secs(self.image_seed % 2 * 10);
         Backup {

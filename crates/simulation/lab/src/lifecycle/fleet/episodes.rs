@@ -34,6 +34,10 @@ impl Fleet<'_> {
     }
 
     pub(super) fn begin_fault(&mut self) -> Step {
+        let is_manual = self.run.truth.setup.is_manual;
+        if is_manual && self.one_in(3) {
+            return self.tempt_to_guess();
+        }
         if self.run.truth.setup.seeds == SeedList::Name && self.one_in(3) {
             self.act(Action::FreezeDns)?;
         }
@@ -44,6 +48,8 @@ impl Fleet<'_> {
             6..8 => self.lose_most()?,
             8 => self.restart_all()?,
             9 => self.run_job()?,
+            // To such a fleet, an image with values is another cluster.
+            10 if is_manual => self.add_second_cluster()?,
             10 => self.try_stray_image()?,
             _ => {}
         }

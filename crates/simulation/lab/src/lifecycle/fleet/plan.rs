@@ -22,6 +22,8 @@ pub(super) struct Settings {
     pub(super) size: u32,
     pub(super) seeds: SeedList,
     pub(super) bootstrap_expect: u32,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_manual: bool,
     /// Determines the latencies and the random choices of the nodes.
     pub(super) seed: u64,
     pub(super) founding: Founding,
@@ -100,6 +102,10 @@ pub(super) enum Action {
     /// Separates these addresses from all others.
     Partition(Vec<u32>),
     FreezeDns,
+    /// Makes the seed name list these addresses.
+    PointDns(Vec<u32>),
+    /// Runs a second cluster for a while. Each pair is the name of a node and an unused address.
+    SecondCluster(Vec<(u32, u32)>),
     Repair,
 
     Put(u32),

@@ -28,7 +28,7 @@ impl Fleet<'_> {
                 self.on_replica(Action::BackUp)?;
             }
             match self.run.rng.below(6) {
-                0 => self.merge_image()?,
+                0 if !self.run.truth.setup.is_manual => self.merge_image()?,
                 1 | 2 => {
                     if let Some(node) = self.purgers().pop() {
                         self.act(Action::PurgeBeforeLatePackets(node))?;
