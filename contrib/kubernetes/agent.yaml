@@ -3,6 +3,7 @@
 #   bruit keys generate --out cluster.key
 #   kubectl create secret generic bruit-keys --from-file=cluster.key
 #   kubectl apply -f contrib/kubernetes/agent.yaml
+#   kubectl exec bruit-0 -- bruit init    # only at the first start, once all pods are running
 #   kubectl rollout status statefulset/bruit
 #   kubectl exec bruit-0 -- bruit members
 #
@@ -33,7 +34,6 @@ metadata:
   name: bruit
 spec:
   serviceName: bruit
-  # Keep `--bootstrap-expect` equal to this.
   replicas: 3
   # Start all pods at once, because the first may need the data of the others to become ready. Updates still go one by one.
   podManagementPolicy: Parallel
@@ -80,9 +80,9 @@ spec:
             # With the final dot, no lookup leaves the cluster's DNS. Replace `cluster.local` if your cluster has another domain.
             - --join
             - bruit.$(POD_NAMESPACE).svc.cluster.local.:7946
-            # Pods with empty volumes form a new cluster only if no pod is missing, since that one may have the data.
-            - --bootstrap-expect
-            - "3"
+            # Pods with empty volumes never form a cluster by themselves. Do not run `bruit init` from a hook or a job.
+            - --bootstrap
+            - manual
             - --key-file
             - /etc/bruit/cluster.key
             - --data-dir

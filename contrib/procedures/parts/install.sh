@@ -28,7 +28,10 @@ done
 # Validation as root must leave nothing behind that the agent's user cannot use.
 each 'test ! -e /var/lib/bruit'
 for machine in m1 m2 m3; do follow $machine docs/operations.md 'enable --now bruit'; done
+exits 1 m1 'bruit health' '^joined +NO'
+follow m1 docs/operations.md 'sudo bruit init'
 assert_whole
+exits 7 m2 'bruit init' 'already belongs to a cluster'
 for machine in m1 m2 m3; do validate $machine; done
 
 step "the agent is unprivileged and encrypts, and its probes and metrics answer"

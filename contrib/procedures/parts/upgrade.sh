@@ -72,3 +72,11 @@ step "the upgraded cluster rotates its key"
 on m3 'bruit keys rotate --out new.key'
 assert_keys "$(key_ids m3 new.key)"
 assert_whole
+
+step "a rolling restart switches it to manual bootstrap"
+id=$(on m1 'bruit info -o json | jq -er .cluster')
+for machine in m1 m2 m3; do
+    set_setting $machine bootstrap '"manual"'
+    prints $machine 'systemctl restart bruit; bruit wait; bruit info' "^cluster +$id\$"
+done
+assert_whole

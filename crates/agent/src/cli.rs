@@ -205,6 +205,11 @@ pub(crate) enum Client {
         /// Show only members with this status: alive, suspect, dead or left.
         #[arg(long, conflicts_with = "name")]
         status: Option<String>,
+        /// Show every member that has failed and was not removed, however long ago.
+        ///
+        /// These members stop key rotations, purges and the leave of the last replica.
+        #[arg(long, conflicts_with_all = ["name", "status"])]
+        missing: bool,
         /// Show the last round-trip time to each member, and its age.
         ///
         /// The samples come from the failure detector's probes, so this sends no packets.
@@ -219,6 +224,18 @@ pub(crate) enum Client {
     /// Lists the agent's neighbours (active view) and reserve peers (passive view), and estimates
     /// the cluster size. Exits 7 if the agent uses full membership.
     Peers,
+    /// Create a new cluster.
+    ///
+    /// Run this once, on one agent, at the first start of a cluster with `bootstrap = "manual"`.
+    /// The other agents then join it. Never run it from a script that runs at every start.
+    ///
+    /// The agent asks all its seeds first. Exits 7 and changes nothing if it or a seed belongs to a
+    /// cluster, or if a seed is silent.
+    Init {
+        /// Proceed even if seeds are silent or do not resolve.
+        #[arg(long)]
+        force: bool,
+    },
     /// Join a cluster through existing members.
     Join {
         /// The members' addresses, as `host:port`. The default port is 7946.
@@ -266,7 +283,7 @@ pub(crate) enum Client {
         #[arg(long, value_name = "K")]
         delete: Vec<String>,
     },
-    /// Show the agent's name, version, addresses and uptime.
+    /// Show the agent's name, version, cluster, addresses and uptime.
     Info,
     /// Broadcast an event, or list recent events.
     ///

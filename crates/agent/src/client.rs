@@ -39,7 +39,7 @@ use bruit_api::aggregate::Coverage;
 use bruit_api::events::{NewEvent, SentEvent};
 use bruit_api::failure_detection::Reachability;
 use bruit_api::health::Health;
-use bruit_api::membership::{ForceLeave, Join, Leave};
+use bruit_api::membership::{ForceLeave, Init, Join, Leave};
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_api::process::NewLogFilter;
 use bruit_api::service::Instances;
@@ -153,6 +153,12 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                     println!("a service on this node is failing: `bruit service ls` shows why");
                 }
                 Ok(code)
+            }
+            Client::Init { .. } => {
+                let spinner = wait::spinner().with_message("the seeds to confirm a first start");
+                let reply = socket.request(&request).await?;
+                spinner.finish_and_clear();
+                print_reply(command, reply, format)
             }
             Client::Leave { .. } => {
                 let control = leave::ControlSocket::at(socket.endpoint());
@@ -281,6 +287,10 @@ impl Request {
 fn request(command: &Client) -> Result<Result<Request, Failure>> {
     let get = |path: &str| Request::get(path);
     Ok(Ok(match command {
+        // Agents that ignore unknown parameters miss only the members that they list as dead.
+        Client::Members { missing: true, rtt, .. } => {
+            get(&(members::path(None, Some("dead"), *rtt) + "&missing=true"))
+        }
         Client::Members { name, status, rtt, .. } => {
             get(&members::path(name.as_deref(), status.as_deref(), *rtt))
         }
@@ -305,6 +315,7 @@ fn request(command: &Client) -> Result<Result<Request, Failure>> {
         Client::Log { filter: Some(filter) } => {
             Request::with_body("PUT", "/v1/log", &NewLogFilter { filter: filter.clone() })
         }
+        Client::Init { force } => Request::with_body("POST", "/v1/init", &Init { force: *force }),
         Client::Join { addresses } => {
             Request::with_body("POST", "/v1/join", &Join { addresses: addresses.clone() })
         }

@@ -7,7 +7,7 @@ use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
 use crate::node::diagnosis::log_splits;
 use crate::node::disruption_log::DisruptionLog;
-use crate::node::events::{is_user_event, map_mismatch, report_missed};
+use crate::node::events::{is_user_event, map_manual_mismatch, map_mismatch, report_missed};
 use crate::node::extension::Extensions;
 use crate::node::metrics::{StartTime, Transitions};
 use crate::node::progress::log_stalls;
@@ -23,7 +23,7 @@ use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::parts::Parts;
 use bruit_stacks::swim::Status;
-use bruit_stacks::{CoreConfig, Full, Membership, history, lifecycle};
+use bruit_stacks::{CoreConfig, Full, Membership, history, kv, lifecycle};
 use bruit_store::Options;
 use starting::{Built, Contents, Starting};
 use std::pin::Pin;
@@ -116,17 +116,33 @@ impl Builder {
             marks_events,
             membership,
             seeds,
+            bootstrap,
             bootstrap_expect,
             pause_tolerance,
             features: settings,
         } = self;
         config.events.check()?;
+        let is_manual = bootstrap == lifecycle::Bootstrap::Manual;
+        if is_manual {
+            let requirements = [
+                (membership == Membership::Full, "full membership"),
+                (driver.has_data_dir(), "a data directory; call `Builder::data_dir`"),
+                (
+                    settings.get::<Arc<kv::Config>>().is_some(),
+                    "the key-value store; call `Builder::kv`",
+                ),
+            ];
+            if let Some((_, lacking)) = requirements.into_iter().find(|(is_met, _)| !is_met) {
+                return Err(StartError::ManualBootstrap(lacking));
+            }
+        }
         if bootstrap_expect > 1 && membership == Membership::Partial {
             return Err(StartError::Partial("`bootstrap_expect`"));
         }
         let mut lifecycle = lifecycle::Config::default();
         lifecycle.has_seeds = !seeds.is_empty();
         lifecycle.may_be_seed = driver.has_fixed_address();
+        lifecycle.bootstrap = bootstrap;
         lifecycle.bootstrap_expect = bootstrap_expect;
         let tags = driver.tags();
         let has_disk = driver.has_data_dir();
@@ -179,7 +195,7 @@ impl Builder {
                 map_event: Box::new(move |full: &Full, event| {
                     from_stack_event(full, event).inspect(|event| transitions.count(event))
                 }),
-                map_mismatch,
+                map_mismatch: if is_manual { map_manual_mismatch } else { map_mismatch },
                 is_user_event,
                 inspect,
                 on_damage: rewrite_log,

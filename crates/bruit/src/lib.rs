@@ -141,7 +141,8 @@ pub use types::capture;
 
 /// Whether a node has found its cluster, as [`Node::lifecycle`] reports it.
 pub mod lifecycle {
-    pub use bruit_stacks::lifecycle::{Obstacle, Phase, Status, Wait};
+    pub use crate::node::identity::{InitError, RefusedCluster};
+    pub use bruit_stacks::lifecycle::{Bootstrap, InitRefusal, Obstacle, Phase, Status, Wait};
 }
 
 // For the agent, which reads addresses and text files as the library does. Not part of the stable

@@ -6,6 +6,7 @@ pub(crate) mod disruption_log;
 pub(crate) mod events;
 pub(crate) mod extension;
 pub(crate) mod health;
+pub(crate) mod identity;
 mod join;
 pub(crate) mod lifecycle;
 pub(crate) mod member_watch;
@@ -98,6 +99,18 @@ impl Node {
     /// This method is cancel safe.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
         self.handle.inspect(|full| full.swim().members().cloned().collect()).await
+    }
+
+    /// Returns the members that have failed and were not removed, including those that died too
+    /// long ago for [`members`](Node::members) to list them.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn missing_members(&self) -> Result<Vec<Member>, Stopped> {
+        self.handle.inspect(|full| full.swim().missing_members().cloned().collect()).await
     }
 
     /// Watches the live members whose names and tags match `group`, for example to distribute work

@@ -10,7 +10,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Agent commands",
         &["agent", "wait", "info", "health", "reload", "log", "config", "keys", "tokens"],
     ),
-    ("Membership commands", &["members", "peers", "join", "leave", "force-leave", "tags"]),
+    ("Membership commands", &["members", "peers", "init", "join", "leave", "force-leave", "tags"]),
     ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),
     (

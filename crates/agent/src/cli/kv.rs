@@ -103,14 +103,16 @@ pub(crate) enum KvCommand {
     },
     /// Merge independently created databases, or accept an incomplete copy.
     ///
-    /// Where both databases have a key, the last write wins. On an agent that is waiting for data,
-    /// this accepts its copy as complete instead.
+    /// Where both databases have a key, the last write wins, and the other value is saved in
+    /// kv-overwritten.jsonl. On an agent that is waiting for data that no replica is sending, this
+    /// accepts its copy as complete instead. To create a cluster, use `bruit init`.
     ///
     /// If either database has been purged, every replica makes a full copy, and a key that one side
     /// has deleted and purged is kept if the other side has it.
     Merge {
-        /// Confirm the merge, which cannot be undone.
-        #[arg(long, required = true)]
+        /// Confirm the merge, which cannot be undone. Without this, the command only says what it
+        /// would do, and exits 2.
+        #[arg(long)]
         yes: bool,
         /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
         /// then drop the old keys that it lacks, and save them in their kv-lost.jsonl.

@@ -11,7 +11,7 @@ use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::exit;
 use crate::output;
 use bruit::kv::MAX_VALUE;
-use bruit_api::kv::{Batch, Change, Entry, Page};
+use bruit_api::kv::{Batch, Change, Entry, MergePreview, Page};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
 use serde_json::{Value, json};
@@ -117,13 +117,27 @@ pub(super) async fn run(
             if text { print::kv::status(&decode(&status)?) } else { output::json(&status) }
         }
         KvCommand::Purge(options) => purge::run(agent, options, format).await?,
-        KvCommand::Merge { force, .. } => {
+        KvCommand::Merge { force, yes } => {
             let path = if *force { "/v1/database/merge?force=true" } else { "/v1/database/merge" };
+            if !yes {
+                return Err(Failure::new(exit::USAGE, preview_merge(agent, path).await));
+            }
             let merged = call(agent, &Request::new("POST", path)).await?;
             if text { print::kv::merged(&decode(&merged)?) } else { output::json(&merged) }
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Says what a merge would do. No agent takes a GET request for the merge itself.
+async fn preview_merge(agent: Option<&str>, path: &str) -> String {
+    let preview = call(agent, &Request::get(path)).await.and_then(|body| decode(&body));
+    let effect = match preview {
+        Ok(MergePreview { refused: false, detail }) => format!("With it, {detail}"),
+        Ok(MergePreview { detail, .. }) => format!("It would be refused now: {detail}"),
+        Err(failure) => format!("Its effect is unknown: {}", failure.text),
+    };
+    format!("a merge cannot be undone, and needs --yes. {}", print::sanitize(&effect))
 }
 
 pub(super) fn counted(count: u64, noun: &str) -> String {

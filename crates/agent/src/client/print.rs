@@ -20,7 +20,7 @@ use bruit_api::encryption::{Keys, MemberKeys};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
 use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
-use bruit_api::membership::{ForcedLeave, Joined, Left, Member, Peer, Peers, Rtt};
+use bruit_api::membership::{ForcedLeave, Joined, Left, Member, NewCluster, Peer, Peers, Rtt};
 use bruit_api::process::{Info, LogFilter, Reloaded};
 use bruit_api::tags::Tags;
 use bruit_daemon::settings::listing;
@@ -51,6 +51,9 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
         }
         Client::Info => info(&decode(body)?),
         Client::Health => health(&decode(body)?),
+        Client::Init { .. } => {
+            println!("created cluster {}", sanitize(&decode::<NewCluster>(body)?.cluster))
+        }
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
         Client::Leave { .. } => left(&decode(body)?),
         Client::ForceLeave { left: true, .. } => {
@@ -187,8 +190,9 @@ fn peers(peers: &Peers) {
 }
 
 fn info(info: &Info) {
-    // Older agents do not report their membership mode.
+    // Older agents do not report their modes.
     let membership = Some(info.membership.as_str()).filter(|mode| !mode.is_empty());
+    let bootstrap = Some(info.bootstrap.as_str()).filter(|mode| !mode.is_empty());
     for (name, value) in [
         ("name", sanitize(&info.name)),
         ("version", sanitize(&info.version)),
@@ -198,6 +202,8 @@ fn info(info: &Info) {
         ("http", plain(&info.http)),
         ("membership", plain(&membership)),
         ("profile", sanitize(info.profile.as_str())),
+        ("bootstrap", plain(&bootstrap)),
+        ("cluster", plain(&info.cluster)),
         ("label", sanitize(&info.label)),
         ("encrypt", sanitize(info.encrypt.as_str())),
         ("data_dir", plain(&info.data_dir)),

@@ -114,7 +114,7 @@ fn describe_unmet(checks: &[Check<'_>]) -> String {
 }
 
 /// Returns the progress line, which is drawn only on a terminal and cleared when dropped.
-fn spinner() -> ProgressBar {
+pub(super) fn spinner() -> ProgressBar {
     if !output::is_interactive(&std::io::stderr()) {
         return ProgressBar::hidden();
     }

@@ -72,7 +72,7 @@ const ENDLESS: &[&str] =
     &["handle", "monitor", "state watch", "agg watch", "kv watch", "demo", "lab serve"];
 /// Commands whose output is not checked here. An agent, a watch and a script check print nothing,
 /// `kv merge` needs two databases, `keys rotate` encryption, `observe` a foreign cluster, `leave`
-/// comes last, and the others take seconds even at their smallest.
+/// comes last, `init` needs a first start, and the others take seconds even at their smallest.
 const NOT_RUN: &[&str] = &[
     "agent",
     "watch members",
@@ -81,6 +81,7 @@ const NOT_RUN: &[&str] = &[
     "watch service",
     "service check",
     "kv merge",
+    "init",
     "keys rotate",
     "observe",
     "leave",

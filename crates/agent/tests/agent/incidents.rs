@@ -43,7 +43,11 @@ fn a_member_that_returns_with_another_key_is_explained() {
         poll(
             command,
             || text(&machine.run(command).stdout),
-            |output| output.lines().any(is_explained) && !output.contains("kv merge"),
+            |output| {
+                output.lines().any(is_explained)
+                    && !output.contains("kv merge")
+                    && !output.contains("bruit init")
+            },
         );
     }
     let health = text(&machine.run("health --agent b").stdout);

@@ -73,6 +73,7 @@ impl StatefulSet {
     fn with_data(test: u8) -> StatefulSet {
         let mut set = StatefulSet::new(test);
         set.start(&ALL);
+        set.init();
         set.until_ready(&ALL);
         set.put("blue");
         set
@@ -96,6 +97,11 @@ impl StatefulSet {
             self.pods.insert(ordinal, Pod { agent, address: self.last_address });
             self.publish();
         }
+    }
+
+    /// Creates the cluster. That is refused until the pod has resolved the service's name.
+    fn init(&self) {
+        crate::wait::poll("init succeeds", || self.exec(0, "init"), |out| out.status.success());
     }
 
     /// Sends a signal to pods at the same time, and waits until they have exited.
@@ -143,13 +149,12 @@ impl StatefulSet {
         }
     }
 
-    /// Waits until a pod reports that it waits for more pods, and checks that it is not ready.
+    /// Waits until a pod reports that it waits for a cluster, and checks that it is not ready.
     #[track_caller]
-    fn until_waiting(&self, ordinal: u8, met: u8) {
-        let expected = format!("needs 3 agents, of which {met} have met");
+    fn until_waiting(&self, ordinal: u8) {
         let deadline = Deadline::new();
         while let report = text(&self.exec(ordinal, "health").stdout)
-            && !report.contains(&expected)
+            && !report.contains("run `bruit init`")
         {
             assert!(!self.is_ready(ordinal), "{report}");
             deadline.pause(report);
@@ -199,8 +204,12 @@ fn name(ordinal: u8) -> String {
 fn pods_form_a_cluster_without_outside_dns() {
     let mut set = StatefulSet::new(78);
     set.start(&[0]);
-    set.until_waiting(0, 1);
+    set.until_waiting(0);
     set.start(&[1, 2]);
+    for ordinal in ALL {
+        set.until_waiting(ordinal);
+    }
+    set.init();
     set.until_ready(&ALL);
     set.machine.wait_for_members(&["bruit-0"], 3);
     assert_eq!(set.dns.outside_queries(), [""; 0]);
@@ -212,10 +221,10 @@ fn pods_that_have_lost_their_volumes_wait_for_the_one_with_the_data() {
     let mut set = StatefulSet::with_data(79);
     for lost in [&[0][..], &[0, 1]] {
         set.stop(&ALL, "-KILL");
-        for (&ordinal, met) in lost.iter().zip(1..) {
+        for &ordinal in lost {
             set.lose_volume(ordinal);
             set.start(&[ordinal]);
-            set.until_waiting(0, met);
+            set.until_waiting(ordinal);
         }
         assert!(!set.exec(0, "kv put colour default --if none").status.success());
         set.start(&ALL[lost.len()..]);
@@ -248,7 +257,7 @@ fn the_set_scales_down_to_one_pod_and_up_again() {
     set.stop(&[1, 2], "-TERM");
     set.assert_ready_with(&[0], "blue");
     assert_exit(&set.exec(0, "kv put colour green"), 0);
-    // `--bootstrap-expect` is still 3, and must not hold up a pod that has its volume.
+    // A pod that has its volume needs neither other pods nor `init`.
     set.stop(&[0], "-TERM");
     set.start(&[0]);
     set.assert_ready_with(&[0], "green");
@@ -300,7 +309,7 @@ fn manifest_is_consistent() {
             [format!("{SERVICE}.:{port}"), format!("0.0.0.0:{port}")]
         );
     }
-    assert_eq!(flag("--bootstrap-expect").parse().ok(), spec["replicas"].as_i64());
+    assert_eq!(flag("--bootstrap"), "manual");
     // The other tests rely on these two: pods are started and published whether or not any is
     // ready.
     assert_eq!(spec["podManagementPolicy"].as_str(), Some("Parallel"));

@@ -240,6 +240,9 @@ fn independently_created_databases_are_merged_on_request() {
     assert_exit(&machine.bruit(&["kv", "merge", "--yes", "--agent", "a"]), 7);
     assert_exit(&machine.bruit(&["kv", "put", "of/a", "1", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["kv", "put", "of/b", "1", "--agent", "b"]), 0);
+    for name in ["a", "b"] {
+        assert_exit(&machine.bruit(&["kv", "put", "both", name, "--agent", name]), 0);
+    }
     // Databases younger than a minute are assumed to belong to a cluster that is still forming, and
     // merge automatically.
     assert!(Command::new("sleep").arg("61").status().is_ok_and(|slept| slept.success()));
@@ -260,6 +263,9 @@ fn independently_created_databases_are_merged_on_request() {
         ["a", "b"].map(|name| http(&machine, name, &request("GET", "/readyz", "", "")).0),
         [200, 503]
     );
+    let preview = machine.run("kv merge --agent a");
+    assert_exit(&preview, 2);
+    assert_contains(&text(&preview.stderr), "would merge its database with that of b");
     assert_exit(&machine.bruit(&["kv", "get", "of/b", "--agent", "a"]), 6);
     assert_eq!(
         machine.stdout(&["kv", "merge", "--yes", "--agent", "a"]),
@@ -268,6 +274,14 @@ fn independently_created_databases_are_merged_on_request() {
     wait_for_value(&machine, "a", "of/b", b"1");
     wait_for_value(&machine, "b", "of/a", b"1");
     machine.until(&["kv", "status", "--agent", "b"], |status| status["apart"] == json!([]));
+    wait_for_value(&machine, "a", "both", b"b");
+    let saved = machine.path("bruit/a.kv-overwritten.jsonl");
+    crate::wait::until("the value is saved", || {
+        std::fs::read_to_string(&saved).is_ok_and(|lines| lines.ends_with('\n'))
+    });
+    assert_exit(&machine.run("wait --healthy --timeout 2m --agent a"), 0);
+    assert_exit(&machine.bruit(&["kv", "import", &saved, "--agent", "a"]), 0);
+    wait_for_value(&machine, "b", "both", b"a");
 }
 
 #[test]

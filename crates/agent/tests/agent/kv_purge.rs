@@ -251,3 +251,23 @@ fn accepting_a_damaged_purged_copy_states_its_cost_first() {
     cluster.succeed("b", &format!("kv import {}", machine.path("b/kv-lost.jsonl")));
     wait_for_value(machine, "a", "fragile", b"to-be-damaged");
 }
+
+#[test]
+#[ignore = "needs faketime"]
+fn a_member_that_died_long_ago_is_listed_as_missing() {
+    let cluster = Cluster::new("");
+    let machine = &cluster.machine;
+    let [a, b, c] = cluster.start_all(["a", "b", "c"], 0);
+    drop(c);
+    for name in ["a", "b"] {
+        machine.wait_for_status(name, "c", "dead");
+    }
+    a.stop("-TERM");
+    drop(b);
+    std::fs::remove_dir_all(machine.path("b")).expect("a data directory");
+    let _agents = cluster.start_all(["a", "b"], 8);
+    machine.until(&["members", "--status", "dead", "--agent", "a"], |all| *all == json!([]));
+    assert_stderr(&cluster.run("a", "kv purge --yes"), 7, &["bruit members --missing"]);
+    let missing = machine.json(&["members", "--missing", "--agent", "a"]);
+    assert!(missing[0]["name"] == "c" && missing[1].is_null(), "{missing}");
+}

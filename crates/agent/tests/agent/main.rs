@@ -30,6 +30,7 @@ mod forward_http;
 mod handle;
 mod house;
 mod http;
+mod identity;
 mod incidents;
 mod kubernetes;
 mod kv;

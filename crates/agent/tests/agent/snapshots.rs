@@ -49,7 +49,8 @@ fn settings(machine: &Machine) -> insta::Settings {
         // version.
         (r"\b[0-9a-f]{12,16}-[0-9a-f]{10,16}\b", "[version]"),
         (r"at version \d+", "at version [number]"),
-        (r#""(id|sum)":"[0-9a-f]{16}""#, r#""$1":"[hash]""#),
+        (r#""(id|sum|cluster)":"[0-9a-f]{16}""#, r#""$1":"[hash]""#),
+        (r"(?m)^cluster +[0-9a-f]{16}", "cluster  [hash]"),
         (r"(?m)^a \d+:\d+$", "a [generation]:[number]"),
         (r"(=\S+):\d+\n", "$1:[number]\n"),
         (r"\b\d+(ns|us|ms|s|m)( \d+(ns|us|ms|s))*\b", "[time]"),
@@ -94,6 +95,7 @@ fn every_command_in_every_format() {
     });
     machine
         .until(&["kv", "status", "--agent", "a"], |status| !status["last_comparison_ms"].is_null());
+    machine.until(&["info", "--agent", "a"], |info| info["cluster"].is_string());
     let settings = settings(&machine);
     let mut session = Session { machine, transcript: String::new() };
     for args in [

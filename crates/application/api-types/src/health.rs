@@ -25,7 +25,8 @@ pub struct Health {
     /// Whether each check passes.
     #[cfg_attr(test, schemars(with = "Checks"))]
     pub checks: BTreeMap<String, bool>,
-    /// The cause and remedy of each failed check.
+    /// The cause and remedy of each failed check. While an agent with manual bootstrap has no
+    /// cluster, the checks that fail only for that reason have no entry of their own.
     pub problems: BTreeMap<String, String>,
     /// The Lifeguard local health score; 0 is healthy.
     pub local_health: u8,

@@ -268,8 +268,8 @@ pub struct ReplicaStatus {
     pub unmergeable: Vec<String>,
     /// The members whose release is too old to exchange data with a purged database.
     pub outdated: Vec<String>,
-    /// Whether an operator has accepted this replica as complete since the agent started. Absent if
-    /// not.
+    /// Whether an operator has created this replica, or accepted it as complete, since the agent
+    /// started. Absent if not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub accepted: bool,
 }
@@ -282,6 +282,17 @@ pub struct MergeQuery {
     /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
     /// then drop the old keys that it lacks.
     pub force: bool,
+}
+
+/// What a merge would do now.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct MergePreview {
+    /// Whether the merge would be refused.
+    pub refused: bool,
+    /// Its effect or the cause of the refusal, for humans.
+    pub detail: String,
 }
 
 /// The result of a merge.
@@ -533,12 +544,17 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .query::<WatchQuery>()
             .stream::<WatchEvent>(),
+        Operation::new("get", "/v1/database/merge")
+            .scope("read")
+            .summary("Describe what a merge would do to this agent now, without changing anything.")
+            .query::<MergeQuery>()
+            .json::<MergePreview>("The effect of the merge."),
         Operation::new("post", "/v1/database/merge")
             .scope("admin")
             .summary(
                 "Merge this database with the independently created databases of other members, \
                  or accept an incomplete copy as complete. Fails with the problem \
-                 `nothing-to-merge` if neither applies, or with `needs-force`.",
+                 `nothing-to-merge` if neither applies, or with `needs-force` or `merge-refused`.",
             )
             .query::<MergeQuery>()
             .json::<Merged>("The members whose databases are being merged with this one."),

@@ -68,6 +68,9 @@ pub struct MembersQuery {
     /// Only list members with this status.
     #[cfg_attr(test, schemars(extend("type" = "string")))]
     pub status: Option<MemberStatus>,
+    /// List the missing members instead: all that have failed and were not removed, including
+    /// those that died too long ago to be listed otherwise.
+    pub missing: bool,
     /// Include the last round trip to each member.
     pub rtt: bool,
 }
@@ -133,6 +136,24 @@ pub struct Peer {
     pub addresses: Vec<String>,
 }
 
+/// A request to create a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct Init {
+    /// Proceed even if seeds are silent or do not resolve.
+    pub force: bool,
+}
+
+/// The cluster that has been created.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct NewCluster {
+    /// The id of the cluster, in hexadecimal.
+    pub cluster: String,
+}
+
 /// A request to join a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -174,7 +195,7 @@ pub struct Left {
     #[cfg_attr(test, schemars(schema_with = "crate::openapi::always_true"))]
     pub left: bool,
     /// Present if no member has acknowledged the leave, so that they may list the agent as dead
-    /// instead, or if the agent leaves discarded writes behind.
+    /// instead, if the agent was the last replica, or if it leaves discarded writes behind.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -239,6 +260,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("name", "The member's name.")
             .query::<MemberQuery>()
             .json::<Member>("The member."),
+        Operation::new("post", "/v1/init")
+            .scope("admin")
+            .summary(
+                "Create a cluster. Fails with the problem `init-refused` if the agent or a seed \
+                 belongs to one, or if a seed is silent. This can take 40 seconds.",
+            )
+            .optional_body::<Init>()
+            .json::<NewCluster>("The cluster has been created."),
         Operation::new("post", "/v1/join")
             .scope("admin")
             .summary("Join a cluster through the given seeds.")

@@ -24,6 +24,14 @@ keywords! {
     }
 }
 
+keywords! {
+    /// Who creates a cluster: the agents, or only the operator.
+    pub enum BootstrapMode {
+        Auto = "auto",
+        Manual = "manual",
+    }
+}
+
 /// The identity, addresses and member counts of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -50,6 +58,10 @@ pub struct Info {
     pub membership: MembershipMode,
     /// The timing profile.
     pub profile: Profile,
+    /// The bootstrap mode.
+    pub bootstrap: BootstrapMode,
+    /// The id of the agent's cluster, in hexadecimal, if it has one.
+    pub cluster: Option<String>,
     /// The cluster label.
     pub label: String,
     /// The encryption mode.

@@ -15,6 +15,8 @@ pub(super) struct Report {
     pub(super) status: Status,
     pub(super) unready: Vec<Unready>,
     pub(super) verdicts: Verdicts,
+    pub(super) lacks_cluster: bool,
+    is_manual: bool,
     wait: Option<Wait>,
     missing_seeds: Vec<SocketAddr>,
     /// The names of the dead members, including those that are no longer listed.
@@ -38,6 +40,8 @@ impl Report {
                 status: full.lifecycle().status(),
                 unready: full.unready(now),
                 verdicts: Verdicts::of(full, now),
+                lacks_cluster: lacks_cluster(full),
+                is_manual: full.lifecycle().is_manual(),
                 missing_seeds: full.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
                 nodes: swim.members().filter(|member| member.is_live()).count(),
@@ -62,21 +66,29 @@ impl Report {
         let seeds = || agent.loaded().settings.join.join(", ");
         let Some(wait) = self.wait else {
             return Ok(self.is_alone_without_seed.then(|| {
+                if self.is_manual {
+                    return format!("the agent is alone, and {}", Obstacle::UnknownSeed);
+                }
                 format!(
                     "the name of a seed ({}) does not exist, so the agent has formed a cluster of \
-                     its own; check `join` and DNS, and set `bootstrap_expect` to prevent this",
+                     its own; check `join` and DNS, and set `bootstrap` to `manual` to prevent \
+                     this",
                     seeds()
                 )
             }));
         };
-        let expected = agent.loaded().settings.bootstrap_expect as usize;
+        let (expected, setting) = match self.is_manual {
+            true => (0, "manual bootstrap"),
+            false => (agent.loaded().settings.bootstrap_expect as usize, "`bootstrap_expect`"),
+        };
         Ok(Some(match wait {
+            Wait::Init => format!("the agent waits for a cluster; {}", init_remedy(agent).await?),
             Wait::Members
                 if self.dead.is_empty() && !self.status.has_found_cluster && !self.is_partial =>
             {
                 format!(
-                    "the agent has restarted and no seed ({}) answers, so `bootstrap_expect` \
-                     keeps it from resuming alone; {}",
+                    "the agent has restarted and no seed ({}) answers, so {setting} keeps it \
+                     from resuming alone; {}",
                     seeds(),
                     remedy(agent, WITHOUT_OTHERS).await?
                 )
@@ -144,6 +156,25 @@ impl Report {
     }
 }
 
+/// Returns whether the node uses manual bootstrap and has no cluster.
+pub(crate) fn lacks_cluster(full: &Full) -> bool {
+    full.lifecycle().is_manual() && full.lifecycle().cluster_id().is_none()
+}
+
+/// Names `bruit init`, unless a mistake in the setup may hide an existing cluster.
+async fn init_remedy(agent: &Agent) -> Result<String, Stopped> {
+    const INIT: &str = "only if this is the first start of a new cluster, run `bruit init` on one \
+                        agent; otherwise check that `join` leads to a running member";
+    Ok(match agent.node.diagnose_wait().await? {
+        Some(Wait::Blocked(obstacle)) => obstacle.to_string(),
+        Some(Wait::Lookup) => format!(
+            "the lookup of a seed ({}) has not succeeded; check `join` and DNS",
+            agent.loaded().settings.join.join(", ")
+        ),
+        _ => agent.node.seed_with_same_name().await?.unwrap_or_else(|| INIT.into()),
+    })
+}
+
 /// Returns the most likely remedy for an agent that cannot reach a member.
 ///
 /// `if_gone` tells how to go on without the others. It is omitted if a mistake in the setup
@@ -153,6 +184,13 @@ async fn remedy(agent: &Agent, if_gone: &str) -> Result<String, Stopped> {
         Some(obstacle @ Obstacle::UnknownSeed) => return Ok(format!("{obstacle}{if_gone}")),
         Some(obstacle) => return Ok(obstacle.to_string()),
         None => {}
+    }
+    let refused = agent.node.refused_cluster().await?.map(|refused| refused.to_string());
+    if let Some(cause) = refused.or(agent.node.seed_with_same_name().await?) {
+        return Ok(format!(
+            "{cause}; check that `join` and DNS lead to running members of this agent's \
+             cluster{if_gone}"
+        ));
     }
     let Some((address, reason)) = agent.node.last_rejection().await? else {
         return Ok(format!(

@@ -19,6 +19,8 @@ pub(super) struct Health {
     pub(super) phase: lifecycle::Phase,
     /// Whether the node or the agent has begun a graceful leave.
     pub(super) is_leaving: bool,
+    /// Whether the agent uses manual bootstrap and has no cluster.
+    pub(super) lacks_cluster: bool,
     /// Lifeguard's local health: 0 is healthy.
     pub(super) score: u8,
     /// The current write error of the data directory, if any.
@@ -73,14 +75,20 @@ impl Health {
         self.checks.iter().map(|(name, problem)| (*name, problem.is_none()))
     }
 
-    /// Returns the name and problem of each failed check.
+    /// Returns the name and problem of each failed check. The lack of a cluster is reported once.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        self.checks.iter().filter_map(|(name, problem)| Some((*name, problem.as_deref()?)))
+        let dependent =
+            [HealthCheck::Catalog, HealthCheck::Ring, HealthCheck::Services, HealthCheck::Whole]
+                .map(HealthCheck::name);
+        self.checks
+            .iter()
+            .filter_map(|(name, problem)| Some((*name, problem.as_deref()?)))
+            .filter(move |(name, _)| !(self.lacks_cluster && dependent.contains(name)))
     }
 
     /// Returns whether all checks pass.
     pub(super) fn is_ok(&self) -> bool {
-        self.problems().next().is_none()
+        self.results().all(|(_, passes)| passes)
     }
 }
 

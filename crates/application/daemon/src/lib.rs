@@ -276,6 +276,20 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
 const LEAVE_UNCONFIRMED: &str = "no member has acknowledged the leave; if they list this agent as \
                                  dead, remove it there with `bruit force-leave`";
 
+/// Tells where the keys are, if the agent has left as the last replica.
+fn last_replica_notice(agent: &Agent) -> Option<String> {
+    agent.node.lifecycle().was_last_replica.then(|| {
+        let keys = match agent.settings().data_dir {
+            Some(dir) => format!(
+                "its keys are in {}, so keep that directory to resume it",
+                std::path::absolute(&dir).unwrap_or(dir).display()
+            ),
+            None => "it has no data directory, so its copy of the keys is gone".into(),
+        };
+        format!("this agent was the last replica, so its leave ends the cluster; {keys}")
+    })
+}
+
 /// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started
 /// is past its handover.
 async fn leave(agent: &Agent) -> Result<()> {
@@ -283,6 +297,7 @@ async fn leave(agent: &Agent) -> Result<()> {
     supervisor::notify(&[NotifyState::Stopping]);
     let within = agent.loaded().settings.leave_within;
     let handover = agent.handover_timeout();
+    let mut misses_members = false;
     let steps = async {
         _ = agent
             .depart(Departure {
@@ -291,12 +306,16 @@ async fn leave(agent: &Agent) -> Result<()> {
                 requester: "a signal".into(),
             })
             .await;
+        misses_members = agent.node.missing_members().await.is_ok_and(|all| !all.is_empty());
         _ = agent.node.wait_for_lifecycle(|status| status.phase == lifecycle::Phase::Left).await;
         finish_and_stop(agent).await;
     };
     if timeout(within, steps).await.is_err() {
         warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
         stop(agent).await;
+    }
+    if let Some(notice) = last_replica_notice(agent) {
+        info!(target: LOG, "{notice}");
     }
     info!(target: LOG, "left");
     let status = agent.node.lifecycle();
@@ -320,8 +339,13 @@ async fn leave(agent: &Agent) -> Result<()> {
         Some(dir) => format!("keep {} and start this agent again to replicate it", dir.display()),
         None => "writes that only this agent had are lost".into(),
     };
+    let hint = if misses_members {
+        "; a dead member may lack the data (see `bruit members --missing`)"
+    } else {
+        ""
+    };
     Err(anyhow!(
-        "no other replica confirmed this agent's key-value data within {handover:?}: {effect}"
+        "no other replica confirmed this agent's key-value data within {handover:?}: {effect}{hint}"
     ))
 }
 

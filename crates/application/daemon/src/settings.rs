@@ -41,6 +41,7 @@ use crate::features::FEATURES;
 use crate::memory_limit::MemoryLimit;
 use crate::type_map::TypeMap;
 use anyhow::Result;
+use bruit::lifecycle::Bootstrap;
 use bruit::{Encrypt, KeyRing, Membership, Profile};
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -67,6 +68,7 @@ pub(crate) struct Settings {
     pub(crate) bind: Option<(String, Option<u16>)>,
     pub(crate) advertise: Vec<SocketAddr>,
     pub(crate) join: Vec<String>,
+    pub(crate) bootstrap: Bootstrap,
     pub(crate) bootstrap_expect: u32,
     /// The IP multicast group through which one datagram delivers an event to all nodes on the
     /// link.

@@ -4,7 +4,7 @@ use crate::convert::{member, namespace, unix_ms};
 use crate::names::NameCache;
 use bruit::proto::CloseReason;
 use bruit::ring::Health;
-use bruit::{Delivered, Event, Key, Member, Node, PeerId};
+use bruit::{Delivered, Event, Key, Member, Mismatch, Node, PeerId};
 use bruit_api::activity::{Activity, ActivityKind as Kind};
 use bruit_api::bytes;
 use bruit_api::events::InfectionState;
@@ -83,9 +83,18 @@ pub(crate) async fn describe(
         }
         Event::Mismatch { address, why } => Activity {
             address: Some(address.to_string()),
-            why: Some(why.to_string()),
+            why: Some(match why {
+                Mismatch::Name if node.is_manual().await == Ok(true) => Node::SAME_NAME.into(),
+                _ => why.to_string(),
+            }),
             ..Activity::new(Kind::Mismatch)
         },
+        // Agents that wait for `init` turn each other away, and the node logs another cluster.
+        Event::JoinFailed { contact, why: CloseReason::Refused }
+            if node.is_outside_cluster(*contact).await == Ok(true) =>
+        {
+            return None;
+        }
         Event::JoinFailed { contact, why } => join_failed(node, *contact, *why).await,
         Event::SeedUnresolved { seed, why } => {
             let why = format!("cannot resolve the name: {why}");

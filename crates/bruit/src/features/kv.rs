@@ -56,10 +56,10 @@ pub use bruit_stacks::kv::{Place, Safe, Stamp};
 use crate::runtime::handle::Handle;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
-use bruit_proto::PeerId;
+use bruit_proto::{Context, PeerId};
 pub use bruit_stacks::kv::{
     Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LossCause,
-    LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, PURGE_WRITER,
+    LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, MergeEffect, PURGE_WRITER,
     PurgeError as PurgeRefusal, PurgeOptions, PurgeStage, PurgeStatus, Refused, Stage, SyncState,
     SyncStatus, Version,
 };
@@ -436,14 +436,36 @@ impl Database<'_> {
     ///
     /// A replica that is not [readable](SyncState::is_readable) accepts the data that it has as
     /// complete. A readable one merges its database with an independently created one, as after
-    /// joining two clusters; for a key in both, the last write wins.
+    /// joining two clusters; for a key in both, the last write wins, and the other is
+    /// [kept](Database::overwritten). A node that is searching for its cluster stops doing so,
+    /// unless it is readable and has a peer.
+    ///
+    /// # Errors
+    /// Returns [`CallError::MergeWhileCopying`] or [`CallError::MergeWhileManual`] if the merge is
+    /// refused. Also fails if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// The merge may or may not have been started.
+    pub async fn merge(&self) -> Result<(), CallError> {
+        self.handle.command(merge).await?
+    }
+
+    /// Returns what [`merge`](Database::merge) would do to the replica now.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
-    /// The merge may or may not have been started.
-    pub async fn merge(&self) -> Result<(), CallError> {
-        self.handle.command(Full::merge_kv).await?.ok_or(CallError::NoKv)
+    /// This method is cancel safe.
+    pub async fn merge_effect(&self) -> Result<MergeEffect, CallError> {
+        let now = self.handle.now();
+        self.inspect(move |kv| kv.merge_effect(now)).await
+    }
+}
+
+fn merge(full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), CallError> {
+    match full.kv().and_then(|kv| CallError::of_merge(kv.merge_effect(cx.now))) {
+        Some(refusal) => Err(refusal),
+        None => full.merge_kv(cx).ok_or(CallError::NoKv),
     }
 }

@@ -1,10 +1,12 @@
 //! Finds the mistake in a setup that keeps a node from its cluster.
 
 use crate::node::Node;
+use crate::node::identity::find_refused;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::LOG_TARGET;
 use crate::types::error::Stopped;
 use bruit_node::{Mismatch, Refusal};
+use bruit_proto::Time;
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Obstacle;
 use std::net::SocketAddr;
@@ -13,6 +15,8 @@ use tracing::warn;
 
 /// How often the node looks for a split to log.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
+/// The minimum time between two warnings about another cluster.
+const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Returns the mistake in the setup that keeps this node from a seed or from its cluster, if it
@@ -64,6 +68,8 @@ impl Node {
                 match (node.mismatch(contact), node.refusal(seed)) {
                     (_, Some(Refusal::HungUpRepeatedly)) => Some(rejected_by(seed)),
                     (Some(Mismatch::HungUp), _) => None,
+                    // That seed may belong to another cluster.
+                    (Some(Mismatch::Name), _) if node.protocol().lifecycle().is_manual() => None,
                     // A node that is in its cluster owns the name.
                     (Some(Mismatch::Name), _) => {
                         is_apart.then_some(Obstacle::NameTaken { by: Some(seed) })
@@ -108,9 +114,10 @@ async fn find_split(commands: &CommandSender<Full>) -> Result<Option<Obstacle>, 
     Ok(find.await?.map(|peer| Obstacle::SplitByKey { peer }))
 }
 
-/// Logs each [`Obstacle::SplitByKey`] when it begins.
+/// Logs each [`Obstacle::SplitByKey`] when it begins, and contacts with other clusters.
 pub(crate) async fn log_splits(commands: CommandSender<Full>) {
     let mut was_split = false;
+    let mut quiet_until = Time::ZERO;
     loop {
         tokio::time::sleep(LOG_INTERVAL).await;
         let Ok(split) = find_split(&commands).await else { return };
@@ -118,6 +125,16 @@ pub(crate) async fn log_splits(commands: CommandSender<Full>) {
             warn!(target: LOG_TARGET, "{split}");
         }
         was_split = split.is_some();
+        if let Ok(Some(refused)) = find_refused(&commands).await
+            && refused.at >= quiet_until
+        {
+            quiet_until = refused.at + REFUSAL_LOG_INTERVAL;
+            warn!(
+                target: LOG_TARGET,
+                "{refused}, so they exchange nothing; if this lasts, look for an outdated address \
+                 among the seeds and missing members of both clusters"
+            );
+        }
     }
 }
 

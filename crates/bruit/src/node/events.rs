@@ -1,5 +1,6 @@
 //! Broadcasts events, and converts those of the protocol stack into an [`Event`].
 
+use crate::node::Node;
 use crate::runtime::handle::Handle;
 use crate::runtime::subscribers::Lagged;
 use crate::runtime::task::Inspect;
@@ -46,6 +47,15 @@ pub(crate) fn is_user_event(event: &Event) -> bool {
 /// Converts a configuration mismatch into an event.
 pub(crate) fn map_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
     warn!(target: SETUP_LOG_TARGET, "the node at {address} {why}");
+    Some(Event::Mismatch { address, why })
+}
+
+/// Does the same for a node with manual bootstrap.
+pub(crate) fn map_manual_mismatch(address: SocketAddr, why: Mismatch) -> Option<Event> {
+    if why != Mismatch::Name {
+        return map_mismatch(address, why);
+    }
+    warn!(target: SETUP_LOG_TARGET, "the node at {address} {}", Node::SAME_NAME);
     Some(Event::Mismatch { address, why })
 }
 

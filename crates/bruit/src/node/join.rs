@@ -2,13 +2,14 @@
 
 use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
+use crate::node::identity::RefusedCluster;
 use crate::node::seeds::join;
 use crate::runtime::resolve::{Contact, resolve_all};
 use crate::types::address;
 use crate::types::error::{JoinError, Stopped};
 use crate::types::event::Event;
 use bruit_node::Mismatch;
-use bruit_proto::{CloseReason, PeerId};
+use bruit_proto::{CloseReason, PeerId, Time};
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::SeedAddress;
 use std::io;
@@ -39,6 +40,7 @@ impl Node {
         &self,
         seeds: impl IntoIterator<Item = S>,
     ) -> Result<(), JoinError> {
+        let started = self.now();
         let end = Instant::now() + Node::JOIN_MAX;
         let seeds: Vec<String> =
             seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
@@ -86,13 +88,22 @@ impl Node {
                 Event::Gone => return Err(Stopped.into()),
                 Event::JoinFailed { contact, why } => {
                     let mismatch = self.handle.mismatch(contact).await?;
-                    if mismatch == Some(Mismatch::Name) {
+                    if mismatch == Some(Mismatch::Name) && !self.is_manual().await? {
                         return Err(JoinError::NameTaken { name: self.name().into() });
                     }
+                    let outside = match (mismatch, why) {
+                        (Some(Mismatch::Name), _) => Some(format!("it {}", Node::SAME_NAME)),
+                        (None, CloseReason::Refused) => {
+                            self.explain_refusal(contact, started).await?
+                        }
+                        _ => None,
+                    };
                     let over = pending.extract_if(.., |x| x.0 == contact);
                     let was_reached = mismatch.is_some() || why == CloseReason::Refused;
                     for (_, at) in over {
-                        if let Some(obstacle) =
+                        if let Some(problem) = &outside {
+                            failed.unroutable(self.names.contact(at), problem);
+                        } else if let Some(obstacle) =
                             loopback_obstacle(self.local_addr(), at, was_reached)
                         {
                             failed.unroutable(self.names.contact(at), &obstacle.to_string());
@@ -109,6 +120,24 @@ impl Node {
             }
         }
         Err(failed.error())
+    }
+
+    /// Describes a contact that has turned a join away because of its cluster.
+    async fn explain_refusal(
+        &self,
+        contact: PeerId,
+        since: Time,
+    ) -> Result<Option<String>, Stopped> {
+        if !self.is_outside_cluster(contact).await? {
+            return Ok(None);
+        }
+        Ok(Some(match self.refused_cluster().await?.filter(|refused| refused.at >= since) {
+            Some(RefusedCluster { id, own_id, .. }) => format!(
+                "it belongs to another cluster, {id:016x}, and this node to {own_id:016x}; manual \
+                 bootstrap keeps them apart"
+            ),
+            None => "it is running, but has no cluster yet or is leaving".into(),
+        }))
     }
 
     /// Records a join, and waits until a restart would find the new members on disk.
@@ -158,7 +187,7 @@ impl JoinFailures {
         });
     }
 
-    /// Records an address that this node cannot reach because of its own configuration.
+    /// Records an address that this node cannot join because of the setup.
     fn unroutable(&mut self, contact: Contact, problem: &str) {
         self.seeds.push(format!("{contact} ({problem})"));
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
-use tracing::warn;
+use tracing::{info, warn};
 
 /// A timeout of zero is invalid.
 const MIN_TIME_LEFT: Duration = Duration::from_millis(1);
@@ -99,9 +99,13 @@ impl Node {
 
     /// Returns what the node waits for. To the lifecycle, a peer that rejects the node looks the
     /// same as one that is down.
-    async fn diagnose_wait(&self) -> Result<Option<Wait>, Stopped> {
+    #[doc(hidden)]
+    pub async fn diagnose_wait(&self) -> Result<Option<Wait>, Stopped> {
         Ok(match (self.obstacle().await?, self.lifecycle().wait) {
-            (Some(obstacle), Some(Wait::Seeds | Wait::Members)) => Some(Wait::Blocked(obstacle)),
+            (Some(obstacle), Some(Wait::Seeds | Wait::Members | Wait::Init)) => {
+                Some(Wait::Blocked(obstacle))
+            }
+            (None, Some(Wait::Init)) if self.names.has_unresolved() => Some(Wait::Lookup),
             (_, wait) => wait,
         })
     }
@@ -186,6 +190,13 @@ impl Node {
                         target: "bruit::driver",
                         "left the cluster although no other replica has confirmed the key-value \
                          data"
+                    );
+                }
+                if status.was_last_replica {
+                    info!(
+                        target: "bruit::driver",
+                        "left as the last replica, which ends the cluster; its keys remain only in \
+                         data directories"
                     );
                 }
                 node.handle().finish().await;

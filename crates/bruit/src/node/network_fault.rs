@@ -3,6 +3,7 @@
 use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
 use crate::types::error::Stopped;
+use crate::types::reason::OTHER_CLUSTER;
 use bruit_node::Mismatch;
 use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
@@ -149,7 +150,8 @@ impl Node {
     pub async fn last_rejection(&self) -> Result<Option<(SocketAddr, &'static str)>, Stopped> {
         self.handle()
             .call(|node, now| {
-                node.last_rejection(now).and_then(|last| Some((last.address?, last.reason)))
+                let last = node.last_rejection(now).filter(|last| last.reason != OTHER_CLUSTER)?;
+                Some((last.address?, last.reason))
             })
             .await
     }

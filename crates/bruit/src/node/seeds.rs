@@ -176,6 +176,9 @@ impl SeedResolver {
             self.names.insert(&seed.seed, &found);
             seed.addresses = found;
         }
+        self.names.set_unresolved(
+            self.seeds.iter().any(|seed| !seed.is_complete || seed.addresses.is_empty()),
+        );
     }
 
     /// Returns the interval until the next lookup.

@@ -9,6 +9,7 @@ use crate::runtime::encrypt::Encrypt;
 use crate::types::address;
 use bruit_node::KeyRing;
 use bruit_stacks::events::MaxRate;
+use bruit_stacks::lifecycle::Bootstrap;
 use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Profile};
 use bruit_stacks::{CoreConfig, Membership};
 use std::net::SocketAddr;
@@ -25,6 +26,7 @@ pub struct Builder {
     pub(crate) marks_events: bool,
     pub(crate) membership: Membership,
     pub(crate) seeds: Vec<String>,
+    pub(crate) bootstrap: Bootstrap,
     pub(crate) bootstrap_expect: u32,
     pub(crate) pause_tolerance: Duration,
     pub(crate) features: FeatureSettings,
@@ -39,6 +41,7 @@ impl Builder {
             marks_events: false,
             membership: Membership::Full,
             seeds: Vec::new(),
+            bootstrap: Bootstrap::Auto,
             bootstrap_expect: 0,
             pause_tolerance: DEFAULT_PAUSE_TOLERANCE,
             features: FeatureSettings::default(),
@@ -63,6 +66,16 @@ impl Builder {
         for text in seeds {
             self.seeds.extend(address::seeds(&text.into()));
         }
+        self
+    }
+
+    /// Sets who creates the cluster. By default, nodes that find no cluster form one.
+    ///
+    /// With [`Bootstrap::Manual`], only [`Node::init`] does, and the node exchanges nothing with
+    /// another cluster. That requires a [data directory](Builder::data_dir), the key-value store
+    /// and full membership, and ignores [`bootstrap_expect`](Builder::bootstrap_expect).
+    pub fn bootstrap(mut self, bootstrap: Bootstrap) -> Builder {
+        self.bootstrap = bootstrap;
         self
     }
 

@@ -2,7 +2,7 @@
 //! the debug level.
 
 use crate::runtime::task::LOG_TARGET;
-use crate::types::reason::{describe_reason, is_from_non_member};
+use crate::types::reason::{OTHER_CLUSTER, describe_reason, is_from_non_member};
 use bruit_node::Failure;
 use std::time::Duration;
 use tracing::{debug, field, info};
@@ -53,6 +53,7 @@ pub(super) fn log(failure: &Failure, context: &FailureContext<'_>) {
 
 fn is_routine(exchange: &str, reason: &str, context: &FailureContext<'_>) -> bool {
     match (exchange, reason) {
+        (Failure::RECEIVE, OTHER_CLUSTER) => true,
         // Members learn of a join or a leave at different times.
         (Failure::RECEIVE, _) => is_from_non_member(reason),
         // Requests also go to seeds and former members that may be stopped or starting. The

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -39,11 +40,15 @@ impl fmt::Display for Contact {
 
 /// The seed name of each resolved address, for as many addresses as the node keeps contacts.
 #[derive(Debug, Default)]
-pub(crate) struct SeedNames(Mutex<VecDeque<(SocketAddr, Arc<str>)>>);
+pub(crate) struct SeedNames {
+    resolved: Mutex<VecDeque<(SocketAddr, Arc<str>)>>,
+    /// Whether the last lookup of a configured seed has failed or found nothing.
+    has_unresolved: AtomicBool,
+}
 
 impl SeedNames {
     fn all(&self) -> MutexGuard<'_, VecDeque<(SocketAddr, Arc<str>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resolved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records the addresses that a seed resolved to.
@@ -56,6 +61,14 @@ impl SeedNames {
         }
         let excess = all.len().saturating_sub(MAX_CONTACTS);
         all.drain(..excess);
+    }
+
+    pub(crate) fn set_unresolved(&self, has_unresolved: bool) {
+        self.has_unresolved.store(has_unresolved, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_unresolved(&self) -> bool {
+        self.has_unresolved.load(Ordering::Relaxed)
     }
 
     pub(crate) fn addresses(&self) -> Vec<SocketAddr> {

@@ -8,6 +8,7 @@
 //! defines its errors in its own module.
 
 use bruit_proto::BadRecord;
+use bruit_stacks::kv::MergeEffect;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -181,6 +182,9 @@ pub enum StartError {
     /// The operating system could not provide entropy for the random seed and the session id.
     #[error("cannot get entropy from the operating system: {0}")]
     Entropy(String),
+    /// [Manual bootstrap](crate::Builder::bootstrap) lacks the setting that the text describes.
+    #[error("manual bootstrap requires {0}")]
+    ManualBootstrap(&'static str),
 }
 
 impl StartError {
@@ -387,6 +391,27 @@ pub enum CallError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
+    /// A merge would have accepted a copy that is still arriving.
+    #[error("a complete replica is still sending this node its copy; wait until that has arrived")]
+    MergeWhileCopying,
+    /// A merge would have created or merged a cluster with manual bootstrap.
+    #[error(
+        "with manual bootstrap, a merge neither creates a cluster nor merges two; use `bruit init` \
+         for a first start, or switch both clusters to `bootstrap = \"auto\"` to merge them"
+    )]
+    MergeWhileManual,
+}
+
+impl CallError {
+    /// Returns the error of a merge with this effect.
+    #[doc(hidden)]
+    pub fn of_merge(effect: MergeEffect) -> Option<CallError> {
+        match effect {
+            MergeEffect::RefusedWhileCopying => Some(CallError::MergeWhileCopying),
+            MergeEffect::RefusedWhileManual => Some(CallError::MergeWhileManual),
+            _ => None,
+        }
+    }
 }
 
 fn remedy(wait: bruit_stacks::lifecycle::Wait) -> &'static str {

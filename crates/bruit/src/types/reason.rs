@@ -19,6 +19,10 @@ pub(crate) fn is_from_non_member(reason: &str) -> bool {
     NOT_A_MEMBER.iter().any(|(label, _)| *label == reason)
 }
 
+/// The peer and address of this rejection may be those of a local member with the sender's name, so
+/// it is reported only through [`Node::refused_cluster`](crate::Node::refused_cluster).
+pub(crate) const OTHER_CLUSTER: &str = "sender belongs to another cluster";
+
 const NOT_A_MEMBER: &[(&str, &str)] = &[
     ("state of a stranger", "endpoint state from a node that is not a member"),
     ("digest of a stranger", "history digest from a node that is not a member"),

@@ -127,6 +127,7 @@ fn prefix_holds_on_every_path_that_writes() {
         ),
         ("DELETE /v1/kv?prefix=app", "write:kv:app"),
         ("DELETE /v1/kv?all=true", "write:kv"),
+        ("POST /v1/init", "admin"),
         ("POST /v1/database/merge", "admin"),
         ("POST /v1/database/purge {}", "admin"),
         (r#"PUT /v1/state/namespaces/other/key {"value":"2"}"#, "write:kv:state/other/key"),

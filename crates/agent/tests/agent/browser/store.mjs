@@ -197,7 +197,7 @@ test("a read-only listener offers no edits", async () => {
 test("a store that is not synced is unavailable rather than empty", async () => {
   const seed = `127.0.0.1:${freePort()}`;
   const page = await browser.visit(url({ key: "k" }, await start("new", "--join", seed)));
-  await untilText(page, "#view-kv", /discovering[^]*store is unavailable[^]*bruit kv merge --yes/);
+  await untilText(page, "#view-kv", /discovering[^]*store is unavailable[^]*bruit init --force/);
   assert.doesNotMatch(await page.innerText("#view-kv"), /empty|0 keys|does not exist|New key/);
   await start("seed", "--bind", seed);
   command(here, "kv", "put", "k", "arrived", "--agent", "seed");

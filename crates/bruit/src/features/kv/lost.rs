@@ -1,4 +1,4 @@
-//! The writes that a purge or an automatic merge of two databases has discarded.
+//! The writes that a purge or a merge of two databases has discarded.
 
 use super::{Database, LostWrite};
 use crate::node::Node;
@@ -30,8 +30,20 @@ impl Database<'_> {
         self.inspect(|kv| kv.lost().collect()).await
     }
 
-    /// Removes writes that [`lost`](Database::lost) has returned, once they have been saved or
-    /// reviewed.
+    /// Returns the writes that a [`merge`](Database::merge) has overwritten on this node. They are
+    /// kept like [lost](Database::lost) ones, but fail no health check.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn overwritten(&self) -> Result<Vec<LostWrite>, CallError> {
+        self.inspect(|kv| kv.overwritten().collect()).await
+    }
+
+    /// Removes writes that [`lost`](Database::lost) or [`overwritten`](Database::overwritten) has
+    /// returned, once they have been saved or reviewed.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.

@@ -68,7 +68,10 @@ pub(super) fn obstacle(node: &str, reason: ObstacleReason, reply: Option<&Reply>
                           force-leave --prune NAME`";
     let detail = match reason {
         ObstacleReason::Dead => {
-            format!("is dead or locked out: {REMEDY} (or `--prune --dead` for all dead members)")
+            format!(
+                "is dead or locked out: {REMEDY} (or `--prune --dead` for all dead members, which \
+                 `bruit members --missing` lists)"
+            )
         }
         ObstacleReason::Suspect => format!("is suspected to be dead or locked out: {REMEDY}"),
         ObstacleReason::Left => {

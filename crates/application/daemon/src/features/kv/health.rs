@@ -5,9 +5,10 @@ use super::purge::GenerationLog;
 use super::space;
 use crate::LOG;
 use crate::agent::Agent;
+use crate::contact::lacks_cluster;
 use crate::health::{Health, name_some};
 use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
-use bruit::lifecycle::Obstacle;
+use bruit::lifecycle::{Obstacle, Phase, Wait};
 use bruit::proto::Time;
 use bruit::stacks::Full;
 use bruit::{Node, PeerId, Stopped};
@@ -40,6 +41,8 @@ struct KvHealth {
     /// The replica has no complete copy of the cluster's database, or has not caught up after its
     /// start.
     is_unready: bool,
+    /// The check `joined` explains why.
+    lacks_cluster: bool,
     /// The store is nearly full.
     space: Option<String>,
     /// A member exchanges no data with this replica.
@@ -61,7 +64,8 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     };
     let lost = lost::problem(agent, kv.unsaved_losses).await;
     let united = kv.apart.into_iter().chain(lost).reduce(|all, next| all + ". " + &next);
-    let problems = [&sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
+    let own_sync = if kv.lacks_cluster { &None } else { &sync };
+    let problems = [own_sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
     health.require(HealthCheck::Whole, sync);
     health.report(HealthCheck::Space, kv.space);
@@ -77,6 +81,7 @@ impl KvHealth {
         let name = |peer: PeerId| name(full, peer);
         KvHealth {
             is_unready: !verdicts.whole,
+            lacks_cluster: lacks_cluster(full),
             space: (!verdicts.space).then(|| {
                 space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
             }),
@@ -109,12 +114,20 @@ fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
 fn separated_members(full: &Full) -> Option<String> {
     let conflicting = conflicting_names(full).map(|names| {
         format!(
-            "{names}: independently created database; `bruit kv merge --yes` merges it with this \
-             one; to discard a database instead, stop its agents and empty their data directories"
+            "{names}: independently created database; {} merges it with this one; to discard a \
+             database instead, stop its agents and empty their data directories",
+            merge_command(full)
         )
     });
     let problems = [conflicting, unmergeable_members(full), outdated_members(full)];
     problems.into_iter().flatten().reduce(|all, next| all + ". " + &next)
+}
+
+fn merge_command(full: &Full) -> &'static str {
+    match full.lifecycle().is_manual() {
+        true => "`bruit kv merge --yes` (once all agents have `bootstrap = \"auto\"`)",
+        false => "`bruit kv merge --yes`",
+    }
 }
 
 fn unmergeable_members(full: &Full) -> Option<String> {
@@ -172,11 +185,11 @@ fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let failed = awaited_names(full, now, true).map(|names| {
         format!(
             "A failed member may lack the data: start {names} or a new agent, or use `bruit \
-             force-leave --dead` to end the cluster"
+             force-leave --dead` to end the cluster (`bruit members --missing` lists all)"
         )
     });
     let conflicting = conflicting_names(full).map(|names| {
-        format!("Another database is on {names}: `bruit kv merge --yes` merges it with this one")
+        format!("Another database is on {names}: {} merges it with this one", merge_command(full))
     });
     [failed, conflicting, unmergeable_members(full), outdated_members(full)]
         .into_iter()
@@ -192,10 +205,23 @@ pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped>
     node.handle().inspect(move |full| describe_sync(full, now, obstacle)).await
 }
 
+/// Returns how to create a cluster, unless the agent has one, in which case `init` refuses.
+fn founding_remedy(full: &Full) -> Option<&'static str> {
+    let status = full.lifecycle().status();
+    let remedy = match status.wait {
+        Some(Wait::Seeds | Wait::Lookup) => "if this is a new cluster, run `bruit init --force`",
+        _ => "if this is a new cluster, run `bruit init`",
+    };
+    (status.phase == Phase::Searching && full.lifecycle().cluster_id().is_none()).then_some(remedy)
+}
+
 fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<String> {
-    const NEW_CLUSTER: &str = "if this is a new cluster, run `bruit kv merge --yes`";
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
     let status = full.kv()?.sync_status(now);
+    if lacks_cluster(full) {
+        return Some("the agent waits for a cluster; see `bruit health`".into());
+    }
+    let founding = founding_remedy(full);
     // Members that reject this agent's key only seem to have failed, and must not be removed.
     let is_rejected = matches!(
         obstacle,
@@ -224,7 +250,8 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
             return Some(format!(
                 "this agent has joined with a key-value database of its own, and the cluster has \
                  another (on {names}); to discard this agent's keys, stop it and empty its data \
-                 directory; to add them to the cluster's, run `bruit kv merge --yes`"
+                 directory; to add them to the cluster's, run {}",
+                merge_command(full)
             ));
         }
         Awaiting::FailedMembers | Awaiting::Members if status.state.is_readable() => {
@@ -238,12 +265,17 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
                 "a seed that may hold the cluster's data cannot be resolved or reached; the log \
                  names it{}; {}",
                 awaited(),
-                remedy(NEW_CLUSTER)
+                remedy(founding.unwrap_or("if it is gone for good, remove it from `join`"))
             )
         }
         Awaiting::FailedMembers | Awaiting::Members => match members() {
-            Some(members) => format!("{MEMBERS}; {members}; {}", remedy(NEW_CLUSTER)),
-            None if is_rejected => format!("{MEMBERS}; {}", remedy(NEW_CLUSTER)),
+            Some(members) if founding.is_none() && obstacle.is_none() => {
+                format!("{MEMBERS}; {members}")
+            }
+            Some(members) => {
+                format!("{MEMBERS}; {members}; {}", remedy(founding.unwrap_or_default()))
+            }
+            None if is_rejected => format!("{MEMBERS}; {}", remedy("")),
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
@@ -287,7 +319,9 @@ pub(super) async fn log_sync_state(node: Node) {
         let is_unavailable =
             !status.state.is_readable() || status.awaiting == Some(Awaiting::Merge);
         let reason = is_unavailable.then_some((status.state, status.awaiting));
-        rounds = if reason.is_some() && !node.lifecycle().is_listening() { rounds + 1 } else { 0 };
+        let is_starting =
+            node.lifecycle().is_listening() || node.lifecycle().wait == Some(Wait::Init);
+        rounds = if reason.is_some() && !is_starting { rounds + 1 } else { 0 };
         if reason != logged
             && (reason.is_none()
                 || rounds > QUIET_START_CHECKS

@@ -2,6 +2,7 @@
 //! in the format of `bruit kv export`.
 
 mod file;
+mod overwritten;
 
 use self::file::{Appender, Causes, Line};
 use crate::agent::Agent;
@@ -19,6 +20,7 @@ use tokio::task::spawn_blocking;
 use tracing::warn;
 
 const FILE: &str = "kv-lost.jsonl";
+pub(super) const OVERWRITTEN_FILE: &str = "kv-overwritten.jsonl";
 /// How often the replica is asked for lost writes, and how often a failed save is retried.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The limits of one append. They bound its memory, and the time that it takes of the node's task.
@@ -75,11 +77,11 @@ impl LostFile {
     }
 }
 
-/// Returns the path of the file: in the data directory, or else beside the control socket.
-fn path(agent: &Agent) -> PathBuf {
+/// Returns the path of a file: in the data directory, or else beside the control socket.
+fn path(agent: &Agent, name: &str) -> PathBuf {
     match &agent.loaded().settings.data_dir {
-        Some(dir) => std::path::absolute(dir).unwrap_or_else(|_| dir.clone()).join(FILE),
-        None => socket_path::socket(&socket_path::folder(), agent.node.name()).with_extension(FILE),
+        Some(dir) => std::path::absolute(dir).unwrap_or_else(|_| dir.clone()).join(name),
+        None => socket_path::socket(&socket_path::folder(), agent.node.name()).with_extension(name),
     }
 }
 
@@ -92,7 +94,7 @@ pub(super) async fn problem(agent: &Agent, unsaved: Option<Unsaved>) -> Option<S
     if count == 0 && unsaved.is_none() {
         return None;
     }
-    let path = path(agent);
+    let path = path(agent, FILE);
     let file = path.display();
     if let Some(error) = error
         && let Some(unsaved) = &unsaved
@@ -143,7 +145,7 @@ fn summary(count: usize, causes: Causes) -> String {
 /// Saves lost writes until the node stops. The replica forgets them only once they are in the file.
 pub(super) async fn save_continually(agent: Arc<Agent>) {
     let lost_file = &agent.state.replica.lost_file;
-    let path = path(&agent);
+    let path = path(&agent, FILE);
     let existing = path.clone();
     if let Ok(Ok(file)) = spawn_blocking(move || Appender::open(&existing)).await {
         lost_file.set(State::of(&file));
@@ -153,6 +155,8 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
     // The number of writes that were saved since the last pause, and their causes.
     let mut saved = 0;
     let mut causes = Causes::default();
+    let mut overwritten = overwritten::Saver::default();
+    let next_batch = |full: &Full| Some(batch(full.kv()?.lost()));
     while let Ok(Some(writes)) = agent.node.handle().inspect(next_batch).await {
         if !writes.is_empty() {
             match append(open.take(), &path, &writes).await {
@@ -176,6 +180,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
             warn!(target: LOG, writes = saved, file = %path.display(), "{summary}, now saved");
             saved = 0;
         }
+        overwritten.save(&agent).await;
         lost_file.paused.notify_waiters();
         _ = tokio::time::timeout(INTERVAL, lost_file.save_now.notified()).await;
     }
@@ -186,7 +191,9 @@ pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
     let lost_file = &agent.state.replica.lost_file;
     let read = |full: &Full| full.kv().and_then(Unsaved::of);
     let mut unsaved = agent.node.handle().inspect(read).await?;
-    while unsaved.is_some() {
+    let mut has_overwritten =
+        !agent.node.handle().inspect(overwritten::next_batch).await?.is_empty();
+    while std::mem::take(&mut has_overwritten) || unsaved.is_some() {
         let paused = lost_file.paused.notified();
         lost_file.save_now.notify_one();
         paused.await;
@@ -207,18 +214,18 @@ pub(crate) fn exit_warning(agent: &Agent) -> Option<String> {
     agent.state.replica.lost_file.exit_warning.get().cloned()
 }
 
-/// Returns some of the lost writes, or `None` if the store is disabled.
-fn next_batch(full: &Full) -> Option<Vec<LostWrite>> {
+/// Returns as many writes as fit one append.
+fn batch(writes: impl Iterator<Item = LostWrite>) -> Vec<LostWrite> {
     let mut batch = Vec::new();
     let mut bytes = 0;
-    for write in full.kv()?.lost().take(BATCH_WRITES) {
+    for write in writes.take(BATCH_WRITES) {
         bytes += write.key.len() + write.value.as_ref().map_or(0, Vec::len);
         batch.push(write);
         if bytes >= BATCH_BYTES {
             break;
         }
     }
-    Some(batch)
+    batch
 }
 
 fn line(write: &LostWrite) -> io::Result<Line> {

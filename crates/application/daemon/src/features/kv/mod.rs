@@ -21,7 +21,7 @@ use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
 use bruit::Membership;
 use bruit::kv::Config;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 const FULL_MEMBERSHIP: Rule = Rule::FullMembership("the key-value store");
 
@@ -79,12 +79,17 @@ impl Feature for KvFeature {
     }
 }
 
+/// Records that an operator has vouched for the replica, so that running watches follow it.
+pub(super) fn note_accepted(agent: &Agent) {
+    agent.state.replica.is_accepted.store(true, Ordering::Relaxed);
+}
+
 /// What the agent records about its replica.
 #[derive(Default)]
 pub(super) struct Replica {
     /// The file with the writes that an automatic merge or a purge has discarded.
     lost_file: lost::LostFile,
-    /// Whether an operator has accepted the replica as complete.
+    /// Whether an operator has created the replica, or accepted it as complete.
     is_accepted: AtomicBool,
     /// The number of tombstones when the last purge started. It is locked while one starts.
     tombstones_before_purge: tokio::sync::Mutex<u64>,

@@ -23,7 +23,8 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
             .into(),
         PurgeRefusal::LostMembers(_) => format!(
             "a missing member may have writes that no other has; start {names}, or use `bruit \
-             force-leave` for a member that will not return; --force skips this check"
+             force-leave` for a member that will not return (`bruit members --missing` lists \
+             all); --force skips this check"
         ),
         PurgeRefusal::UnreachedSeed => {
             "this agent is alone and cannot reach a seed; if its cluster runs elsewhere, a purge \

@@ -4,6 +4,7 @@
 mod body;
 mod conditions;
 mod grouped;
+mod merge;
 mod purge;
 mod read;
 mod stream;
@@ -11,15 +12,13 @@ mod write;
 
 pub(crate) use body::large;
 
-use super::health::{PURGED_DONOR, UNMERGEABLE};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::routing;
-use bruit::kv::{Awaiting, Stage, Status};
-use bruit_api::kv::{self as api, MergeQuery, Merged, ReplicaStatus};
-use bruit_http::{JsonResult, Problem, ProblemCode, Query, Routes};
+use bruit::kv::Stage;
+use bruit_api::kv::{self as api, ReplicaStatus};
+use bruit_http::{JsonResult, Routes};
 use bruit_observer::Names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,7 +33,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("DELETE", "/v1/kv/{*key}", routing::delete(write::remove)),
         ("GET", "/v1/database", routing::get(status)),
         ("GET", "/v1/database/stream", routing::get(stream::watch)),
-        ("POST", "/v1/database/merge", routing::post(merge)),
+        ("POST", "/v1/database/merge", routing::post(merge::merge)),
+        ("GET", "/v1/database/merge", routing::get(merge::preview)),
         ("POST", "/v1/database/purge", routing::post(purge::start)),
         ("GET", "/v1/database/purge", routing::get(purge::progress)),
     ]
@@ -83,46 +83,4 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         outdated: named(&tombstones.outdated_peers),
         accepted: agent.state.replica.is_accepted.load(Ordering::Relaxed),
     }))
-}
-
-/// Merges this database with the independently created databases of other members, or accepts an
-/// incomplete copy as complete.
-async fn merge(
-    State(agent): State<Arc<Agent>>,
-    Query(MergeQuery { force }): Query<MergeQuery>,
-) -> JsonResult<Merged> {
-    let Status { mut apart, stage, with, .. } = agent.node.kv().status().await?;
-    let awaiting = agent.node.kv().sync_status().await?.awaiting;
-    let tombstones = agent.node.kv().tombstones().await?;
-    let names = Names::of(&agent.node).await?;
-    let unmergeable: Vec<String> =
-        tombstones.unmergeable_peers.iter().map(|peer| names.name(*peer)).collect();
-    apart.retain(|peer| !tombstones.unmergeable_peers.contains(peer));
-    if apart.is_empty() && stage == Stage::Whole {
-        let why = if unmergeable.is_empty() {
-            "no member has an independently created database to merge with: join the other \
-             cluster first"
-                .into()
-        } else {
-            format!("{}: {UNMERGEABLE}", unmergeable.join(", "))
-        };
-        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
-    }
-    if !with.is_empty() && awaiting == Some(Awaiting::Room) {
-        let why = "a complete replica is reachable, but its data does not fit on this agent: \
-                   raise kv.max or the memory limit";
-        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NothingToMerge, why));
-    }
-    if awaiting == Some(Awaiting::PurgedDonor) && !force {
-        let why = format!("this agent's copy is incomplete, and {PURGED_DONOR}");
-        return Err(Problem::new(StatusCode::CONFLICT, ProblemCode::NeedsForce, why));
-    }
-    agent.state.replica.is_accepted.fetch_or(stage != Stage::Whole, Ordering::Relaxed);
-    agent.node.kv().merge().await?;
-    let with = if stage == Stage::Whole {
-        apart.iter().map(|peer| names.name(*peer)).collect()
-    } else {
-        Vec::new()
-    };
-    Ok(Json(Merged { with, unmergeable, purged: tombstones.generation != 0 }))
 }

@@ -1,17 +1,20 @@
 //! Whether the agent is part of its cluster: the health checks and the log of the node's lifecycle.
 
+mod routes;
+
 use super::ring::RingSettings;
 use super::{
-    Agent, Builder, Fault, Feature, Freshness, Health, Launch, Outcome, Prepared, Setting,
-    Settings, Stopped, Values, async_trait,
+    Agent, Builder, Fault, Feature, Freshness, Health, Launch, Outcome, Paths, Prepared, Routes,
+    Setting, Settings, Stopped, Values, async_trait,
 };
 use crate::LOG;
+use crate::api::Rule::FullMembership;
 use crate::contact::Report;
-use crate::settings::Shape::Number;
+use crate::settings::Shape::{Number, Word};
 use crate::settings::fault;
-use crate::settings::value::number;
+use crate::settings::value::{choice, number};
 use bruit::Membership;
-use bruit::lifecycle::Wait;
+use bruit::lifecycle::{Bootstrap, Wait};
 use bruit::ring::OnCrash;
 use bruit::stacks::lifecycle::Unready;
 use bruit_api::health::HealthCheck;
@@ -23,15 +26,29 @@ use tracing::{info, warn};
 /// A wait that ends sooner than this is part of an ordinary start or failure, and is not logged.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 
+pub(super) const BOOTSTRAP_MODES: [(&str, Bootstrap); 2] =
+    [("auto", Bootstrap::Auto), ("manual", Bootstrap::Manual)];
+
 pub(super) struct LifecycleFeature;
 
 #[async_trait]
 impl Feature for LifecycleFeature {
+    fn routes(&self) -> Routes {
+        routes::routes()
+    }
+
+    fn paths(&self) -> Paths {
+        &[("/v1/init", &[FullMembership("init")])]
+    }
+
     fn settings(&self) -> &'static [Setting] {
         SETTINGS
     }
 
     fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        if settings.bootstrap == Bootstrap::Manual {
+            return manual_errors(settings, values);
+        }
         let is_refused =
             settings.bootstrap_expect > 1 && settings.membership == Membership::Partial;
         let message = "`bootstrap_expect` requires full membership";
@@ -40,8 +57,14 @@ impl Feature for LifecycleFeature {
         }))
     }
 
+    fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        let is_ignored = settings.bootstrap == Bootstrap::Manual && settings.bootstrap_expect > 1;
+        let message = "`bootstrap_expect` is ignored with manual bootstrap";
+        Vec::from_iter(is_ignored.then(|| fault(values, "bootstrap_expect", message, "remove it")))
+    }
+
     fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
-        node.bootstrap_expect(launch.settings.bootstrap_expect)
+        node.bootstrap(launch.settings.bootstrap).bootstrap_expect(launch.settings.bootstrap_expect)
     }
 
     fn spawn(&self, agent: &Arc<Agent>) {
@@ -81,6 +104,7 @@ impl Feature for LifecycleFeature {
         }
         health.require(HealthCheck::Joined, if verdicts.joined { None } else { problem.clone() });
         health.report(HealthCheck::Connected, if verdicts.connected { None } else { problem });
+        health.lacks_cluster = report.lacks_cluster;
         health.is_leaving = !verdicts.running;
         health.phase = report.status.phase;
         health.ready &= report.unready.is_empty();
@@ -88,17 +112,40 @@ impl Feature for LifecycleFeature {
     }
 }
 
-const SETTINGS: &[Setting] = &[Setting::new("bootstrap_expect", Number, |s, v| {
-    number(v, "a number of agents").map(|x| s.bootstrap_expect = x)
-})
-.flag("--bootstrap-expect", "N")
-.default("1")
-.takes("a number of agents")
-.help(
-    "Form a new cluster only when this many agents have met. Above 1, a restarted agent whose \
-     seeds are silent does not resume alone. It does not delay an agent that reaches a running \
-     cluster",
-)];
+fn manual_errors(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let requires =
+        |what, help| fault(values, "bootstrap", format!("manual bootstrap requires {what}"), help);
+    let mut faults = Vec::new();
+    if settings.data_dir.is_none() {
+        faults.push(requires("a data directory", "set `data_dir`"));
+    }
+    if settings.membership != Membership::Full {
+        faults.push(requires("full membership", "set `membership` to `full`"));
+    }
+    faults
+}
+
+const SETTINGS: &[Setting] = &[
+    Setting::new("bootstrap", Word, |s, v| choice(v, &BOOTSTRAP_MODES).map(|x| s.bootstrap = x))
+        .flag("--bootstrap", "MODE")
+        .default("auto")
+        .takes("`auto`, `manual`")
+        .help(
+            "Who creates the cluster: auto (agents that find none) or manual (only `bruit init`). \
+             Use manual in production. It needs a data directory, and refuses other clusters",
+        ),
+    Setting::new("bootstrap_expect", Number, |s, v| {
+        number(v, "a number of agents").map(|x| s.bootstrap_expect = x)
+    })
+    .flag("--bootstrap-expect", "N")
+    .default("1")
+    .takes("a number of agents")
+    .help(
+        "Form a new cluster only when this many agents have met. Above 1, a restarted agent whose \
+         seeds are silent does not resume alone. It does not delay an agent that reaches a running \
+         cluster, and is ignored with manual bootstrap",
+    ),
+];
 
 /// Logs what the agent waits for and the way out, and when the wait has ended.
 async fn log_waits(agent: Arc<Agent>) -> Result<(), Stopped> {
@@ -115,7 +162,12 @@ async fn log_waits(agent: Arc<Agent>) -> Result<(), Stopped> {
             && timeout(QUIET_TIME, changed()).await.is_err()
             && let Some(problem) = Report::read(&agent).await?.problem(&agent).await?
         {
-            warn!(target: LOG, "{problem}");
+            // Waiting for `init` is a step of every first start.
+            if node.diagnose_wait().await? == Some(Wait::Init) {
+                info!(target: LOG, "{problem}");
+            } else {
+                warn!(target: LOG, "{problem}");
+            }
             has_logged = true;
         }
         changed().await?;

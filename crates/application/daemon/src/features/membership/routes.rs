@@ -43,7 +43,11 @@ async fn members(
     State(agent): State<Arc<Agent>>,
     Query(query): Query<MembersQuery>,
 ) -> JsonResult<Vec<Member>> {
-    let mut members = agent.node.members().await?;
+    let mut members = if query.missing {
+        agent.node.missing_members().await?
+    } else {
+        agent.node.members().await?
+    };
     if let Some(wanted) = &query.status {
         if matches!(wanted, MemberStatus::Other(_)) {
             return Err(Problem::bad_request("`status` must be one of alive, suspect, dead, left"));
@@ -141,7 +145,10 @@ async fn leave(
     let _ = phase.wait_for(|phase| *phase == Phase::Gone).await;
     let unconfirmed =
         agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.to_owned());
-    let warnings = unconfirmed.into_iter().chain(crate::features::kv::exit_warning(&agent));
+    let warnings = unconfirmed
+        .into_iter()
+        .chain(crate::last_replica_notice(&agent))
+        .chain(crate::features::kv::exit_warning(&agent));
     let warning = warnings.reduce(|all, next| all + ". " + &next);
     Ok(Json(Left { left: true, warning }))
 }

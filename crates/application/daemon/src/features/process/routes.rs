@@ -2,6 +2,7 @@
 
 use crate::agent::{Agent, Phase};
 use crate::features::access::requires_token;
+use crate::features::lifecycle::BOOTSTRAP_MODES;
 use crate::metrics;
 use crate::reload::Refused;
 use crate::settings::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, listing, log_filter, word};
@@ -47,6 +48,8 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
         membership: word(&MEMBERSHIPS, &settings.membership).into(),
         profile: word(&PROFILES, &settings.profile).into(),
         encrypt: word(&ENCRYPT_MODES, &settings.encrypt_mode()).into(),
+        bootstrap: word(&BOOTSTRAP_MODES, &settings.bootstrap).into(),
+        cluster: node.cluster_id().await?.map(|id| format!("{id:016x}")),
         label: settings.label,
         data_dir: settings.data_dir.map(|dir| dir.display().to_string()),
         started_ms: unix_ms(agent.started_at),
