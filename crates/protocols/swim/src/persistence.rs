@@ -274,6 +274,7 @@ impl Swim {
         }
         if is_alone {
             persistence.write_leaves(&self.members, cx.wall, &mut batch);
+            persistence.write_witnessed_deaths(&self.members, cx.wall, &mut batch);
         } else if let Some(selected) = selected {
             persistence.last_view = view;
             persistence.write_members(selected, &mut batch);
@@ -353,6 +354,21 @@ impl Persistence {
             }
             !member.pruned
         });
+    }
+
+    /// Marks the stored members as dead that died while the last peer to leave was in contact.
+    fn write_witnessed_deaths(&mut self, members: &Members, wall: Wall, batch: &mut Batch) {
+        let with = |status| members.tombstones().filter(move |member| member.status == status);
+        let leavers = with(Status::Left).filter(|member| member.id() != members.me().id());
+        let last_contact =
+            leavers.map(|member| member.heard).max().filter(|_| !self.is_unconfirmed);
+        for member in with(Status::Dead).filter(|member| Some(member.since) < last_contact) {
+            if let Some(stored @ (_, None)) = self.persisted.members.get_mut(&member.id()) {
+                *stored = (member.record.digest(), Some(wall));
+                let row = bytes(|out| put_member(&member.record, Some(wall), out));
+                batch.push((key(member.id()), Some(row)));
+            }
+        }
     }
 
     /// Adds the changes to the stored members to `batch`.

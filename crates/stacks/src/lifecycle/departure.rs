@@ -201,6 +201,7 @@ impl Departing {
             Step::Announcing { .. } | Step::Storing { .. } | Step::Left => false,
         };
         if is_recorded {
+            self.was_last_replica = is_last_replica(full, cx.now);
             self.step = Step::Announcing { deadline: cx.now + ANNOUNCE_TIMEOUT };
             if !full.swim().is_leaving() {
                 full.leave(cx);
@@ -250,8 +251,6 @@ impl Departing {
             full.in_kv(cx, Kv::cancel_handover);
         } else {
             let requester = Arc::clone(&request.requester);
-            self.was_last_replica =
-                full.kv().is_some_and(|kv| kv.identity().is_some() && kv.is_last_replica());
             self.begin_recording(cx.now, requester);
         }
         None
@@ -310,4 +309,11 @@ impl Departing {
 /// Returns the state of the store's handover. A node without the store has no data to hand over.
 fn data_handover(full: &Full) -> HandoverState {
     full.kv().and_then(Kv::handover).unwrap_or(HandoverState::Complete)
+}
+
+fn is_last_replica(full: &Full, now: Time) -> bool {
+    full.kv().is_some_and(|kv| kv.identity().is_some())
+        && full.check_cluster().is_ok()
+        && full.kv.peers.is_empty()
+        && full.members_awaited_by_kv(now).is_empty()
 }

@@ -61,8 +61,10 @@ impl Lifecycle {
         let Some((peer, &id)) = from.peer.zip(ids.first()) else { return };
         if self.cluster_id().is_some() {
             if !self.identity.recognise(ids) {
-                cx.reject(from, "sender belongs to another cluster");
-                let contact = from.path.contact();
+                // Its name may also be that of a local member.
+                cx.reject(Origin { peer: None, ..from }, "sender belongs to another cluster");
+                let earlier = self.foreign.filter(|earlier| earlier.id == id);
+                let contact = from.path.contact().or(earlier.and_then(|earlier| earlier.contact));
                 self.foreign = Some(ForeignCluster { id, peer, contact, at: cx.now });
             }
         } else if self.is_manual() && !self.init.is_storing() {

@@ -40,7 +40,7 @@ pub struct ForeignCluster {
     pub id: u64,
     /// The node that belongs to it. Its name may also exist in the local cluster.
     pub peer: PeerId,
-    /// The contact with that node's address, if that is a seed and is known.
+    /// A seed or other contact of this node that leads to that cluster, if one is known.
     pub contact: Option<PeerId>,
     /// When that was.
     pub at: Time,

@@ -105,13 +105,6 @@ impl Kv {
         self.handover.as_ref().map(|handover| handover.state)
     }
 
-    /// Returns `true` if no other member may run the store.
-    pub fn is_last_replica(&self) -> bool {
-        !self.replicas.has_peers()
-            && self.replicas.knows_all_members()
-            && !self.replicas.outlook().failed_members
-    }
-
     /// Returns `true` if a handover is running or complete, in which case writes are refused.
     pub fn is_leaving(&self) -> bool {
         matches!(self.handover(), Some(HandoverState::Running | HandoverState::Complete))
@@ -163,7 +156,10 @@ impl Kv {
         if has_recipient {
             return is_spare && !outlook.failed_members;
         }
-        self.is_last_replica()
+        let is_last = !self.replicas.has_peers()
+            && self.replicas.knows_all_members()
+            && !outlook.failed_members;
+        is_last
             || (mutant("last copy leaves while a replica lacks its data")
                 && !self.saver.has_unreplicated_writes())
     }

@@ -317,7 +317,8 @@ fn witnessed_death_does_not_delay_a_start() {
     check("witnessed death delays a start", |agents| {
         agents.found(&[0, 1, 2]);
         agents.world.unplug(2);
-        agents.run(30);
+        agents
+            .run_until(|agents| [0, 1].iter().all(|it| agents.full(*it).swim().is_missing(id(2))));
         agents.terminate(&[1]);
         agents.run(3);
         agents.start(&[0], &[0]);
