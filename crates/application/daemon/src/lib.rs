@@ -30,10 +30,9 @@ pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
-use axum::middleware::from_fn_with_state;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
-use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections, paced};
+use bruit_http::{ConnectionLimit, Listener, Server, connections};
 use features::{FEATURES, Prepared, State};
 use futures_util::future::join_all;
 use launch::{Api, Launch, Permanent, bind_http};
@@ -196,8 +195,12 @@ async fn open(mut launch: Launch) -> Result<(Starting, Prepared, Listening)> {
         router: router.clone(),
     });
     for Api { listener, limit, router } in own.chain(launch.other_apis.drain(..)) {
-        let router = router.layer(from_fn_with_state(launch.http.budget.clone(), paced));
-        launch.servers.push(Server::start(listener, limit, router, SHUTDOWN_GRACE_PERIOD));
+        launch.servers.push(Server::start(
+            listener,
+            limit,
+            router,
+            Some(launch.http.budget.clone()),
+        ));
     }
     let monitoring = metrics.map(Monitoring::start);
     Ok((node, prepared, Listening { launch, socket, monitoring, routes }))

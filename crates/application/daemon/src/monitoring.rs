@@ -7,7 +7,7 @@ use axum::http::{HeaderValue, header};
 use axum::middleware::map_response;
 use axum::response::Response;
 use axum::routing::get;
-use bruit_http::{ConnectionLimit, Listener, SHUTDOWN_GRACE_PERIOD, Server, connections, guarded};
+use bruit_http::{ConnectionLimit, Listener, Server, connections, guarded};
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -35,10 +35,7 @@ impl Monitoring {
         // If file descriptors are scarce, most of them remain for the API and the peers.
         let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
         let router = router.layer(map_response(close_connection));
-        Monitoring {
-            server: Server::start(Listener::Tcp(listener), limit, router, SHUTDOWN_GRACE_PERIOD),
-            routes,
-        }
+        Monitoring { server: Server::start(Listener::Tcp(listener), limit, router, None), routes }
     }
 
     /// Serves the metrics and probes of the started agent from now on.

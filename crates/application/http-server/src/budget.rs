@@ -13,7 +13,7 @@ mod tests;
 mod transfers;
 mod usage;
 
-pub use middleware::{Audience, counted, listing, paced};
+pub use middleware::{Audience, counted, listing};
 
 use crate::{Problem, ProblemCode};
 use axum::body::Bytes;

@@ -21,9 +21,7 @@ mod trust;
 
 pub use access::AccessControl;
 pub use bruit_api::problem::ProblemCode;
-pub use budget::{
-    Audience, Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing, paced,
-};
+pub use budget::{Audience, Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing};
 pub use caller::Caller;
 pub use connection_limit::{ConnectionLimit, Permit, RequestGuard};
 pub use descriptors::{connections, raise_descriptors};

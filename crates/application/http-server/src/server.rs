@@ -68,6 +68,14 @@ enum Purpose {
     Proxy { write_timeout: Duration },
 }
 
+/// What answers the requests of a server.
+#[derive(Clone)]
+struct App {
+    router: Router,
+    /// This is no layer of the router, because each layer clones those below it for every request.
+    budget: Option<Budget>,
+}
+
 /// A listening socket.
 pub enum Listener {
     /// A Unix socket and its path. The file's group and mode determine which users may connect.
@@ -142,26 +150,18 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts serving on `listener`. At shutdown, responses in flight have `grace_period` to
-    /// complete.
+    /// Starts serving an API on `listener`. `budget` may close connections that read too slowly. At
+    /// shutdown, responses in flight have [`SHUTDOWN_GRACE_PERIOD`] to complete.
     pub fn start(
         listener: Listener,
         limit: Arc<ConnectionLimit>,
         router: Router,
-        grace_period: Duration,
+        budget: Option<Budget>,
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
-        Server {
-            running,
-            task: tokio::spawn(serve(
-                listener,
-                limit,
-                router,
-                stop_signal,
-                grace_period,
-                Purpose::Api,
-            )),
-        }
+        let app = App { router, budget };
+        let serving = serve(listener, limit, app, stop_signal, SHUTDOWN_GRACE_PERIOD, Purpose::Api);
+        Server { running, task: tokio::spawn(serving) }
     }
 
     /// Like [`start`](Server::start), but for a reverse proxy: bodies may be large, and requests
@@ -175,17 +175,10 @@ impl Server {
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
         let purpose = Purpose::Proxy { write_timeout };
-        Server {
-            running,
-            task: tokio::spawn(serve(
-                Listener::Tcp(listener),
-                limit,
-                router,
-                stop_signal,
-                grace_period,
-                purpose,
-            )),
-        }
+        let app = App { router, budget: None };
+        let serving =
+            serve(Listener::Tcp(listener), limit, app, stop_signal, grace_period, purpose);
+        Server { running, task: tokio::spawn(serving) }
     }
 
     /// Binds `address` (`host:port`) and serves `router` with the [guarded] middleware. Also
@@ -196,15 +189,8 @@ impl Server {
     pub async fn at(address: &str, router: Router) -> io::Result<(Server, SocketAddr)> {
         let listener = TcpListener::bind(address).await?;
         let bound = listener.local_addr()?;
-        Ok((
-            Server::start(
-                Listener::Tcp(listener),
-                ConnectionLimit::new(connections()),
-                guarded(router),
-                SHUTDOWN_GRACE_PERIOD,
-            ),
-            bound,
-        ))
+        let limit = ConnectionLimit::new(connections());
+        Ok((Server::start(Listener::Tcp(listener), limit, guarded(router), None), bound))
     }
 
     /// Stops accepting connections and waits for the responses in flight.
@@ -217,7 +203,7 @@ impl Server {
 async fn serve(
     listener: Listener,
     limit: Arc<ConnectionLimit>,
-    router: Router,
+    app: App,
     mut stop_signal: oneshot::Receiver<()>,
     grace_period: Duration,
     purpose: Purpose,
@@ -270,14 +256,14 @@ async fn serve(
             () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
             _ = &mut stop_signal, if !draining => break,
         };
-        let router = router.clone();
+        let app = app.clone();
         let shutdown = shutdown.subscribe();
         match (permit, listener.certificate()) {
             (Some(permit), Some(certificate)) => throttle.spawn(|place| {
-                handle_tls(certificate, stream, caller, permit, place, router, shutdown)
+                handle_tls(certificate, stream, caller, permit, place, app, shutdown)
             }),
             (Some(permit), None) => throttle.spawn(|place| {
-                handle_connection(stream, caller, permit, place, router, shutdown, purpose)
+                handle_connection(stream, caller, permit, place, app, shutdown, purpose)
             }),
             (None, _) => refusals.refuse(stream).await,
         }
@@ -295,21 +281,21 @@ async fn handle_tls(
     mut caller: Caller,
     permit: Arc<Permit>,
     place: Arc<Place>,
-    router: Router,
+    app: App,
     shutdown: watch::Receiver<()>,
 ) {
     let accepted = tokio::select! {
         accepted = timeout(HANDSHAKE_TIMEOUT, certificate.accept(stream, BUFFER_SIZE)) => accepted,
         () = permit.evicted() => return,
     };
-    let (stream, router) = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+    let (stream, app) = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(Accepted::Tls(stream)) => {
             if let Caller::Network { tls, .. } = &mut caller {
                 *tls = true;
             }
-            (stream, router)
+            (stream, app)
         }
-        Ok(Accepted::Plaintext(stream)) => (stream, plaintext_refusal()),
+        Ok(Accepted::Plaintext(stream)) => (stream, App { router: plaintext_refusal(), ..app }),
         Err(error) => {
             return debug!(
                 target: "bruit::agent::server",
@@ -319,7 +305,7 @@ async fn handle_tls(
             );
         }
     };
-    handle_connection(stream, caller, permit, place, router, shutdown, Purpose::Api).await;
+    handle_connection(stream, caller, permit, place, app, shutdown, Purpose::Api).await;
 }
 
 /// Serves one connection until it closes, fails or is evicted.
@@ -328,7 +314,7 @@ async fn handle_connection(
     caller: Caller,
     permit: Arc<Permit>,
     place: Arc<Place>,
-    router: Router,
+    app: App,
     mut shutdown: watch::Receiver<()>,
     purpose: Purpose,
 ) {
@@ -338,7 +324,8 @@ async fn handle_connection(
     };
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(write_timeout));
-    let router = TowerToHyperService::new(router);
+    let router = TowerToHyperService::new(app.router);
+    let budget = &app.budget;
     let request_seen = Notify::new();
     let service = service_fn(|mut request: Request<Incoming>| {
         let guard = Arc::new(permit.begin_request());
@@ -353,7 +340,10 @@ async fn handle_connection(
             if !is_probe {
                 place.leave_express().await;
             }
-            response.await.map(|response: Response<Body>| {
+            response.await.map(|mut response: Response<Body>| {
+                if let Some(budget) = budget {
+                    response = budget.pace(response, &guard);
+                }
                 response.map(|body| GuardedBody { body, _guard: guard })
             })
         }

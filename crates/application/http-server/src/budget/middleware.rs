@@ -11,18 +11,6 @@ use bruit_api::access::Scope;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-/// Middleware for a whole server: lets the budget close connections that read too slowly.
-pub async fn paced(State(budget): State<Budget>, request: Request, next: Next) -> Response {
-    let guard = request.extensions().get::<Arc<RequestGuard>>().cloned();
-    let response = next.run(request).await;
-    match guard {
-        Some(guard) if length(&response).is_none_or(|length| length > SMALL_BODY) => {
-            response.map(|body| budget.0.transfers.follow(body, guard))
-        }
-        _ => response,
-    }
-}
-
 /// All that the handler of a [`listing`] can learn about its caller.
 #[derive(Clone, Copy, Debug)]
 pub struct Audience {
@@ -74,6 +62,14 @@ pub async fn listing(
 struct Held;
 
 impl Budget {
+    /// Lets the budget close the connection of a response that is read too slowly.
+    pub(crate) fn pace(&self, response: Response, guard: &Arc<RequestGuard>) -> Response {
+        if length(&response).is_some_and(|length| length <= SMALL_BODY) {
+            return response;
+        }
+        response.map(|body| self.0.transfers.follow(body, Arc::clone(guard)))
+    }
+
     /// Like [`coalesce`](Self::coalesce), for a whole response.
     ///
     /// # Errors
