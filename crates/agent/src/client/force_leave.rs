@@ -43,7 +43,7 @@ pub(super) async fn run(
     }
     let unlisted = remove_unlisted(agent, prune).await?;
     if !has_listed && unlisted.is_empty() && matches!(format, Output::Text) {
-        println!("no member is dead");
+        println!("no member is dead; a restarted agent stops waiting for silent seeds");
     }
     for value in unlisted {
         let ForcedLeave { name, .. } = decode(&value)?;

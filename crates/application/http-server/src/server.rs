@@ -9,6 +9,7 @@ use super::overload::Refusals;
 use super::router::guarded;
 use super::throttle::{Place, Throttle};
 use super::tls::{Accepted, Certificate, plaintext_refusal};
+use crate::Budget;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};

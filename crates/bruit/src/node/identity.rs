@@ -37,6 +37,8 @@ pub struct RefusedCluster {
     pub own_id: u64,
     /// The address of that node, if it is known.
     pub address: Option<SocketAddr>,
+    /// Whether that address is one of this node's seeds.
+    pub is_seed: bool,
     /// The time of the contact, on the clock of [`Node::now`].
     pub at: Time,
 }
@@ -140,10 +142,12 @@ pub(super) async fn find_refused(
     let find = commands.call(|node, now| {
         let lifecycle = node.protocol().lifecycle();
         let foreign = lifecycle.foreign_cluster().filter(|it| now.mono < it.at + REPORT_TIME)?;
+        let address = foreign.contact.and_then(|contact| node.address(contact));
         Some(RefusedCluster {
             id: foreign.id,
             own_id: lifecycle.cluster_id()?,
-            address: foreign.contact.and_then(|contact| node.address(contact)),
+            address,
+            is_seed: lifecycle.missing_seeds().any(|seed| Some(seed) == address),
             at: foreign.at,
         })
     });

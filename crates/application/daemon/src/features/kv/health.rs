@@ -63,7 +63,14 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
         None
     };
     let lost = lost::problem(agent, kv.unsaved_losses).await;
-    let united = kv.apart.into_iter().chain(lost).reduce(|all, next| all + ". " + &next);
+    let foreign_seed = agent.node.refused_cluster().await?.filter(|it| it.is_seed).map(|refused| {
+        format!(
+            "{refused}, although it is a seed; correct `join` or DNS, or if both should be one \
+             cluster, stop the agents of the wrong one and empty their data directories"
+        )
+    });
+    let united =
+        kv.apart.into_iter().chain(foreign_seed).chain(lost).reduce(|all, next| all + ". " + &next);
     let own_sync = if kv.lacks_cluster { &None } else { &sync };
     let problems = [own_sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);

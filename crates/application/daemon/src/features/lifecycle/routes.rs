@@ -44,8 +44,8 @@ fn problem(refusal: &InitRefusal, obstacle: Option<Obstacle>) -> Problem {
     const FORCE: &str = "or use --force if you are sure that no cluster exists";
     let remedy = match (refusal, obstacle) {
         (InitRefusal::HasCluster | InitRefusal::SeedHasCluster(_), _) => {
-            "a cluster is created only once, so run `bruit wait`; a separate cluster needs its own \
-             seeds and empty data directories"
+            "a cluster is created only once, so run `bruit wait`, and see `bruit members`; a \
+             separate cluster needs empty data directories, and its own seeds and `label`"
                 .into()
         }
         (InitRefusal::UnresolvedSeed, _) => format!("check `join` and DNS, {FORCE}"),
