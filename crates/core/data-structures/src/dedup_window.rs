@@ -1,3 +1,4 @@
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The status of a key in a [`DedupWindow`].
@@ -21,7 +22,8 @@ pub enum Seen {
 /// semilattice (Shapiro et al. 2011, "Conflict-free replicated data types").
 #[derive(Clone, Debug)]
 pub struct DedupWindow<K, V> {
-    entries: BTreeMap<K, (V, usize)>,
+    /// Most lookups are for the greatest keys, and the map searches each node from its start.
+    entries: BTreeMap<Reverse<K>, (V, usize)>,
     floor: Option<K>,
     cost: usize,
     max_len: usize,
@@ -38,7 +40,7 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
     pub fn seen(&self, key: &K) -> Seen {
         if self.floor.as_ref().is_some_and(|floor| key <= floor) {
             Seen::Old
-        } else if self.entries.contains_key(key) {
+        } else if self.entries.contains_key(&Reverse(*key)) {
             Seen::Again
         } else {
             Seen::New
@@ -50,7 +52,7 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
     pub fn insert(&mut self, key: K, value: V, cost: usize) -> Seen {
         let seen = self.seen(&key);
         if seen == Seen::New {
-            self.entries.insert(key, (value, cost));
+            self.entries.insert(Reverse(key), (value, cost));
             self.cost += cost;
         }
         seen
@@ -59,12 +61,12 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
     /// Evicts and returns the smallest entry if a limit is exceeded or the entry is at or below the
     /// floor.
     pub fn shrink(&mut self) -> Option<(K, V)> {
-        let (&smallest, _) = self.entries.first_key_value()?;
+        let (&Reverse(smallest), _) = self.entries.last_key_value()?;
         let is_below_floor = self.floor.is_some_and(|floor| smallest <= floor);
         if !is_below_floor && self.entries.len() <= self.max_len && self.cost <= self.max_cost {
             return None;
         }
-        let (key, (value, cost)) = self.entries.pop_first()?;
+        let (Reverse(key), (value, cost)) = self.entries.pop_last()?;
         self.cost -= cost;
         self.floor = self.floor.max(Some(key));
         Some((key, value))
@@ -82,12 +84,12 @@ impl<K: Copy + Ord, V> DedupWindow<K, V> {
 
     /// Returns the value of a key in the window.
     pub fn get(&self, key: &K) -> Option<&V> {
-        self.entries.get(key).map(|x| &x.0)
+        self.entries.get(&Reverse(*key)).map(|x| &x.0)
     }
 
     /// Iterates over the entries in key order.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&K, &V)> {
-        self.entries.iter().map(|(k, x)| (k, &x.0))
+        self.entries.iter().rev().map(|(Reverse(k), x)| (k, &x.0))
     }
 
     /// Returns the number of entries.
