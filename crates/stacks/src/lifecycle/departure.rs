@@ -313,7 +313,7 @@ fn data_handover(full: &Full) -> HandoverState {
 
 fn is_last_replica(full: &Full, now: Time) -> bool {
     full.kv().is_some_and(|kv| kv.identity().is_some())
-        && full.check_cluster().is_ok()
+        && !full.lifecycle().is_searching()
         && full.kv.peers.is_empty()
         && full.members_awaited_by_kv(now).is_empty()
 }

@@ -205,7 +205,10 @@ impl Run {
         let mut host = Host { process: None, ..self.truth.host(node).clone() };
         let stored = self.hosts.stored_replica(node);
         host.writes.retain(|write| {
-            !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_))
+            // The first writes are older than any copy, so a disk that has a complete one has them.
+            let is_first =
+                !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_));
+            (is_first && stored.state().is_readable())
                 || host.stored_writes.contains(write)
                 || self.hosts.is_applied(*write, stored.table())
         });
