@@ -16,6 +16,8 @@ const WARM_UP_NODES: u32 = 8;
 /// The size at which fixed costs are a small part of a trial run. A larger trial has a hundredth of
 /// the nodes.
 const TRIAL_NODES: u32 = 10_000;
+/// How often a trial runs at most, if the kernel disturbs its measurement.
+const TRIAL_ATTEMPTS: u32 = 3;
 /// The factor for memory that is allocated but not yet resident. Runs reserve up to 12 % more than
 /// they touch.
 const MARGIN: f64 = 1.125;
@@ -127,11 +129,10 @@ impl Budget {
 /// Estimates the bytes that `simulate(nodes)` needs, from runs of at most `trial` nodes.
 fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> Option<u64> {
     simulate(WARM_UP_NODES);
-    let before = process::resident().ok()?;
+    let before = Resident::now()?.data;
     let per_node = |nodes: u32| {
-        process::reset_peak().ok()?;
-        simulate(nodes);
-        Some(process::peak().ok()?.saturating_sub(before) as f64 / f64::from(nodes))
+        let peak = peak_data(|| simulate(nodes))?;
+        Some((peak - before).max(0.0) / f64::from(nodes))
     };
     let bytes = match growth {
         Growth::Linear => per_node(trial)?,
@@ -143,6 +144,39 @@ fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> O
         }
     };
     Some((bytes * f64::from(nodes) * MARGIN) as u64)
+}
+
+/// The resident memory of this process, in bytes.
+struct Resident {
+    code: f64,
+    data: f64,
+}
+
+impl Resident {
+    fn now() -> Option<Resident> {
+        let (total, anonymous) = process::memory_mib(std::process::id()).ok()?;
+        let mib = f64::from(1 << 20);
+        Some(Resident { code: (total - anonymous) * mib, data: anonymous * mib })
+    }
+}
+
+/// Returns the peak size of the resident data during `run`, in bytes.
+///
+/// The kernel only records the peak of code and data together, and it evicts code when memory is
+/// scarce. That can hide all the data of a small run, so a run that lost code is repeated.
+fn peak_data(run: impl Fn()) -> Option<f64> {
+    let mut peak = 0.0;
+    for _ in 0..TRIAL_ATTEMPTS {
+        let before = Resident::now()?;
+        process::reset_peak().ok()?;
+        run();
+        let after = Resident::now()?;
+        peak = process::peak().ok()? as f64 - after.code;
+        if after.code >= before.code {
+            break;
+        }
+    }
+    Some(peak)
 }
 
 #[cfg(test)]
