@@ -39,7 +39,7 @@ pub(crate) struct EffectSink<P: Protocol> {
     /// The packet tap. `None` unless it is enabled.
     pub(crate) tap: Option<Box<Tap>>,
     pub(crate) diagnostics: Option<Box<Diagnostics>>,
-    packet: usize,
+    packet: u32,
     pub(crate) group: Option<Box<Group>>,
     pub(crate) boundary: Option<Box<Boundary>>,
     receipts: u64,
@@ -64,7 +64,7 @@ impl<P: Protocol> EffectSink<P> {
             counters: Counters::default(),
             tap: None,
             diagnostics: None,
-            packet,
+            packet: u32::try_from(packet).unwrap_or(u32::MAX),
             group: group.map(|address| Box::new(Group::new(address))),
             boundary: None,
             receipts: 0,
@@ -197,7 +197,7 @@ where
         assert!(to.peer != self.me, "message addressed to the local node: {message:?}");
         let mark_size = self.mark_size(to.peer);
         let EffectSink { scratch, book, envelope, packet, .. } = self;
-        let new = || Packer::new(envelope, book.limit(to.address, *packet) - mark_size);
+        let new = || Packer::new(envelope, book.limit(to.address, *packet as usize) - mark_size);
         let draft = scratch.get_or_insert_default().draft(to, new);
         match draft.packer.append(envelope, message) {
             Ok(None) => {}
@@ -216,7 +216,7 @@ where
     /// Protocols rely on [`MAX_MESSAGE`](bruit_proto::MAX_MESSAGE) and would resend a dropped
     /// message forever.
     fn pack_alone(&mut self, to: Destination, message: &P::Message) -> Option<Packer> {
-        let limit = self.book.limit(to.address, self.packet.max(DEFAULT_PACKET));
+        let limit = self.book.limit(to.address, (self.packet as usize).max(DEFAULT_PACKET));
         let mut packer = Packer::new(&self.envelope, limit - self.mark_size(to.peer));
         if packer.push(message) {
             return Some(packer);
