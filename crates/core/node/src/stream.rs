@@ -15,6 +15,10 @@ pub const STREAM_BUFFER_SIZE: usize = 64 * 1024;
 /// It allows for three TCP retransmissions, after 1, 2 and 4 s (RFC 6298, sections 2 and 5.5).
 pub const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The part of a frame that restarts the idle timeout. On a slow link a whole frame can take longer
+/// than that, but a trickle of bytes must not keep a stream open.
+const MIN_PROGRESS: usize = 4 << 10;
+
 /// The bytes reserved in a frame for its length and checksum.
 const FRAME_HEADER: usize = 7;
 
@@ -90,6 +94,8 @@ pub(crate) struct Stream {
     body: Vec<u8>,
     /// The number of bytes passed to the driver that the connection has not accepted yet.
     unsent: usize,
+    /// The number of bytes that have arrived since the deadline was last extended.
+    arrived: usize,
 }
 
 impl Stream {
@@ -152,14 +158,24 @@ impl Stream {
             is_marked: false,
             body: Vec::new(),
             unsent: 0,
+            arrived: 0,
         }
     }
 
     /// Restarts the idle timeout, after a complete frame has arrived or the connection has accepted
     /// output.
     pub(crate) fn extend_deadline(&mut self, now: Time) {
+        self.arrived = 0;
         if let Some(idle_timeout) = self.idle_timeout {
             self.deadline.0 = now + idle_timeout;
+        }
+    }
+
+    /// Counts input as activity before its frame is complete, except for a stranger's first frame.
+    pub(crate) fn on_received(&mut self, now: Time, bytes: usize) {
+        self.arrived = self.arrived.saturating_add(bytes);
+        if self.known && self.accepts_input() && self.arrived >= MIN_PROGRESS {
+            self.extend_deadline(now);
         }
     }
 

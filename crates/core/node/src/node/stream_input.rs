@@ -51,6 +51,7 @@ where
             return;
         };
         s.reaction = Some(Reaction::Replied);
+        s.on_received(now.mono, bytes.len());
         let Some(mut channel) = self.effects.streams.take_channel(stream) else { return };
         channel.push(bytes);
         self.read_frames(stream, &mut channel);
