@@ -162,8 +162,8 @@ impl Stream {
         }
     }
 
-    /// Restarts the idle timeout, after a complete frame has arrived or the connection has accepted
-    /// output.
+    /// Restarts the idle timeout, after a frame or [`MIN_PROGRESS`] bytes of one have arrived, or
+    /// the connection has accepted output.
     pub(crate) fn extend_deadline(&mut self, now: Time) {
         self.arrived = 0;
         if let Some(idle_timeout) = self.idle_timeout {
@@ -174,7 +174,7 @@ impl Stream {
     /// Counts input as activity before its frame is complete, except for a stranger's first frame.
     pub(crate) fn on_received(&mut self, now: Time, bytes: usize) {
         self.arrived = self.arrived.saturating_add(bytes);
-        if self.known && self.accepts_input() && self.arrived >= MIN_PROGRESS {
+        if self.known && self.arrived >= MIN_PROGRESS {
             self.extend_deadline(now);
         }
     }
