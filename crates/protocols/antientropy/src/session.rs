@@ -58,6 +58,7 @@ pub(crate) struct Session<L: Ledger> {
     large_items: VecDeque<Version<L::Key>>,
     /// The large item being sent: its version, its encoding, and the number of bytes already sent.
     piece: Option<(Version<L::Key>, Vec<u8>, usize)>,
+    last_large_item: Option<Version<L::Key>>,
     donation: Option<Donation>,
     /// The reassembly buffer for the large item being received.
     reassembly: Vec<u8>,
@@ -127,6 +128,7 @@ where
             items: VecDeque::new(),
             large_items: VecDeque::new(),
             piece: None,
+            last_large_item: None,
             donation: None,
             reassembly: Vec::new(),
             sent: 0,
@@ -216,6 +218,16 @@ where
     /// Returns the number of queued messages and items.
     pub(crate) fn queued(&self) -> usize {
         self.messages.len() + self.items.len() + self.large_items.len()
+    }
+
+    /// Returns the large item that was started last. Its end may still be on its way.
+    pub(crate) fn last_large_item(&self) -> Option<Version<L::Key>> {
+        self.last_large_item
+    }
+
+    /// Removes a version from the requested items.
+    pub(crate) fn skip(&mut self, version: Version<L::Key>) {
+        self.items.retain(|queued| *queued != version);
     }
 
     /// Adds a fragment of a large item, and returns the item once it is complete.
@@ -329,6 +341,7 @@ where
     fn next_piece(&mut self, ledger: &L) -> Option<Message<L::Key, L::Item>> {
         while self.piece.is_none() {
             let version = self.large_items.pop_front()?;
+            self.last_large_item = Some(version);
             self.piece = ledger.get(version).map(|item| {
                 let mut bytes = Vec::with_capacity(item.size());
                 item.encode(&mut bytes);

@@ -44,6 +44,28 @@ where
         self.sessions.iter().any(|session| session.stream == stream)
     }
 
+    /// Keeps the session on `stream` from sending a large item that is on its way to the same peer,
+    /// in another session or as `elsewhere` reports. Call this before each `fill`.
+    ///
+    /// The peer asks for the item in every cycle until it has arrived, and on a slow link the
+    /// transfers would starve each other.
+    pub fn skip_items_in_flight(
+        &mut self,
+        stream: StreamId,
+        elsewhere: impl FnOnce(PeerId) -> Option<Version<L::Key>>,
+    ) {
+        let at = self.sessions.iter().position(|session| session.stream == stream);
+        let Some((at, peer)) = at.and_then(|at| Some((at, self.sessions[at].peer?))) else {
+            return;
+        };
+        let to_peer = self.sessions.iter().filter(|session| session.peer == Some(peer));
+        let in_flight: Vec<_> =
+            to_peer.filter_map(Session::last_large_item).chain(elsewhere(peer)).collect();
+        for version in in_flight {
+            self.sessions[at].skip(version);
+        }
+    }
+
     /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by
     /// unrelated data.
     pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {

@@ -473,6 +473,8 @@ impl Protocol for Kv {
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         if let Outlet::Stream(stream) = to {
             self.fill_push_stream(cx.now, stream, room);
+            self.repair
+                .skip_items_in_flight(stream, |peer| self.dissemination.streams.in_flight(peer));
             room.with_part::<InRepair, _>(|room| {
                 self.in_repair(cx, |repair, cx| repair.fill(cx, to, room))
             });

@@ -39,6 +39,9 @@ pub(crate) struct PushStreams {
     links: BTreeMap<PeerId, Link>,
     /// The streams that have ended on this side only.
     closing: BTreeSet<StreamId>,
+    /// The child and the last item of each stream, if that item is sent in pieces. On a slow link,
+    /// its end arrives long after it was written.
+    in_flight: BTreeMap<StreamId, (PeerId, KeyVersion)>,
     queued: usize,
 }
 
@@ -154,6 +157,11 @@ impl PushStreams {
         });
     }
 
+    /// Returns the large item that may still be on its way to `child`.
+    pub(crate) fn in_flight(&self, child: PeerId) -> Option<KeyVersion> {
+        self.in_flight.values().rfind(|(peer, _)| *peer == child).map(|(_, version)| *version)
+    }
+
     fn link_on(&mut self, stream: StreamId) -> Option<(PeerId, &mut Link)> {
         self.links
             .iter_mut()
@@ -171,6 +179,7 @@ impl PushStreams {
     /// Forgets a stream, and returns the versions that were still queued for it.
     pub(crate) fn on_closed(&mut self, stream: StreamId) -> Vec<(PeerId, Push)> {
         self.closing.remove(&stream);
+        self.in_flight.remove(&stream);
         let Some((peer, link)) = self.link_on(stream) else { return Vec::new() };
         let queue = std::mem::take(&mut link.queue);
         self.links.remove(&peer);
@@ -190,6 +199,7 @@ impl PushStreams {
         let Some((peer, link)) = self.link_on(stream) else { return 0 };
         let queued = link.queue.len();
         let mut started = 0;
+        let mut large_item = None;
         link.used_at = now;
         link.is_awake = loop {
             if let Some(message) = link.next_message() {
@@ -206,11 +216,17 @@ impl PushStreams {
             // A superseded version is skipped; the source of its successor sends that.
             if let Some(item) = table.get(push.version) {
                 link.start_item(push, item);
+                large_item = link.item.is_some().then_some(push.version);
                 started += 1;
             }
         };
         let taken = queued - link.queue.len();
         self.queued -= taken;
+        if let Some(version) = large_item {
+            self.in_flight.insert(stream, (peer, version));
+        } else if started > 0 {
+            self.in_flight.remove(&stream);
+        }
         started
     }
 }

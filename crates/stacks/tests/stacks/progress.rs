@@ -317,13 +317,13 @@ fn events_that_leave_the_window_are_not_progress() {
 
 #[test]
 fn long_transfer_on_a_slow_link_stays_healthy() {
-    for (data, count, size, kbit) in [
-        (DataSet::Keys, 1, 1 << 20, 100),
-        (DataSet::Keys, 60, LARGE, 100),
-        (DataSet::Events, 1_800, 0, 100),
-        (DataSet::Events, 600, 0, 50),
-    ] {
-        let mut world = cluster(2, 1, Setup::Default);
+    let largest_value = (1..=20).map(|seed| (DataSet::Keys, 1, 1 << 20, 100, seed));
+    for (data, count, size, kbit, seed) in largest_value.chain([
+        (DataSet::Keys, 60, LARGE, 100, 1),
+        (DataSet::Events, 1_800, 0, 100, 1),
+        (DataSet::Events, 600, 0, 50, 1),
+    ]) {
+        let mut world = cluster(2, seed, Setup::Default);
         world.set_path_mtu(0, 576);
         for i in 0..count {
             match data {

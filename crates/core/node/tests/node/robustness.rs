@@ -147,6 +147,21 @@ fn stream_without_a_hello_or_a_complete_frame_times_out() {
 }
 
 #[test]
+fn slow_frame_keeps_its_stream_open_and_a_trickle_does_not() {
+    for (bytes_per_second, open) in [(1_000, 1), (100, 0)] {
+        let mut node = started_node();
+        let stream = node.stream_accepted(now(0), at(2)).unwrap();
+        node.stream_receive(now(1), stream, &[hello(), frame(&[TestMessage::Ping(1)])].concat());
+        let large = frame(&[TestMessage::Item(1, vec![0; 50_000])]);
+        for (second, bytes) in (1..=30).zip(large.chunks(bytes_per_second)) {
+            node.stream_receive(now(second * 1_000_000), stream, bytes);
+            node.tick(now(second * 1_000_000));
+        }
+        assert_eq!(node.streams(), open);
+    }
+}
+
+#[test]
 fn half_close_within_a_frame_resets_the_stream() {
     let frame = frame(&[TestMessage::Ping(1), TestMessage::Ping(2)]);
     for (sent, end) in [

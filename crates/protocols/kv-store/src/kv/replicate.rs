@@ -29,7 +29,7 @@ const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {
     outbox: Outbox,
-    streams: PushStreams,
+    pub(super) streams: PushStreams,
     pub(super) reassembly: Reassembly,
     early_sync: EarlySync,
     pub(super) unconfirmed: Unconfirmed,
