@@ -39,7 +39,9 @@ impl<'a> Source<'a> {
         session: &Session<'_>,
         publisher: &mut Publisher,
     ) -> Result<Infallible, Failure> {
-        self.check_synced(session.get("/v1/database").await?)?;
+        // After a restart, a replica that is catching up may be older than the last snapshot. While
+        // the stream lasts, it only moves forward.
+        self.check_replica(session.get("/v1/database").await?, &[SyncState::Synced])?;
         let mut changes = session
             .stream(&format!("/v1/database/stream?prefix={}&from=0-0", escape(self.prefix)))
             .await?;
@@ -57,7 +59,8 @@ impl<'a> Source<'a> {
                 None
             };
             let Some(change) = next else {
-                self.check_synced(session.get("/v1/database").await?)?;
+                let readable = [SyncState::Synced, SyncState::CatchingUp];
+                self.check_replica(session.get("/v1/database").await?, &readable)?;
                 if due.take().is_some() && is_complete {
                     publisher.publish(&entries.values().collect::<Vec<_>>());
                 }
@@ -90,10 +93,12 @@ impl<'a> Source<'a> {
         }
     }
 
-    fn check_synced(&mut self, status: ReplicaStatus) -> Result<(), Failure> {
-        // A replica that is catching up serves reads, but after a restart it may be older than the
-        // last snapshot.
-        if status.state != SyncState::Synced {
+    fn check_replica(
+        &mut self,
+        status: ReplicaStatus,
+        allowed: &[SyncState],
+    ) -> Result<(), Failure> {
+        if !allowed.contains(&status.state) {
             let reason = status.reason.map_or_else(String::new, |reason| format!(": {reason}"));
             return Err(unavailable(format!("the agent's replica is not synced{reason}")));
         }
