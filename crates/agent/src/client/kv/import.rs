@@ -99,11 +99,16 @@ pub(super) async fn run(
     let mut import = Import { agent, ack, name, written: 0, progress };
     let mut converter = Converter::new(lease_ttl);
     let mut batch = Batch::default();
+    let mut reserved = 0;
     let end = loop {
         let entry = match next_entry(&mut scanner, &mut converter) {
             Ok(Some(entry)) => entry,
             end => break end,
         };
+        if bruit::Full::is_reserved_in_kv(&entry.change.key) {
+            reserved += 1;
+            continue;
+        }
         if !batch.has_room(&entry) {
             import.write(std::mem::take(&mut batch)).await?;
         }
@@ -113,7 +118,13 @@ pub(super) async fn run(
     end.map_err(|why| {
         import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "the rest are not")
     })?;
-    Ok(Imported { changes: import.written, warnings: converter.warnings(scanner.etcd_count) })
+    let mut warnings = converter.warnings(scanner.etcd_count);
+    if reserved > 0 {
+        warnings.push(format!(
+            "only agents write the ring's keys; lines that were skipped: {reserved}"
+        ));
+    }
+    Ok(Imported { changes: import.written, warnings })
 }
 
 fn next_entry(
