@@ -276,6 +276,7 @@ impl<'a> Nemesis<'a> {
             Step::PreparePurge(_) => purge::prepare(self.cx),
             Step::StartPurge { node, delay } => purge::start(self.cx, &self.cluster, node, delay),
             Step::Purge { node, force } => purge::complete(self.cx, &self.cluster, node, force),
+            Step::Reunite(node) => purge::reunite(self.cx, node),
             Step::AwaitReady(node) => {
                 if poll(SLOW_LINK_LIMIT, PROBE_INTERVAL, || {
                     self.cx.client.is_ready(node).then_some(())

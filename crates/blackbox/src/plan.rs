@@ -85,6 +85,8 @@ pub(crate) enum Step {
         node: Node,
         delay: Duration,
     },
+    /// Runs `bruit kv merge` on this node if the replicas diverge.
+    Reunite(Node),
     /// Runs `bruit kv purge` until it succeeds.
     Purge {
         node: Node,
@@ -464,6 +466,7 @@ mod tests {
                     Step::Publish(node)
                     | Step::Challenge(node)
                     | Step::Flood(node)
+                    | Step::Reunite(node)
                     | Step::Churn(node) => require(!stopped.union(paused).contains(node)),
                     Step::AwaitReception(..) => {
                         require(stopped.union(paused).union(full).union(empty).is_empty())

@@ -84,6 +84,23 @@ pub(crate) fn complete(cx: &Context, cluster: &Cluster, node: Node, force: bool)
     });
 }
 
+/// Waits until all replicas have one horizon, and merges them on `node` if it has diverged. The next
+/// check of convergence reports a failure.
+pub(crate) fn reunite(cx: &Context, node: Node) {
+    let database = |node| client::body(cx.client.get(node, "/v1/database")).unwrap_or_default();
+    poll(DEADLINE, RETRY_INTERVAL, || {
+        let start = cx.history.now();
+        let own = database(node);
+        if own["diverged"][0].is_string() {
+            let merge = cx.client.cli(node, &["kv", "merge", "--yes"], DEADLINE)?;
+            let event = history::Event::Purge(Event::Reunited);
+            return (merge.code == 0).then(|| cx.history.record(start, event));
+        }
+        let has_same_horizon = |other| database(other)["horizon_ms"] == own["horizon_ms"];
+        cx.layout.nodes.iter().all(has_same_horizon).then_some(())
+    });
+}
+
 /// Records the first attempt that succeeds, or the last failure. An agent refuses to purge until it
 /// is synced and has noticed which members are away.
 fn retry(cx: &Context, node: Node, attempt: impl Fn() -> Result<Event, String>) {

@@ -108,14 +108,15 @@ pub(crate) enum KvCommand {
     /// accepts its copy as complete instead. To create a cluster, use `bruit init`.
     ///
     /// If either database has been purged, every replica makes a full copy, and a key that one side
-    /// has deleted and purged is kept if the other side has it.
+    /// has deleted and purged is kept if the other side has it. This also reunites replicas that
+    /// have diverged after a purge.
     Merge {
         /// Confirm the merge, which cannot be undone. Without this, the command only says what it
         /// would do, and exits 2.
         #[arg(long)]
         yes: bool,
         /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
-        /// then drop the old keys that it lacks, and save them in their kv-lost.jsonl.
+        /// may then drop the old keys that it lacks, and save them in their kv-lost.jsonl.
         #[arg(long)]
         force: bool,
     },
@@ -126,7 +127,8 @@ pub(crate) enum KvCommand {
     /// keys stay deleted. Interrupting the command does not stop the purge.
     ///
     /// A member that returns later drops the old keys that the cluster does not have, and saves
-    /// them in its kv-lost.jsonl. After a purge, no agent can be downgraded below 0.4.0.
+    /// them in its kv-lost.jsonl. Replicas that have kept running together drop nothing, and stay
+    /// apart instead. After a purge, no agent can be downgraded below 0.4.0.
     ///
     /// Exits 7 and changes nothing if a member is lost, or if another replica runs an older
     /// release, has a wrong clock, is not synced or does not answer.

@@ -69,6 +69,43 @@ fn young_tombstones_are_counted_and_kept() {
 }
 
 #[test]
+fn an_import_skips_the_ring_holds_among_lost_writes() {
+    let (machine, _agent) = start_one(&[]);
+    let hold = json!({ "key": "state/ring-owners/41e0caa6db6efd5c", "value": "1" });
+    let file = machine.write("kv-lost.jsonl", format!("{hold}\n{}\n", job(1)));
+    assert_stderr(&machine.run(&format!("kv import {file}")), 0, &["skipped: 1"]);
+    assert_eq!(text(&machine.run("kv ls").stdout), "job/1  1\n");
+}
+
+#[test]
+#[ignore = "needs faketime"]
+fn diverged_agents_name_both_remedies_and_merge() {
+    let cluster = Cluster::new("");
+    let agents = cluster.start_all(["a", "b"], 0);
+    cluster.put_jobs(0..2, 2);
+    drop(agents);
+    for (id, name, other) in [(0, "a", "b"), (1, "b", "a")] {
+        let agent = cluster.start_later(name, 0, &[]);
+        cluster.machine.wait_for_status(name, other, "dead");
+        cluster.succeed(name, &format!("force-leave {other}"));
+        cluster.succeed(name, &format!("kv del job/{id}"));
+        agent.terminate();
+        let agent = cluster.start_all([name], 8);
+        cluster.succeed(name, "kv purge --yes --force");
+        drop(agent);
+    }
+    let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
+    cluster.until_problem("a", "united", "empty their data directories");
+    cluster.until_problem("b", "united", "bruit kv merge --yes");
+    assert_eq!(cluster.succeed("a", "kv ls"), "job/1  1\n");
+    assert_eq!(cluster.succeed("b", "kv ls"), "job/0  1\n");
+    assert_stderr(&cluster.run("a", "kv merge --yes"), 0, &["deleted keys may return"]);
+    for name in ["a", "b"] {
+        cluster.until_status(name, |status| status["keys"] == 2 && status["diverged"] == json!([]));
+    }
+}
+
+#[test]
 fn a_malformed_request_starts_no_purge() {
     let (machine, _agent) = start_one(&[]);
     for body in ["", r#"{"dryrun":true}"#, r#"{"older_than":"7"}"#] {
@@ -198,7 +235,7 @@ fn a_member_that_exits_at_once_saves_what_it_has_dropped() {
 
     let _a = cluster.start_all(["a"], 8);
     let purge = cluster.machine.run("kv purge --yes --agent a");
-    assert_stderr(&purge, 0, &["knows of no other replica"]);
+    assert_stderr(&purge, 0, &["no other replica takes part"]);
     let b = cluster.start_later("b", 8, &[]);
     cluster.until_status("b", |status| status["horizon_ms"].is_u64());
     assert_stderr(&cluster.machine.run("leave --agent b"), 0, &["kv-lost.jsonl"]);
@@ -244,7 +281,7 @@ fn accepting_a_damaged_purged_copy_states_its_cost_first() {
 
     let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
     cluster.until_problem("a", "whole", "missed its last purge");
-    assert_stderr(&machine.run("kv merge --yes --agent a"), 7, &["--force", "the others drop"]);
+    assert_stderr(&machine.run("kv merge --yes --agent a"), 7, &["--force", "the others may drop"]);
     cluster.succeed("a", "kv merge --yes --force");
     cluster.until_problem("b", "united", "drop 1 old value, saved in");
     wait_for_absence(machine, "b", "fragile");

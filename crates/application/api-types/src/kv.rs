@@ -262,9 +262,12 @@ pub struct ReplicaStatus {
     pub failing: bool,
     /// The other members that hold the same database.
     pub members: Vec<String>,
-    /// The members that hold an independently created database.
+    /// The members that hold an independently created database, or have diverged.
     pub apart: Vec<String>,
-    /// The members of `apart` whose database cannot be merged with this one, because of a purge.
+    /// The members of `apart` that hold another part of this database, because one part was purged
+    /// without the other.
+    pub diverged: Vec<String>,
+    /// The members of `apart` whose database cannot be merged. Only release 0.4.0 lists any.
     pub unmergeable: Vec<String>,
     /// The members whose release is too old to exchange data with a purged database.
     pub outdated: Vec<String>,
@@ -280,7 +283,7 @@ pub struct ReplicaStatus {
 #[serde(default)]
 pub struct MergeQuery {
     /// Accept an incomplete copy even if the complete replicas have missed its last purge. They
-    /// then drop the old keys that it lacks.
+    /// may then drop the old keys that it lacks.
     pub force: bool,
 }
 
@@ -302,7 +305,11 @@ pub struct MergePreview {
 pub struct Merged {
     /// The members whose databases are being merged. Empty if an incomplete copy was accepted.
     pub with: Vec<String>,
-    /// The members whose databases cannot be merged. Absent if there are none.
+    /// The members of `with` that had diverged, so that deleted keys may return. Absent if there
+    /// are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub diverged: Vec<String>,
+    /// The members whose databases cannot be merged. Only release 0.4.0 lists any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmergeable: Vec<String>,
     /// Whether this agent's database has been purged. Absent if not.

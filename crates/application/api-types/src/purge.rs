@@ -55,7 +55,8 @@ pub struct Purge {
     /// The progress of the removal on this agent.
     #[cfg_attr(test, schemars(range(min = 0, max = 1)))]
     pub progress: f64,
-    /// The number of other live replicas.
+    /// The number of other replicas that take part. Once the purge is done, all of these have
+    /// followed.
     pub replicas: usize,
     /// The replicas that have yet to report or to follow.
     pub waiting_for: Vec<String>,

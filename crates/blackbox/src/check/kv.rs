@@ -237,8 +237,13 @@ impl<'a> Checker<'a> {
         };
         let is_recent =
             |update: &Update<'_>| update.version.is_none() || update.version >= required.version;
+        let is_undone = |update: &Update<'_>| {
+            is_recent(update)
+                && (update.mutation.value.is_none() || update.mutation.ttl.is_some())
+                && self.purges.is_undone(update.entry.span, update.version, entry.span.end)
+        };
         let holds = match stored {
-            Some(_) => source.is_none_or(is_recent),
+            Some(_) => source.is_none_or(is_recent) || updates.iter().any(is_undone),
             None => updates
                 .iter()
                 .any(|update| is_recent(update) && self.may_have_removed(update, entry.span.end)),

@@ -1,4 +1,4 @@
-//! The rules of purges, and the one case in which a purge may drop a write.
+//! The rules of purges, and the cases in which a write may be dropped or a delete undone.
 
 use super::copies::Copies;
 use super::{Rule, Timeline, Verdict, evidence};
@@ -15,11 +15,14 @@ use std::time::Duration;
 pub(super) struct Purges<'a> {
     purges: Vec<(Span, &'a Purge)>,
     saved: BTreeSet<(&'a str, ValueId)>,
+    /// The variants that ended in a merge, from their start to that of the merge.
+    forks: Vec<Span>,
 }
 
 impl<'a> Purges<'a> {
     pub(super) fn new(history: &'a History) -> Purges<'a> {
         let mut all = Purges::default();
+        let mut start = Duration::ZERO;
         for (entry, event) in history.purge_events() {
             match event {
                 Event::Started(purge) | Event::Completed(purge) => {
@@ -28,10 +31,23 @@ impl<'a> Purges<'a> {
                 Event::Settled { saved, .. } => {
                     all.saved.extend(saved.iter().map(|(key, value)| (key.as_str(), *value)))
                 }
-                Event::Prepared(_) | Event::Failed { .. } => {}
+                Event::Prepared(_) => start = entry.span.start,
+                Event::Reunited => all.forks.push(Span { start, end: entry.span.start }),
+                Event::Failed { .. } => {}
             }
         }
         all
+    }
+
+    /// Whether a merge may have undone a removal by `time`, because one side of a fork made it
+    /// within `span` and purged it.
+    pub(super) fn is_undone(&self, span: Span, version: Option<Version>, time: Duration) -> bool {
+        let covers = |horizon| version.is_none_or(|version| version.unix_ms() <= horizon);
+        self.forks.iter().filter(|fork| fork.start < span.end && fork.end < time).any(|fork| {
+            self.purges.iter().any(|(at, purge)| {
+                (span.start..fork.end).contains(&at.start) && purge.horizon_ms.is_some_and(covers)
+            })
+        })
     }
 
     /// The time from which a put may be missing: it was saved, and is at or below the horizon of a
@@ -78,6 +94,7 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
                 has_purged = true;
                 was_interrupted = matches!(event, Event::Started(_));
             }
+            Event::Reunited => {}
             Event::Failed { node, detail } => {
                 require(false, &format!("{node} did not purge: {detail}"))
             }

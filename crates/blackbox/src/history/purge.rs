@@ -12,6 +12,8 @@ pub(crate) enum Event {
     Started(Purge),
     /// `bruit kv purge` has succeeded.
     Completed(Purge),
+    /// `bruit kv merge` has succeeded on replicas that had diverged.
+    Reunited,
     /// A purge still failed at the deadline.
     Failed { node: Node, detail: String },
     /// The state after the replicas have converged.
@@ -39,6 +41,7 @@ impl Event {
         match self {
             Event::Started(_) => Some("kv purge, interrupted"),
             Event::Completed(Purge { horizon_ms: Some(_), .. }) => Some("kv purge, completed"),
+            Event::Reunited => Some("kv merge of diverged replicas"),
             _ => None,
         }
     }

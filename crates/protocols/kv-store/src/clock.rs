@@ -15,6 +15,8 @@ const MAX_SKEW_MS: u64 = 500;
 const MAX_LEAD_MS: u64 = 5000;
 /// A timestamp this many milliseconds ahead of all others is reported.
 const REPORTED_SKEW_MS: u64 = 60_000;
+/// A clock that is this many milliseconds behind is more than a time zone off.
+const UNSET_SKEW_MS: u64 = 24 * 3_600_000;
 /// The persisted clock is kept one second ahead, because peers receive a write before the disk has
 /// it, and the next process must not reuse its timestamp.
 pub(crate) const RESERVATION: u64 = 1000 << 16;
@@ -46,6 +48,11 @@ impl Clock {
 
     pub(crate) fn fast_writer(&self) -> Option<(PeerId, u64)> {
         self.fast
+    }
+
+    /// Returns `true` if a timestamp has been seen that is over a day ahead of the wall clock.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.latest.wall().0 > self.wall.0 + UNSET_SKEW_MS
     }
 
     /// Resumes from the persisted clock.

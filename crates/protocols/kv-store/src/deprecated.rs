@@ -52,6 +52,12 @@ impl Kv {
         self.conflicting_peers()
     }
 
+    /// Returns no peer, because all databases can be merged.
+    #[deprecated(since = "0.5.0", note = "see `diverged_peers`")]
+    pub fn unmergeable_peers(&self) -> impl Iterator<Item = PeerId> {
+        std::iter::empty()
+    }
+
     /// Former name of [`table`](Kv::table).
     #[deprecated(since = "0.2.0", note = "renamed to `table`")]
     pub fn base(&self) -> &Table {

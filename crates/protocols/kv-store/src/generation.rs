@@ -3,6 +3,7 @@
 //! In a generation, a key without an entry counts as deleted at the *horizon*. That one timestamp
 //! stands for all the tombstones that have been purged.
 
+use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use bruit_kit::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
@@ -16,6 +17,8 @@ const MAX_ANCESTORS: usize = 16;
 /// The number of merged parts that it has room for. A replica of any other part drops and saves its
 /// unreplicated old values, as if it had missed a purge.
 const MAX_PARTS: usize = 16;
+/// The number of refusals that it has room for. Forgetting one costs another copy.
+pub(crate) const MAX_REFUSALS: usize = 4;
 
 /// The state of a database between two purges. The default is that before the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,7 +117,8 @@ impl Generation {
         part.ids().iter().all(|id| self.parts.contains(id))
     }
 
-    fn lineage(&self) -> impl Iterator<Item = u64> {
+    /// Returns the ids of this generation and its known ancestors.
+    pub(crate) fn lineage(&self) -> impl Iterator<Item = u64> {
         self.is_purged().then_some(self.id).into_iter().chain(self.ancestors.iter().copied())
     }
 }
@@ -175,6 +179,39 @@ impl Wire for Source {
 
     fn size(&self) -> usize {
         16
+    }
+}
+
+/// A later generation that a replica does not follow, and the key that is the reason.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) source: Source,
+    pub(crate) horizon: Hlc,
+    pub(crate) key: KeyHash,
+    /// The timestamp of the local value that the generation lacks, or `None` if the generation has
+    /// a value that is purged here.
+    pub(crate) held: Option<Hlc>,
+}
+
+impl Wire for Refusal {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.source.encode(out);
+        out.extend_from_slice(&self.horizon.0.to_be_bytes());
+        self.key.encode(out);
+        out.extend_from_slice(&self.held.unwrap_or_default().0.to_be_bytes());
+    }
+
+    fn decode(input: &mut Reader<'_>) -> Result<Refusal, Malformed> {
+        Ok(Refusal {
+            source: Source::decode(input)?,
+            horizon: Hlc(input.u64()?),
+            key: KeyHash::decode(input)?,
+            held: Some(Hlc(input.u64()?)).filter(|at| at.0 > 0),
+        })
+    }
+
+    fn size(&self) -> usize {
+        self.source.size() + self.key.size() + 16
     }
 }
 

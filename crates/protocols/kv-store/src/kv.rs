@@ -8,6 +8,7 @@ mod confirm;
 mod contacts;
 mod discovery;
 mod dispatch;
+mod divergence;
 mod downtime;
 mod expiry;
 mod fallback;
@@ -19,10 +20,12 @@ mod identity;
 mod invariants;
 mod merge;
 mod progress;
+mod protection;
 mod purge;
 mod purger;
 mod read;
 mod replicate;
+mod survey;
 mod transfer;
 mod turn;
 mod write;
@@ -42,6 +45,8 @@ use self::follower::Follower;
 use self::generations::PeerGenerations;
 use self::handover::Handover;
 use self::progress::Progress;
+use self::protection::Protection;
+use self::purge::Scan;
 use self::purger::Purger;
 use self::replicate::Dissemination;
 use self::transfer::Transfer;
@@ -90,7 +95,7 @@ pub enum Event {
     Changed(Cursor),
     /// The replica has become readable.
     Whole,
-    /// This peer has an independently created database.
+    /// This peer has an independently created database, or has [diverged](Kv::diverged_peers).
     Apart(PeerId),
 }
 
@@ -138,6 +143,7 @@ pub struct Kv {
     handover: Option<Handover>,
     generations: PeerGenerations,
     follower: Follower,
+    protection: Protection,
     /// The last purge that this process has started.
     purger: Option<Purger>,
     /// The writes to shared keys that wait for the replica to settle in a generation.
@@ -155,8 +161,8 @@ struct Schedule {
     /// Node time in milliseconds at the start, and the monotonic time at that moment.
     epoch: (u64, Time),
     last_tick: Time,
-    /// No survey is answered before this time, because each answer scans the table.
-    next_report: Time,
+    /// The scan of the table for the last survey.
+    last_scan: Option<Scan>,
     /// When [`Timer::Wake`] fires.
     armed: Option<Time>,
     /// The state that was last reported to the application.
@@ -216,6 +222,7 @@ impl Kv {
             handover: None,
             generations: PeerGenerations::new(),
             purger: None,
+            protection: Protection::default(),
             deferred_writes: BTreeMap::new(),
             expiry: Expiry::default(),
             downtime: Downtime::default(),
@@ -367,6 +374,7 @@ impl Protocol for Kv {
         }
         self.schedule.reported.cursor = self.table().cursor();
         self.sync.start(cx.now);
+        self.protection.start(cx.now);
         if self.state().is_readable() {
             self.release_entries();
         }

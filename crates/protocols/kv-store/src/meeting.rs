@@ -14,6 +14,8 @@ pub(crate) struct Meeting<'a> {
     pub(crate) admission: Admission,
     /// The local replica holds entries that another may need.
     pub(crate) has_data: bool,
+    /// One side refuses to follow the generation of the other.
+    pub(crate) has_diverged: bool,
     /// The database identifies the node's cluster, so it only completes earlier merges.
     pub(crate) is_pinned: bool,
     /// The operator has requested a merge.
@@ -48,12 +50,27 @@ pub(crate) enum Decision {
 pub(crate) enum Join {
     /// The local database has been merged into it.
     Adopt,
-    /// This node merges the two into a new database.
+    /// This node merges the two into a new generation.
     Unite,
 }
 
 impl Meeting<'_> {
     pub(crate) fn decide(&self) -> Decision {
+        let decision = if self.has_diverged { Decision::Conflict } else { self.compare() };
+        // Parts of one database belong to one cluster, so even a pinned node may reunite them.
+        let reunites = decision == Decision::Conflict
+            && self.is_merge_requested
+            && self.is_purged()
+            && self.mine.origin.whole
+            && self.mine.origin.is_related_to(self.theirs.origin);
+        if reunites { Decision::Follow(Join::Unite) } else { decision }
+    }
+
+    fn is_purged(&self) -> bool {
+        self.mine.generation.is_purged() || self.theirs.generation.is_purged()
+    }
+
+    fn compare(&self) -> Decision {
         let mine = self.mine.origin;
         let theirs = self.theirs.origin;
         if mine.id == theirs.id {
@@ -62,7 +79,7 @@ impl Meeting<'_> {
         let was_merged = theirs.merged.contains(&mine.id);
         let has_merged = mine.merged.contains(&theirs.id);
         let is_withheld = self.admission.is_withheld();
-        let is_purged = self.mine.generation.is_purged() || self.theirs.generation.is_purged();
+        let is_purged = self.is_purged();
         // A purged database gives way only to one whose generation includes its purges.
         let may_follow = self.theirs.generation.descends_from(self.mine.generation);
         let may_lead = self.mine.generation.descends_from(self.theirs.generation);
@@ -108,7 +125,7 @@ impl Meeting<'_> {
         let must_copy = yields || (is_empty_member && theirs.filled);
         let has_donor = !must_copy || (theirs.whole && theirs.filled);
         let can_adopt = !self.is_busy && is_supplied && has_donor && !must_follow;
-        let can_unite = is_purged && mine.whole && !mine.is_related_to(theirs);
+        let can_unite = is_purged && mine.whole;
         let keeps_identity = is_theirs_first == Some(false) && lead == Decision::Lead;
 
         match is_theirs_first {
@@ -146,7 +163,10 @@ mod tests {
                 "has-merged" => origin.add_merged(&[other]),
                 "has-absorbed" => origin.absorb(&Origin { id: other, ..Origin::NONE }),
                 "purged" => generation = generation.next(id, Hlc(1)),
-                _ => assert!(["copied", "requests", "busy", "pinned"].contains(&fact), "{fact}"),
+                _ => assert!(
+                    ["copied", "requests", "busy", "pinned", "diverged"].contains(&fact),
+                    "{fact}"
+                ),
             }
         }
         (origin, generation)
@@ -164,6 +184,7 @@ mod tests {
             admission: Admission { owner: PeerId(1), standing, is_replicated: !is_copied },
             has_data: mine.0.filled,
             is_merge_requested: facts.contains("requests"),
+            has_diverged: facts.contains("diverged"),
             is_pinned: facts.contains("pinned"),
             is_busy: facts.contains("busy"),
         };
@@ -196,7 +217,10 @@ mod tests {
             ("purged", "purged", [Conflict, Conflict]),
             ("purged requests", "", [Follow(Join::Unite), Conflict]),
             ("", "purged has-merged", [Follow(Join::Adopt), Lead]),
-            ("purged requests", "has-merged", [Conflict, Conflict]),
+            ("diverged", "purged has-merged diverged", [Conflict, Conflict]),
+            ("purged", "has-merged", [Conflict, Conflict]),
+            ("purged requests pinned", "has-merged", [Follow(Join::Unite), Conflict]),
+            ("purged requests pinned", "", [Conflict, Conflict]),
         ] {
             let actual = [decide((10, low), (20, high)), decide((20, high), (10, low))];
             assert_eq!(actual, decisions, "{low:?} meets {high:?}");

@@ -110,9 +110,14 @@ impl Origin {
         self.merged.iter().chain([&self.id]).any(|id| *id == other.id || other.merged.contains(id))
     }
 
-    /// Returns a new database into which both have been merged. Either side derives the same id.
+    /// Returns the database into which both have been merged. Either side derives the same id,
+    /// which is new unless they share one.
     pub(crate) fn union(&self, other: &Origin) -> Origin {
-        let id = mix(self.id ^ other.id) | KV_DATABASE_ID_PREFIX;
+        let id = if self.id == other.id {
+            self.id
+        } else {
+            mix(self.id ^ other.id) | KV_DATABASE_ID_PREFIX
+        };
         let mut union = Origin { id, age: self.age.max(other.age), ..self.clone() };
         union.add_merged(&[&[self.id, other.id][..], &other.merged].concat());
         union

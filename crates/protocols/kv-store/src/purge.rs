@@ -91,7 +91,8 @@ pub struct PurgeStatus {
     pub horizon: Option<Wall>,
     /// The progress of the local removal, in thousandths.
     pub progress: u16,
-    /// The number of other live replicas.
+    /// The number of other replicas that take part. One that fails before it has followed does not
+    /// count.
     pub replicas: usize,
     /// The replicas that have yet to report or to follow.
     pub waiting_for: Vec<PeerId>,

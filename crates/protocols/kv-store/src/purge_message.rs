@@ -6,11 +6,16 @@
 //! anti-entropy piece with an impossible offset.
 
 use crate::compare::{RangeChecksums, Repair};
-use crate::generation::{Generation, Source};
+use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
 use crate::message::{Message, take_bool};
 use crate::origin::Origin;
 use bruit_kit::Hlc;
 use bruit_proto::{Malformed, Reader, Wall, Wire};
+
+/// No release with a lower wire revision knows these messages.
+pub(crate) const REVISION: u8 = 5;
+/// The number of tombstones that a report can list, in half a packet.
+pub(crate) const MAX_KEPT: usize = 64;
 
 const HANDSHAKE: u8 = 0;
 const DONATION: u8 = 1;
@@ -27,7 +32,7 @@ pub(crate) enum PurgeMessage {
     },
     /// Precedes a full transfer on its stream, and identifies the copy that follows.
     Donation(Source),
-    /// Asks for a [`Report`] before a purge.
+    /// Asks for a [`Report`] before a purge, or before a copy.
     Survey {
         id: u64,
         horizon: Hlc,
@@ -45,6 +50,28 @@ pub(crate) struct GenerationProgress {
     pub(crate) is_readable: bool,
     /// Whether its copy of a later generation is stalled.
     pub(crate) is_stalled: bool,
+    /// `None` from release 0.4.0.
+    pub(crate) stance: Option<Stance>,
+}
+
+/// Which generations a replica does not follow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Stance {
+    /// It drops no value for an earlier horizon.
+    pub(crate) protected_until: Wall,
+    /// Whether it has diverged from any live replica.
+    pub(crate) is_divided: bool,
+    pub(crate) refusals: Vec<Refusal>,
+}
+
+impl Stance {
+    fn decode(input: &mut Reader<'_>) -> Result<Stance, Malformed> {
+        let protected_until = Wall(input.u64()?);
+        let is_divided = take_bool(input)?;
+        let count = usize::from(input.u8()?).min(MAX_REFUSALS);
+        let refusals = (0..count).map(|_| Refusal::decode(input)).collect::<Result<_, _>>()?;
+        Ok(Stance { protected_until, is_divided, refusals })
+    }
 }
 
 /// The answer to a survey.
@@ -57,6 +84,9 @@ pub(crate) struct Report {
     pub(crate) can_follow: bool,
     /// The checksums of its values up to the survey's horizon.
     pub(crate) checksums: RangeChecksums,
+    /// The positions of the old tombstones that its generation still needs. `None` if there are
+    /// more than [`MAX_KEPT`], and from release 0.4.0.
+    pub(crate) kept: Option<Vec<u64>>,
 }
 
 /// Returns the message that carries an encoded purge message.
@@ -84,6 +114,14 @@ impl PurgeMessage {
                 out.push(progress.is_settled.into());
                 out.push(progress.is_readable.into());
                 out.push(progress.is_stalled.into());
+                if let Some(stance) = progress.stance {
+                    out.extend_from_slice(&stance.protected_until.0.to_be_bytes());
+                    out.push(stance.is_divided.into());
+                    out.push(stance.refusals.len() as u8);
+                    for refusal in stance.refusals {
+                        refusal.encode(&mut out);
+                    }
+                }
             }
             PurgeMessage::Donation(source) => {
                 out.push(DONATION);
@@ -103,6 +141,10 @@ impl PurgeMessage {
                 for checksum in report.checksums {
                     out.extend_from_slice(&checksum.to_be_bytes());
                 }
+                if let Some(kept) = report.kept {
+                    out.push(kept.len() as u8);
+                    out.extend(kept.into_iter().flat_map(u64::to_be_bytes));
+                }
             }
         }
         wrap(out)
@@ -120,6 +162,7 @@ impl PurgeMessage {
                     is_settled: take_bool(input)?,
                     is_readable: take_bool(input)?,
                     is_stalled: take_bool(input)?,
+                    stance: Stance::decode(input).ok(),
                 },
             },
             DONATION => PurgeMessage::Donation(Source::decode(input)?),
@@ -131,10 +174,13 @@ impl PurgeMessage {
                     wall: Wall(input.u64()?),
                     can_follow: take_bool(input)?,
                     checksums: RangeChecksums::default(),
+                    kept: None,
                 };
                 for checksum in &mut report.checksums {
                     *checksum = input.u64()?;
                 }
+                report.kept =
+                    input.u8().and_then(|count| (0..count).map(|_| input.u64()).collect()).ok();
                 PurgeMessage::Report(report)
             }
             _ => return Ok(None),

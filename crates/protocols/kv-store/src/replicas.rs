@@ -32,10 +32,10 @@ pub(crate) enum Role {
     /// The peer has another database, or an incomplete copy of one, and the two nodes have not
     /// agreed on one yet.
     Unsettled,
-    /// The peer has an independently created database, which only the operator can merge with this
-    /// one.
+    /// The peer has an independently created database or a diverged part of this one, which only
+    /// the operator can merge.
     Conflicting { database: u64, readable: bool },
-    /// The local database has been purged, and the peer's handshake names no generation.
+    /// The local database has been purged, and the peer's release cannot follow that safely.
     Outdated,
     /// The peer has the same database.
     Replica { readable: bool, has_data: bool },

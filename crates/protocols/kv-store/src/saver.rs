@@ -9,6 +9,7 @@
 //! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
 //! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
+//! | `p` | the wall time of the last comparison that protects the replica from purges, or zero. Each [`Refusal`] follows |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated. Downtime that is not reported yet follows, if there is any |
@@ -16,14 +17,14 @@
 
 use crate::admission::Admission;
 use crate::clock::RESERVATION;
-use crate::generation::StoredGeneration;
+use crate::generation::{Refusal, StoredGeneration};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::table::{RowId, Table};
 use crate::unsaved::DirtyKey;
 use bruit_kit::{Hlc, Ledger, Order, Span};
-use bruit_proto::{Batch, Reader, Receipt, Restored, Wire};
+use bruit_proto::{Batch, Reader, Receipt, Restored, Wall, Wire};
 use std::collections::VecDeque;
 
 /// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began
@@ -43,6 +44,7 @@ const HELD: u8 = b'h';
 const LOST: u8 = b'l';
 const MERGING: u8 = b'm';
 const MERGED_AT: u8 = b'x';
+const PROTECTION: u8 = b'p';
 const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
 const TIME: u8 = b't';
@@ -76,6 +78,10 @@ pub(crate) struct Saver {
     has_unreplicated_writes: bool,
     /// The downtime that handshakes do not report yet, in milliseconds.
     unreported_downtime: u64,
+    /// Zero if there has been no comparison.
+    compared_at: Wall,
+    /// `None` while the log needs no row for them.
+    refusals: Option<Vec<Refusal>>,
     metadata_changed: bool,
     /// Whether the generation has changed since it was last put in a batch.
     generation_changed: bool,
@@ -144,6 +150,11 @@ impl Saver {
                 },
                 Some(&MERGING) => saver.held_at = Some(0),
                 Some(&MERGED_AT) => table.set_merged_at(Hlc(input.u64().unwrap_or_default())),
+                Some(&PROTECTION) => {
+                    saver.compared_at = Wall(input.u64().unwrap_or_default());
+                    saver.refusals =
+                        Some(std::iter::from_fn(|| Refusal::decode(&mut input).ok()).collect());
+                }
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => {
@@ -216,6 +227,24 @@ impl Saver {
 
     pub(crate) fn set_unreported_downtime(&mut self, millis: u64) {
         self.metadata_changed |= std::mem::replace(&mut self.unreported_downtime, millis) != millis;
+    }
+
+    pub(crate) fn compared_at(&self) -> Wall {
+        self.compared_at
+    }
+
+    pub(crate) fn on_compared(&mut self, at: Wall) {
+        self.metadata_changed |= at > self.compared_at;
+        self.compared_at = self.compared_at.max(at);
+    }
+
+    pub(crate) fn refusals(&self) -> &[Refusal] {
+        self.refusals.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn set_refusals(&mut self, refusals: Vec<Refusal>) {
+        self.refusals = Some(refusals);
+        self.metadata_changed = true;
     }
 
     pub(crate) fn admission(&self) -> Option<Admission> {
@@ -345,6 +374,10 @@ impl Saver {
             }
             if let Some(at) = table.merged_at() {
                 batch.push((vec![MERGED_AT], Some(at.0.to_be_bytes().to_vec())));
+            }
+            if self.compared_at.0 > 0 || self.refusals.is_some() {
+                let time = self.compared_at.0.to_be_bytes().to_vec();
+                batch.push((vec![PROTECTION], Some(self.refusals().iter().fold(time, encoded))));
             }
             let mut row = encoded(Vec::new(), &origin);
             if let Some(admission) = self.admission {

@@ -5,6 +5,7 @@ mod downtime;
 mod entry;
 mod horizon;
 mod invariants;
+mod undated;
 
 pub(crate) use displaced::RowId;
 pub use displaced::{LossCause, LostWrite};
@@ -71,6 +72,8 @@ pub struct Table {
     inherited: Inherited,
     provisionally_expired: BTreeMap<KeyHash, Row>,
     horizon: Horizon,
+    /// The node time at which this process wrote each value whose timestamp may be wrong.
+    undated: BTreeMap<KeyHash, u64>,
 }
 
 impl Table {
@@ -101,6 +104,7 @@ impl Table {
             inherited: Inherited::new(),
             provisionally_expired: BTreeMap::new(),
             horizon: Horizon::default(),
+            undated: BTreeMap::new(),
         }
     }
 
@@ -354,6 +358,7 @@ impl Table {
     /// here.
     fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
         let old = self.rows.remove(hash.position(), |_, _| true);
+        self.undated.remove(&hash);
         let value = old.as_ref().and_then(Entry::row);
         let is_shared = |row: Option<&Row>| {
             row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()))

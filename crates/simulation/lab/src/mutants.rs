@@ -228,8 +228,8 @@ pub fn wrong_mtu(seed: u64) -> Case {
     }
 }
 
-/// Returns a case in which a purge overtakes delayed puts. Then both sides of a partition write,
-/// delete and purge, and a node writes with a clock that is behind the horizon.
+/// Returns a case in which a purge overtakes delayed puts. Then a node misses a purge, both sides
+/// of a partition purge, and a node writes with a clock that is behind the horizon.
 pub fn purges(seed: u64) -> Case {
     let purge = |node| Act::Purge { node, older_than_ms: 0, force: true };
     let late = Links { reorder_ppm: 1_000_000, reorder_us: 15_000_000, ..Links::default() };
@@ -243,20 +243,24 @@ pub fn purges(seed: u64) -> Case {
         (80_300, Act::delete(1, 10..12)),
         (82_000, purge(0)),
         (100_000, Act::Cut { side: vec![2] }),
-        (101_000, Act::delete(2, 0..1)),
         (102_000, Act::put(2, 20..21)),
-        (103_000, Act::delete(0, 1..2)),
+        (103_000, Act::delete(0, 2..3)),
         (104_000, Act::put(2, 21..22)),
         (140_000, purge(0)),
-        (140_000, purge(2)),
-        (145_000, Act::Clock { node: 1, ppm: 0, jump_ms: -3_600_000 }),
-        (146_000, Act::put(1, 30..31)),
+        (145_000, Act::Heal),
+        (180_000, Act::Cut { side: vec![2] }),
+        (181_000, Act::delete(2, 0..1)),
+        (183_000, Act::delete(0, 1..2)),
+        (220_000, purge(0)),
+        (220_000, purge(2)),
+        (225_000, Act::Clock { node: 1, ppm: 0, jump_ms: -3_600_000 }),
+        (226_000, Act::put(1, 30..31)),
     ]);
     Case {
         seeds: vec![0],
         links: Links::default(),
-        calm_ms: 150_000,
-        end_ms: 300_000,
+        calm_ms: 230_000,
+        end_ms: 380_000,
         script: script.map(|(at_ms, act)| Entry { at_ms, act }).collect(),
         ..interrupted_bootstrap(seed)
     }

@@ -28,7 +28,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let started = start(agent, options).await?;
     let stop = stop_signal()?;
-    let Purge { lost_members, .. } = decode(&started)?;
+    let Purge { lost_members, replicas, .. } = decode(&started)?;
     if options.force && !lost_members.is_empty() {
         eprintln!(
             "bruit: warning: ignoring {} ({}); one that returns after a purge drops the old keys \
@@ -56,8 +56,15 @@ pub(super) async fn run(
     if let Some(refusal) = &purge.refusal {
         return Err(Failure::new(exit::CONFLICT, sanitize(refusal)));
     }
+    if purge.replicas < replicas && !purge.dry_run {
+        eprintln!(
+            "bruit: warning: {} failed or left during the purge (see `bruit members`); one that \
+             returns follows it then",
+            counted((replicas - purge.replicas) as u64, "replica")
+        );
+    }
     if format == Output::Text {
-        print_summary(&purge);
+        print_summary(&purge, replicas == 0);
     } else {
         output::json(&body);
     }
@@ -137,7 +144,7 @@ fn activity(purge: &Purge) -> String {
     }
 }
 
-fn print_summary(purge: &Purge) {
+fn print_summary(purge: &Purge, is_alone: bool) {
     let age = age(purge.older_than_ms);
     let tombstones = counted(purge.tombstones, "tombstone");
     let size = BinaryBytes(purge.bytes);
@@ -159,11 +166,11 @@ fn print_summary(purge: &Purge) {
         let hint = if can_lower { "; --older-than lowers the age, down to 1h" } else { "" };
         println!("{} {verb} too young{hint}", counted(purge.too_young, "tombstone"));
     }
-    if purge.replicas == 0 && purge.tombstones > 0 {
+    if is_alone && purge.tombstones > 0 {
         eprintln!(
-            "bruit: warning: this agent knows of no other replica; if its database also runs \
-             elsewhere, a purge here makes those agents drop the old keys that this one lacks, \
-             as soon as they reach it"
+            "bruit: warning: no other replica takes part; if this database also runs elsewhere, \
+             the two sides may diverge, and agents that have been stopped or alone drop the old \
+             keys that this one lacks"
         );
     }
     if purge.dry_run && purge.tombstones > 0 {

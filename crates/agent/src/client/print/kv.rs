@@ -99,12 +99,15 @@ pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
     }
 }
 
-pub(in crate::client) fn merged(Merged { with, unmergeable, purged }: &Merged) {
+pub(in crate::client) fn merged(Merged { with, diverged, unmergeable, purged }: &Merged) {
     if !unmergeable.is_empty() {
         eprintln!("bruit: warning: {}: {UNMERGEABLE}", names(unmergeable));
     }
     if with.is_empty() {
         println!("this agent's copy is accepted as complete");
+    } else if !diverged.is_empty() {
+        println!("merging with {}, which `bruit kv status` lists until that is done", names(with));
+        eprintln!("bruit: warning: the keys of both sides are kept, so deleted keys may return");
     } else if *purged {
         println!(
             "merging with the database of {}, which `bruit kv status` lists as conflicting until \
@@ -114,7 +117,7 @@ pub(in crate::client) fn merged(Merged { with, unmergeable, purged }: &Merged) {
     } else {
         println!("merging with the database of {}", names(with));
     }
-    if with.len() > 1 {
+    if with.len() > diverged.len().max(1) {
         println!(
             "if they have several databases, this merges one: repeat the command while `bruit kv \
              status` lists conflicting members"
@@ -177,7 +180,7 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
     println!("{:<12} {}{failing}", "unsaved", status.unsaved);
     println!("{:<12} {}", "replicas", names(&status.members));
     let mut mergeable = status.apart.clone();
-    mergeable.retain(|name| !status.unmergeable.contains(name));
+    mergeable.retain(|name| !status.unmergeable.contains(name) && !status.diverged.contains(name));
     let print_members = |label: &str, members: &[String], remedy: &str| {
         if !members.is_empty() {
             println!("{label:<12} {}: {remedy}", names(members));
@@ -187,6 +190,11 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
         "conflicting",
         &mergeable,
         "their database was created independently; see `bruit kv merge`",
+    );
+    print_members(
+        "diverged",
+        &status.diverged,
+        "one side purged without the other; see `bruit health`",
     );
     print_members("unmergeable", &status.unmergeable, UNMERGEABLE);
     print_members("outdated", &status.outdated, "too old for a purged database, until upgraded");

@@ -117,6 +117,7 @@ fn fork(script: &mut Script<'_>) {
     age_changes(script, &[a, b, a]);
     script.steps.extend([a, b].map(|node| Step::Purge { node, force: true }));
     script.inject(Heal);
+    script.steps.push(Step::Reunite(a));
 }
 
 /// Writes and deletes keys at these nodes in turn, and makes the tombstones old enough to purge.

@@ -25,7 +25,6 @@ impl Verdicts {
             space: has_space(kv.table().bytes(), kv.max()),
             united: kv.conflicting_peers().next().is_none()
                 && kv.outdated_peers().next().is_none()
-                && kv.unmergeable_peers().next().is_none()
                 && kv.lost().len() == 0,
         })
     }

@@ -109,8 +109,10 @@ pub struct Tombstones {
     /// The members whose release cannot follow a purge. They exchange no data with this replica
     /// until they are upgraded.
     pub outdated_peers: Vec<PeerId>,
-    /// The members whose database cannot be merged with this one, because one was purged while the
-    /// other was merged into a third. Export their data, wipe them, and import it.
+    /// The members with a part of this database that was purged without this one, or the other way
+    /// round. Both parts keep serving until you [merge](Database::merge) them, or empty one.
+    pub diverged_peers: Vec<PeerId>,
+    /// Always empty, because all databases can be merged.
     pub unmergeable_peers: Vec<PeerId>,
 }
 
@@ -125,7 +127,8 @@ impl Tombstones {
             generation: generation.id(),
             following: kv.is_following(),
             outdated_peers: kv.outdated_peers().collect(),
-            unmergeable_peers: kv.unmergeable_peers().collect(),
+            diverged_peers: kv.diverged_peers().collect(),
+            unmergeable_peers: Vec::new(),
         }
     }
 }
@@ -159,7 +162,8 @@ impl Database<'_> {
     /// Reads and writes continue meanwhile.
     ///
     /// A deleted key still never returns. A replica that was away drops its values from before the
-    /// horizon that the others lack, and reports them in [`lost`](Database::lost). Releases without
+    /// horizon that the others lack, and reports them in [`lost`](Database::lost). Replicas that
+    /// have kept running elsewhere [diverge](Tombstones::diverged_peers) instead. Releases without
     /// this method can neither replicate a purged database nor open its data directory.
     ///
     /// The wait has no time limit. [`purge_progress`](Database::purge_progress) names the replicas

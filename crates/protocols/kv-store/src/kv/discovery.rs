@@ -56,6 +56,8 @@ pub(super) struct Discovery {
     offer: Option<(Origin, Time)>,
     /// Whether this process created the database and no peer has adopted it yet.
     provisional: bool,
+    /// Whether this process has had a handshake with a replica.
+    has_met_replica: bool,
     /// Whether the node has set a provisional database aside on joining a cluster.
     has_joined: bool,
     /// Whether the operator has requested a merge with the next independently created database.
@@ -113,6 +115,7 @@ impl Discovery {
             clear_since: None,
             offer: None,
             provisional: false,
+            has_met_replica: false,
             has_joined: false,
             merge_requested: false,
             is_manual: false,
@@ -141,6 +144,10 @@ impl Discovery {
 
     pub(super) fn merged(&self) -> &[u64] {
         &self.origin.merged
+    }
+
+    pub(super) fn has_met_replica(&self) -> bool {
+        self.has_met_replica
     }
 
     pub(super) fn is_manual(&self) -> bool {
@@ -259,7 +266,7 @@ impl Kv {
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
-        self.tunnels.send(cx, peer, self.handshake_request(cx.now, peer));
+        self.tunnels.send(cx, peer, self.handshake_request(cx, peer));
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
@@ -299,7 +306,7 @@ impl Kv {
                     origin.decline();
                 }
             }
-            self.handshake(peer, origin, false)
+            self.handshake(cx, peer, origin, false)
         })
     }
 
@@ -321,6 +328,7 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             Claim::Database if is_new => Role::Unsettled,
+            Claim::Database if self.would_undo_writes(cx.now, peer) => Role::Outdated,
             Claim::Database => self.meet(cx, peer, theirs),
         };
         self.set_role(cx, peer, role);
@@ -339,6 +347,7 @@ impl Kv {
             theirs: Part { origin: theirs, generation: generation.unwrap_or(&unpurged) },
             admission: self.admission(),
             has_data: self.has_data(),
+            has_diverged: self.has_diverged_from(peer),
             is_pinned: self.discovery.is_manual,
             is_merge_requested: self.discovery.merge_requested,
             is_busy: has_just_adopted || self.is_following(),
@@ -407,6 +416,7 @@ impl Kv {
         match role {
             Role::Replica { readable, has_data } => {
                 self.discovery.provisional = false;
+                self.discovery.has_met_replica = true;
                 // A handshake was lost or overtaken, so updates between the two may have been
                 // skipped or ignored. The peer makes no transfer that would bring them.
                 let was_mistaken = old == Some(Role::New) && readable;
@@ -483,7 +493,7 @@ impl Kv {
             } else if self.contacts.contains(peer) {
                 let origin = self.advertised_origin(cx.now, peer);
                 let is_request = announcement == Announcement::Change;
-                self.tunnels.send(cx, peer, self.handshake(peer, origin, is_request));
+                self.tunnels.send(cx, peer, self.handshake(cx, peer, origin, is_request));
             }
         }
     }

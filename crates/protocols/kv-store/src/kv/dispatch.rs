@@ -8,6 +8,7 @@ use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
 use crate::origin;
 use crate::purge_message::{self, GenerationProgress, PurgeMessage};
+use crate::replicas::Role;
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Origin, PeerId, Protocol};
@@ -119,6 +120,7 @@ impl Kv {
                 if let Some(purger) = &mut self.purger {
                     purger.on_report(peer, &report, cx.now, cx.wall);
                 }
+                self.on_donor_report(cx.now, &report);
             }
             _ => self.counters.strangers += 1,
         }
@@ -137,7 +139,7 @@ impl Kv {
         let answer = if self.note_generation(cx, peer, &origin, progress) {
             self.on_handshake(cx, peer, &origin, is_request)
         } else {
-            Some(self.handshake_request(cx.now, peer))
+            Some(self.handshake_request(cx, peer))
         };
         // The answer takes the way of the request, so that an answer by datagram proves both
         // directions.
@@ -164,7 +166,9 @@ impl Kv {
         // A peer that joins or merges a purged database copies it before it becomes a replica.
         let is_fetch = matches!(message, antientropy::Message::Fetch(_));
         let is_accepted = |peer| {
-            self.replicas.is_active(peer) || (is_fetch && self.generations.contains_key(&peer))
+            let may_copy = self.generations.contains_key(&peer)
+                && self.replicas.role(peer) != Some(Role::Outdated);
+            self.replicas.is_active(peer) || (is_fetch && may_copy)
         };
         if !is_open && !peer.is_some_and(is_accepted) {
             self.counters.strangers += 1;
@@ -185,6 +189,7 @@ impl Kv {
                 self.catch_up.on_match(peer, ranges);
                 self.on_handover_match(cx, peer, ranges);
                 self.note_probe_reply(cx, peer, ranges);
+                self.note_comparison(cx);
             }
             return;
         }

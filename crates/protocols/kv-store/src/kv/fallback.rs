@@ -13,7 +13,7 @@ impl Kv {
     /// cannot arrive. If it answers, it is [unlisted](Kv::take_unlisted).
     pub fn test_datagrams(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.tunnels.suspect(peer, cx.now) {
-            cx.send(peer, self.handshake_request(cx.now, peer));
+            cx.send(peer, self.handshake_request(cx, peer));
         }
     }
 
@@ -53,7 +53,7 @@ impl Kv {
 
     /// Sends a handshake on a tunnel, and one by datagram, whose answer ends the tunnel.
     fn send_both_ways(&mut self, cx: Cx<'_, '_>, stream: StreamId, peer: PeerId) {
-        let request = self.handshake_request(cx.now, peer);
+        let request = self.handshake_request(cx, peer);
         _ = cx.write(stream, request.clone());
         cx.send(peer, request);
     }

@@ -4,17 +4,20 @@
 use super::follower::{Action, STEP_INTERVAL};
 use super::generations::PeerGeneration;
 use super::{Cx, Kv, TICK};
-use crate::compare::Repair;
+use crate::compare::{Ranges, Repair};
 use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::meeting::Join;
 use crate::origin::Origin;
-use crate::purge_message::PurgeMessage;
+use crate::purge_message::{PurgeMessage, Report};
 use crate::sync::Input;
-use crate::table::{SCAN_STEP, Table};
-use bruit_kit::Span;
-use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time, mutant};
+use crate::table::SCAN_STEP;
+use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time, Wall, mutant};
 use std::collections::BTreeSet;
+
+/// How long before a comparison a write may still have been in flight, in milliseconds.
+const IN_FLIGHT_MS: u64 = 60_000;
 
 impl Kv {
     /// Returns `true` while the replica moves to the generation of a purge, its own or a peer's.
@@ -28,6 +31,9 @@ impl Kv {
             let active = self.replicas.active().iter().copied();
             return active.filter(|peer| self.shares_generation(*peer)).collect();
         };
+        if self.refuses(source) && !self.follower.is_joining() {
+            return Vec::new();
+        }
         let donors = self
             .generations
             .iter()
@@ -55,8 +61,12 @@ impl Kv {
         let needs_copy = self.table().is_partial() || !self.state().is_readable();
         let is_wanted = theirs.rank() > self.generation().rank()
             || (needs_copy && theirs.is_purged() && theirs.id() == self.generation().id());
-        known.join.is_some()
-            || (is_wanted && known.origin.id == self.id() && self.replicas.is_readable(peer))
+        let is_offered = known.join.is_some()
+            || (is_wanted
+                && known.origin.id == self.id()
+                && self.replicas.is_readable(peer)
+                && self.may_take_side(theirs.id()));
+        is_offered && (known.join == Some(Join::Unite) || !self.refuses(known.source()))
     }
 
     /// Starts a generation without the old tombstones, except those of the `spared` keys.
@@ -92,7 +102,8 @@ impl Kv {
         let mut target = offer.progress.generation.clone();
         let own_origin = self.own_origin(cx.now);
         let mine = Part { origin: &own_origin, generation: self.generation() };
-        let has_all_purges = offer.source() == self.source() || target.is_merged_from(mine);
+        let is_merged = target.is_merged_from(mine);
+        let has_all_purges = offer.source() == self.source() || is_merged;
         let mut keeps_all = has_all_purges && !self.table().is_partial();
         let mut origin = own_origin.clone();
         match offer.join {
@@ -105,12 +116,18 @@ impl Kv {
             }
             None => {}
         }
-        self.follower.begin_copy(offer.source(), offer.join.map(|_| (origin, offer.received_at)));
+        let may_match = offer.join.is_none() && !keeps_all && self.state().is_readable();
+        self.follower.begin(cx.now, offer.source(), may_match);
+        if offer.join.is_some() {
+            self.follower.join(origin, offer.received_at);
+        } else if is_merged && self.state().is_readable() {
+            // Another node has reunited the parts.
+            self.discovery.end_merge_request();
+            self.table_mut().begin_explicit_merge();
+        }
         self.table_mut().begin_transition(target, keeps_all);
         self.end_transfers(cx);
-        self.apply(cx, Input::FellBehind);
         self.discovery.announce();
-        self.review_donors(cx);
     }
 
     /// Ends the transfers in both directions, since each is valid for one generation only.
@@ -128,16 +145,22 @@ impl Kv {
     /// Takes the next step towards a later generation. Returns the next deadline.
     pub(super) fn advance_following(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let action = self.follower.next(cx.now, self.saver.has_passed_barrier());
-        let awaits_donor = matches!(action, Action::ChooseOffer | Action::ReviewDonors);
+        if matches!(action, Action::ChooseOffer | Action::AskDonor | Action::ReviewDonors) {
+            self.review_refusals(cx.now);
+        }
         match action {
             Action::Wait(until) => return until,
             Action::ChooseOffer => self.begin_following(cx),
+            Action::AskDonor => self.ask_donor(cx),
             Action::ReviewDonors => self.review_donors(cx),
-            Action::Drop(span) => self.scan(span, Table::drop_old_values),
+            Action::Drop(source, span) => self.drop_old_values(cx, source, span),
             Action::Commit { has_copied, database } => {
                 self.commit_generation(cx, has_copied, database)
             }
-            Action::Sweep(span) => self.scan(span, Table::sweep),
+            Action::Sweep(span) => {
+                let rest = self.table_mut().sweep(span);
+                self.on_scanned(rest);
+            }
             Action::EndSweep => {
                 self.table_mut().end_sweep();
                 self.saver.save_generation();
@@ -145,15 +168,77 @@ impl Kv {
             }
             Action::Settle => self.end_following(),
         }
-        (!awaits_donor).then_some(cx.now + STEP_INTERVAL)
+        self.is_following().then_some(cx.now + STEP_INTERVAL)
     }
 
-    /// Takes a step of a scan, at the pace of the disk, so that writes do not queue behind it.
-    fn scan(&mut self, span: Span, step: fn(&mut Table, Span) -> Option<Span>) {
-        let rest = step(self.table_mut(), span);
+    /// Takes a step in dropping the old values that `source` lacks, unless the replica is protected.
+    fn drop_old_values(&mut self, cx: Cx<'_, '_>, source: Source, span: Span) {
+        let wall = self.follower.donor_time(cx.now).unwrap_or(cx.wall);
+        let (mut doomed, rest) = self.table_mut().scan_doomed(span);
+        doomed.retain(|key| !self.table_mut().restamp(*key, wall));
+        if let Some(&key) = doomed.first() {
+            if self.must_keep_values(cx.now) {
+                return self.refuse(cx, source, key);
+            }
+            if !self.has_heard_members(cx.now, self.follower.started()) {
+                // A handshake with a protected replica may have been lost.
+                self.discovery.announce();
+                return self.follower.postpone(cx.now + TICK / 2);
+            }
+        }
+        for key in doomed {
+            self.table_mut().drop_value(key);
+        }
+        self.on_scanned(rest);
+    }
+
+    /// Keeps a scan at the pace of the disk, so that writes do not queue behind it.
+    fn on_scanned(&mut self, rest: Option<Span>) {
         self.follower.on_scanned(rest);
         if rest.is_none() || self.table().unsaved.len() >= 2 * SCAN_STEP {
             self.await_disk();
+        }
+    }
+
+    fn ask_donor(&mut self, cx: Cx<'_, '_>) {
+        let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false) else {
+            return self.abandon_following(cx);
+        };
+        let target = self.table().target_generation();
+        let survey = PurgeMessage::Survey { id: target.id(), horizon: target.horizon() };
+        self.tunnels.send(cx, donor, survey.into_message());
+    }
+
+    pub(super) fn on_donor_report(&mut self, now: Time, report: &Report) {
+        let target = self.table().target_generation();
+        let is_awaited = self.follower.source() == Some(report.source) && report.id == target.id();
+        if !is_awaited || self.follower.is_copying() {
+            return;
+        }
+        let Some(kept) = &report.kept else {
+            return self.follower.on_report(now, report.wall, Ranges::default());
+        };
+        let table = self.table();
+        let matching =
+            Ranges::matching(&table.old_value_checksums(target.horizon()), &report.checksums);
+        // Some replica of the generation may still have the values that these tombstones delete.
+        let versions =
+            kept.iter().flat_map(|at| table.versions(Order::Place, Span::of_key_hash(*at)));
+        let spared = versions.map(|version| version.key).collect();
+        self.table_mut().spare(&spared);
+        self.await_disk();
+        self.follower.on_report(now, report.wall, matching);
+    }
+
+    /// Sends the local writes that the donor may lack, since the link may not last for a whole copy.
+    fn send_recent_writes(&mut self, cx: Cx<'_, '_>, donor: PeerId) {
+        if !self.saver.has_unreplicated_writes() || !self.replicas.is_active(donor) {
+            return;
+        }
+        let compared = Hlc::at(Wall(self.saver.compared_at().0.saturating_sub(IN_FLIGHT_MS)));
+        let versions = self.table().written_after(self.me, compared.max(self.version_floor()));
+        if !versions.is_empty() {
+            self.in_repair(cx, |repair, cx| repair.push(cx, donor, versions));
         }
     }
 
@@ -168,12 +253,16 @@ impl Kv {
                 repair.end_sessions(cx);
                 repair.fetch(cx, donor);
             }),
-            None if self.may_start_transfer(cx.now) => self.start_transfer(cx, donor),
+            None if self.may_start_transfer(cx.now) => {
+                self.apply(cx, Input::FellBehind);
+                self.send_recent_writes(cx, donor);
+                self.start_transfer(cx, donor);
+            }
             _ => {}
         }
     }
 
-    fn abandon_following(&mut self, cx: Cx<'_, '_>) {
+    pub(super) fn abandon_following(&mut self, cx: Cx<'_, '_>) {
         self.end_transfers(cx);
         self.end_following();
         // At random, because two nodes that merge with each other give up at the same time.
@@ -190,7 +279,9 @@ impl Kv {
     /// because the sweep makes room for the next attempt.
     pub(super) fn on_copied(&mut self, cx: Cx<'_, '_>) {
         let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
-        if self.table().has_lost_delete() || is_incomplete_merge {
+        if let Some((source, key)) = self.follower.source().zip(self.table().revived_key()) {
+            self.refuse(cx, source, key);
+        } else if is_incomplete_merge {
             self.abandon_following(cx);
         } else {
             self.follower.on_copied();
@@ -206,6 +297,7 @@ impl Kv {
             self.set_origin(cx.now, origin);
         }
         // These decisions were made for the previous generation.
+        self.saver.set_refusals(Vec::new());
         for known in self.generations.values_mut() {
             known.join = None;
         }

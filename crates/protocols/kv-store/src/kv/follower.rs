@@ -1,20 +1,24 @@
 //! The steps by which a replica moves to a later generation.
 //!
-//! 1. **Copy** the data of a settled donor, and note the keys that it has.
-//! 2. **Drop** the old values of other keys. Each is saved as lost, and leaves a tombstone.
-//! 3. **Commit** the generation.
-//! 4. **Sweep** the old tombstones, except those that the donor still needs.
-//! 5. **Settle**, and offer the generation to others.
+//! 1. **Survey** the settled donors. A replica with the same old values continues at the commit.
+//! 2. **Copy** the data of one, and note the keys that it has.
+//! 3. **Drop** the old values of other keys, and save each as lost.
+//! 4. **Commit** the generation.
+//! 5. **Sweep** the old tombstones, except those that the donor still needs.
+//! 6. **Settle**, and offer the generation to others.
 //!
-//! Each of the last three starts once the previous step is on disk. A crash before the commit
-//! leaves a valid copy of the earlier generation, and after it the sweep resumes. The node that
-//! purges starts at the commit.
+//! Until the commit, the replica can [refuse](super::divergence) the generation. Each of the last
+//! three steps starts once the previous one is on disk. A crash before the commit leaves a valid
+//! copy of the earlier generation, and after it the sweep resumes. The node that purges starts at
+//! the commit.
 
+use super::survey::{self, Survey};
+use crate::compare::Ranges;
 use crate::generation::Source;
 use crate::origin::Origin;
 use crate::table::Table;
 use bruit_kit::Span;
-use bruit_proto::{Duration, Path, StreamId, Time};
+use bruit_proto::{Duration, Path, StreamId, Time, Wall};
 
 /// The pause between the steps of a scan, in which the node serves its clients.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(1);
@@ -22,6 +26,9 @@ pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Debug, Default)]
 pub(super) struct Follower {
     phase: Option<Phase>,
+    started: Time,
+    /// A donor's wall time, and when it was reported.
+    donor_time: Option<(Wall, Time)>,
     /// The other database that the replica joins at the commit, and when it had that age.
     database: Option<(Origin, Time)>,
     /// The stream on which a donor has announced the copy that this node has asked for.
@@ -34,8 +41,9 @@ pub(super) struct Follower {
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {
+    Survey(Source, Survey),
     Copy(Source),
-    Drop(Span),
+    Drop(Source, Span),
     Commit { has_copied: bool },
     Sweep(Span),
     EndSweep,
@@ -46,12 +54,14 @@ enum Phase {
 pub(super) enum Action {
     /// Nothing before this time, or else before the next input.
     Wait(Option<Time>),
-    /// Call [`Follower::begin_copy`] if a later generation is on offer.
+    /// Call [`Follower::begin`] if a later generation is on offer.
     ChooseOffer,
+    /// Ask a donor for a report, and pass that to [`Follower::on_report`].
+    AskDonor,
     /// Keep the transfer running from a peer that still offers the copy.
     ReviewDonors,
     /// Drop old values from the start of this span, and call [`Follower::on_scanned`].
-    Drop(Span),
+    Drop(Source, Span),
     /// Switch to the generation, and to `database` if there is one.
     Commit {
         has_copied: bool,
@@ -75,12 +85,22 @@ impl Follower {
         let is_due = now >= self.not_before;
         let action = match self.phase {
             None if needs_review && is_due => return Action::ChooseOffer,
+            Some(Phase::Survey(source, ref mut survey)) => {
+                self.phase = Some(match survey.next(now) {
+                    survey::Step::Wait(until) => return Action::Wait(Some(until)),
+                    survey::Step::Ask => return Action::AskDonor,
+                    survey::Step::Equal => Phase::Commit { has_copied: false },
+                    survey::Step::Different => Phase::Copy(source),
+                });
+                self.needs_review = true;
+                return self.next(now, is_stored);
+            }
             Some(Phase::Copy(_)) if needs_review => return Action::ReviewDonors,
             None | Some(Phase::Copy(_)) => return Action::Wait(None),
             // The end of a batch causes the next turn.
             _ if !is_stored => return Action::Wait(None),
             _ if !is_due => return Action::Wait(Some(self.not_before)),
-            Some(Phase::Drop(span)) => Action::Drop(span),
+            Some(Phase::Drop(source, span)) => Action::Drop(source, span),
             Some(Phase::Commit { has_copied }) => {
                 self.phase = Some(Phase::Sweep(Span::ALL));
                 let database = self.database.take().map(|(origin, at)| Origin {
@@ -103,9 +123,39 @@ impl Follower {
         action
     }
 
-    pub(super) fn begin_copy(&mut self, source: Source, database: Option<(Origin, Time)>) {
-        self.phase = Some(Phase::Copy(source));
-        self.database = database;
+    /// Starts following `source`, with a survey if the local data `may_match` it.
+    pub(super) fn begin(&mut self, now: Time, source: Source, may_match: bool) {
+        let survey = Phase::Survey(source, Survey::default());
+        self.phase = Some(if may_match { survey } else { Phase::Copy(source) });
+        self.started = now;
+        self.needs_review = true;
+    }
+
+    /// Makes the commit join a database, which had its age at the time `at`.
+    pub(super) fn join(&mut self, origin: Origin, at: Time) {
+        self.database = Some((origin, at));
+    }
+
+    pub(super) fn on_report(&mut self, now: Time, wall: Wall, matching: Ranges) {
+        if let Some(Phase::Survey(_, survey)) = &mut self.phase {
+            survey.on_report(matching);
+            self.donor_time = Some((wall, now));
+        }
+    }
+
+    /// Returns the current time by a donor's clock, if one has reported it.
+    pub(super) fn donor_time(&self, now: Time) -> Option<Wall> {
+        let (wall, at) = self.donor_time?;
+        Some(Wall(wall.0.saturating_add(now.since(at).as_millis() as u64)))
+    }
+
+    pub(super) fn started(&self) -> Time {
+        self.started
+    }
+
+    /// Repeats the last step of a scan at this time.
+    pub(super) fn postpone(&mut self, until: Time) {
+        self.not_before = until;
     }
 
     pub(super) fn begin_own_purge(&mut self) {
@@ -113,15 +163,17 @@ impl Follower {
     }
 
     pub(super) fn on_copied(&mut self) {
-        if self.is_copying() {
-            self.phase = Some(Phase::Drop(Span::ALL));
+        if let Some(Phase::Copy(source)) = self.phase {
+            self.phase = Some(Phase::Drop(source, Span::ALL));
         }
     }
 
     /// Takes the part of a span that a step of a scan has left.
     pub(super) fn on_scanned(&mut self, rest: Option<Span>) {
         self.phase = Some(match self.phase {
-            Some(Phase::Drop(_)) => rest.map_or(Phase::Commit { has_copied: true }, Phase::Drop),
+            Some(Phase::Drop(source, _)) => {
+                rest.map_or(Phase::Commit { has_copied: true }, |rest| Phase::Drop(source, rest))
+            }
             _ => rest.map_or(Phase::EndSweep, Phase::Sweep),
         });
     }
@@ -144,8 +196,10 @@ impl Follower {
 
     pub(super) fn check_invariants(&self, table: &Table) {
         let is_sweeping = matches!(self.phase, Some(Phase::Sweep(_) | Phase::EndSweep));
-        let is_uncommitted =
-            matches!(self.phase, Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }));
+        let is_uncommitted = matches!(
+            self.phase,
+            Some(Phase::Survey(..) | Phase::Copy(_) | Phase::Drop(..) | Phase::Commit { .. })
+        );
         assert_eq!(table.is_in_transition(), self.phase.is_some(), "a follower has a transition");
         assert_eq!(table.is_sweeping(), is_sweeping, "the table records an unfinished sweep");
         assert!(is_uncommitted || !self.is_joining(), "the commit joins the other database");
@@ -155,16 +209,16 @@ impl Follower {
         self.needs_review = true;
     }
 
-    /// Returns the copy that is being fetched.
+    /// Returns the copy that is being surveyed or fetched.
     pub(super) fn source(&self) -> Option<Source> {
         match self.phase {
-            Some(Phase::Copy(source)) => Some(source),
+            Some(Phase::Survey(source, _) | Phase::Copy(source)) => Some(source),
             _ => None,
         }
     }
 
     pub(super) fn is_copying(&self) -> bool {
-        self.source().is_some()
+        matches!(self.phase, Some(Phase::Copy(_)))
     }
 
     /// Returns `true` if the entries of another database are arriving.
@@ -175,7 +229,7 @@ impl Follower {
     /// Returns the progress of the sweep, in thousandths.
     pub(super) fn swept_permille(&self) -> u16 {
         match self.phase {
-            Some(Phase::Copy(_) | Phase::Drop(_) | Phase::Commit { .. }) => 0,
+            Some(Phase::Survey(..) | Phase::Copy(_) | Phase::Drop(..) | Phase::Commit { .. }) => 0,
             Some(Phase::Sweep(rest)) => ((u128::from(rest.from.0) * 1000) >> 64) as u16,
             Some(Phase::EndSweep | Phase::Settle) | None => 1000,
         }

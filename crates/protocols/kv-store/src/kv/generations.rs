@@ -8,10 +8,10 @@ use crate::generation::{Generation, Source};
 use crate::meeting::Join;
 use crate::message::Message;
 use crate::origin::Origin;
-use crate::purge_message::{GenerationProgress, PurgeMessage};
+use crate::purge_message::{GenerationProgress, PurgeMessage, REVISION};
 use crate::replicas::Role;
 use bruit_kit::Hlc;
-use bruit_proto::{PeerId, Time, mutant};
+use bruit_proto::{Context, PeerId, Time, mutant};
 use std::collections::BTreeMap;
 
 /// The last handshake of each live peer that has reported a generation. It is empty in a cluster
@@ -58,16 +58,6 @@ impl Kv {
         self.replicas.having(|role| role == Role::Outdated)
     }
 
-    /// Returns the [conflicting peers](Kv::conflicting_peers) that [`merge`](Kv::merge) cannot
-    /// resolve. One part of a database was purged while another was merged with a different
-    /// database, so the merged keys cannot be told from the deleted ones.
-    pub fn unmergeable_peers(&self) -> impl Iterator<Item = PeerId> {
-        self.conflicting_peers().filter(|peer| {
-            self.purged_with(*peer)
-                .is_some_and(|known| known.origin.is_related_to(&self.discovery.stored_origin()))
-        })
-    }
-
     pub(super) fn source(&self) -> Source {
         Source { database: self.id(), generation: self.generation().id() }
     }
@@ -82,6 +72,7 @@ impl Kv {
             && self.generations.get(&peer).map_or(!self.generation().is_purged(), |known| {
                 known.progress.is_settled && known.source().generation == self.generation().id()
             })
+            && self.may_take_side(self.generation().id())
     }
 
     /// Returns the readable peers, if all of them have yet to follow this node's generation. Until
@@ -94,15 +85,19 @@ impl Kv {
         if is_alone_in_generation { self.replicas.readable().collect() } else { Vec::new() }
     }
 
-    /// Returns the last handshake of `peer`, if its database or the local one has been purged.
-    fn purged_with(&self, peer: PeerId) -> Option<&PeerGeneration> {
-        let known = self.generations.get(&peer)?;
-        (self.generation().is_purged() || known.progress.generation.is_purged()).then_some(known)
-    }
-
     /// Builds a handshake. Earlier releases ignore that of a purged database.
-    pub(super) fn handshake(&self, peer: PeerId, origin: Origin, is_request: bool) -> Message {
-        if !self.generation().is_purged() && !self.generations.contains_key(&peer) {
+    pub(super) fn handshake(
+        &self,
+        cx: &Context<'_, Kv>,
+        peer: PeerId,
+        origin: Origin,
+        is_request: bool,
+    ) -> Message {
+        let needs_generation = self.generation().is_purged()
+            || self.generations.contains_key(&peer)
+            || self.is_following()
+            || (!self.saver.refusals().is_empty() && cx.peers.supports(peer, REVISION));
+        if !needs_generation {
             return Message::Meet(origin, is_request);
         }
         let progress = GenerationProgress {
@@ -110,12 +105,13 @@ impl Kv {
             is_settled: self.is_settled(),
             is_readable: self.state().is_readable(),
             is_stalled: self.progress.is_copy_stalled(),
+            stance: Some(self.stance(cx.now)),
         };
         PurgeMessage::Handshake { origin, is_request, progress }.into_message()
     }
 
-    pub(super) fn handshake_request(&self, now: Time, peer: PeerId) -> Message {
-        self.handshake(peer, self.advertised_origin(now, peer), true)
+    pub(super) fn handshake_request(&self, cx: &Context<'_, Kv>, peer: PeerId) -> Message {
+        self.handshake(cx, peer, self.advertised_origin(cx.now, peer), true)
     }
 
     /// Records the generation in a handshake. Returns `false` if the peer must be asked for it.

@@ -93,6 +93,7 @@ impl Kv {
         for role in self.replicas.roles() {
             match role {
                 Role::Replica { .. } => evidence.has_replica = true,
+                Role::Conflicting { database, .. } if database == self.id() => {}
                 Role::Conflicting { database, readable: true } => {
                     evidence.other_offered = Some(database)
                 }

@@ -168,6 +168,10 @@ impl Kv {
         }
         self.progress.is_copy_stalled = is_copying && stalls.stall(cx.now).is_some();
         let Some(recheck) = stalls.recheck(cx.now, RECHECK_INTERVAL) else { return };
+        // The peer may have missed a purge unnoticed, if another process had its name meanwhile.
+        if self.generation().is_purged() {
+            self.tunnels.send(cx, recheck.peer, self.handshake_request(cx, recheck.peer));
+        }
         match recheck.subject {
             // The follower repeats its transfer by itself.
             Subject::Generation => {}

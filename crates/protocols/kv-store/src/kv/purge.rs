@@ -3,19 +3,26 @@
 use super::purger::{Action, Evidence, Plan, Purger, ROUND_INTERVAL};
 use super::{Cx, Kv};
 use crate::compare::RangeChecksums;
-use crate::generation::Generation;
+use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
-use crate::purge_message::{PurgeMessage, Report};
+use crate::purge_message::{MAX_KEPT, PurgeMessage, REVISION, Report};
 use crate::replicas::{Role, choose};
 use crate::sync::SyncState;
 use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Time, Wall};
 
-/// No release with a lower wire revision can follow a purge.
-const REVISION: u8 = 5;
 /// The number of replicas that are asked in a round. Their answers fit in a socket buffer.
 const PEERS_PER_ROUND: usize = 128;
+
+/// The contents of a report that take a scan of the table. Followers that ask together share them.
+#[derive(Clone, Debug)]
+pub(super) struct Scan {
+    at: Time,
+    subject: (Source, Hlc),
+    checksums: RangeChecksums,
+    kept: Option<Vec<u64>>,
+}
 
 impl Kv {
     /// Starts removing old tombstones from all replicas, and returns the id of the purge.
@@ -54,6 +61,9 @@ impl Kv {
             return Err(PurgeError::Running);
         }
         self.check_can_purge()?;
+        if self.diverged_peers().next().is_some() {
+            return Err(PurgeError::Differing(self.diverged_peers().collect()));
+        }
         self.expire(cx);
         let age = u64::try_from(options.older_than.as_millis()).unwrap_or(u64::MAX);
         let cutoff = Hlc::at(Wall(cx.wall.0.saturating_sub(age)));
@@ -116,17 +126,26 @@ impl Kv {
     }
 
     pub(super) fn on_survey(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u64, horizon: Hlc) {
-        if cx.now < self.schedule.next_report {
-            return;
-        }
-        self.schedule.next_report = cx.now + ROUND_INTERVAL / 2;
         let can_follow = self.check_can_purge().is_ok();
-        let checksums = if can_follow {
-            self.table().old_value_checksums(horizon)
+        let subject = (self.source(), horizon);
+        self.schedule.last_scan.take_if(|scan| cx.now >= scan.at + ROUND_INTERVAL / 2);
+        let table = self.repair.ledger();
+        let (checksums, kept) = if can_follow {
+            let scan = self.schedule.last_scan.get_or_insert_with(|| Scan {
+                at: cx.now,
+                subject,
+                checksums: table.old_value_checksums(horizon),
+                kept: table.kept_tombstones(MAX_KEPT),
+            });
+            if scan.subject != subject {
+                return;
+            }
+            (scan.checksums, scan.kept.clone())
         } else {
-            RangeChecksums::default()
+            (RangeChecksums::default(), None)
         };
-        let report = Report { id, source: self.source(), wall: cx.wall, can_follow, checksums };
+        let report =
+            Report { id, source: self.source(), wall: cx.wall, can_follow, checksums, kept };
         self.tunnels.send(cx, peer, PurgeMessage::Report(report).into_message());
     }
 

@@ -132,6 +132,8 @@ impl Purger {
             }
             _ => {
                 self.status.progress = 1000;
+                let is_gone = |peer: &&PeerId| !evidence.replicas.contains(peer);
+                self.status.replicas -= self.status.waiting_for.iter().filter(is_gone).count();
                 self.status.waiting_for.retain(|peer| evidence.behind.contains(peer));
                 let is_done = self.status.waiting_for.is_empty();
                 let stage = if is_done { PurgeStage::Done } else { PurgeStage::Replicating };

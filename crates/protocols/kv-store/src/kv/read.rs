@@ -69,7 +69,11 @@ impl Kv {
         match self.state() {
             _ if self.admission_obstacle().is_some() => false,
             SyncState::CatchingUp => {
-                !self.catch_up.gates_readiness() || self.has_no_catch_up_source()
+                // The peers become replicas only once this node has followed the merge.
+                let has_missed_merge =
+                    self.is_changing_database() && self.conflicting_peers().next().is_none();
+                !self.catch_up.gates_readiness()
+                    || (self.has_no_catch_up_source() && !has_missed_merge)
             }
             state => state.is_readable(),
         }
@@ -136,7 +140,8 @@ impl Kv {
         self.replicas.all(self.id())
     }
 
-    /// Returns the peers that have an independently created database.
+    /// Returns the peers that have an independently created database, or have
+    /// [diverged](Kv::diverged_peers).
     pub fn conflicting_peers(&self) -> impl Iterator<Item = PeerId> {
         self.replicas.having(|role| matches!(role, Role::Conflicting { .. }))
     }

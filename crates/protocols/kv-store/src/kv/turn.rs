@@ -111,6 +111,7 @@ impl Kv {
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
         self.review_differences(cx);
+        self.renew_protection(cx);
     }
 
     fn save(&mut self, cx: Cx<'_, '_>) {

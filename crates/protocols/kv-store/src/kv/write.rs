@@ -126,6 +126,7 @@ impl Kv {
             .filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
         let replaced = replaced.map(|version| version.at).fold(self.version_floor(), Ord::max);
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
+        let is_undated = self.may_lack_clock();
         let mut versions = Vec::new();
         let mut position = 0;
         let mut burst = 0;
@@ -136,6 +137,9 @@ impl Kv {
                 Some(value) => self.table_mut().put(version, &mutation.key, value, ttl),
                 None => self.table_mut().delete(version, &mutation.key),
             };
+            if is_undated && mutation.value.is_some() {
+                self.table_mut().mark_undated(key_version.key);
+            }
             position = position.max(at);
             versions.push(key_version);
             match self.publish(cx, self.me, Segment::ALL, key_version) {
@@ -155,6 +159,14 @@ impl Kv {
         let bulk = if burst > MAX_DATAGRAM_BURST { Some(Bulk::Burst) } else { bulk };
         self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).with_bulk(bulk));
         Ok(Accepted { id, stamp: version })
+    }
+
+    /// Returns `true` if the wall clock may not have been set: it is far behind the data, or this
+    /// process has yet to reach the other replicas. Restamping any other value would undo its delete
+    /// if all clocks have jumped ahead.
+    fn may_lack_clock(&self) -> bool {
+        self.admission().is_replicated
+            && (!self.discovery.has_met_replica() || self.table().clock.is_behind())
     }
 
     fn check(&self, mutations: &[Mutation]) -> Result<(), Refused> {

@@ -3,17 +3,16 @@
 //! An old item may have been superseded by a purged tombstone, so the table accepts it only from a
 //! replica of the same generation. Newer items flow between generations as usual.
 
-use super::entry::TOMBSTONE_SIZE;
 use super::{Entry, Table};
 use crate::compare::RangeChecksums;
 use crate::generation::{Generation, PURGE_WRITER, StoredGeneration};
-use crate::item::{Item, key_version};
+use crate::item::{Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, NEVER};
 use crate::version::Version;
-use bruit_kit::{Hlc, Span};
-use bruit_proto::mutant;
-use std::collections::BTreeSet;
+use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_proto::{PeerId, mutant};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of entries that a scan handles in one turn, which takes a few milliseconds.
 pub(crate) const SCAN_STEP: usize = 2000;
@@ -32,15 +31,17 @@ pub(super) struct Horizon {
 }
 
 /// A move to another generation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Transition {
     target: Generation,
     /// The keys whose old entries stay, or `None` if all do.
     retained: Option<BTreeSet<KeyHash>>,
     /// Whether the target may have keys that the current generation has purged.
     is_fork: bool,
-    /// Whether the tombstone for such a key did not fit.
-    has_lost_delete: bool,
+    /// Such a key, once the copy has had one.
+    revived: Option<KeyHash>,
+    /// The keys whose values must give way to a tombstone with this timestamp.
+    superseded: BTreeMap<KeyHash, Hlc>,
 }
 
 /// The tombstones up to some timestamp.
@@ -93,6 +94,15 @@ impl Table {
         old
     }
 
+    /// Returns the positions of the tombstones up to the horizon, unless there are over `limit`.
+    pub(crate) fn kept_tombstones(&self, limit: usize) -> Option<Vec<u64>> {
+        let kept = self.rows.iter(Span::ALL).filter(|(_, entry)| {
+            entry.row().is_none() && self.generation().covers(entry.version().at)
+        });
+        let positions: Vec<u64> = kept.map(|(position, _)| position.0).take(limit + 1).collect();
+        (positions.len() <= limit).then_some(positions)
+    }
+
     /// Returns the checksums of the values up to a timestamp. Writes of new keys do not affect them.
     pub(crate) fn old_value_checksums(&self, up_to: Hlc) -> RangeChecksums {
         let mut checksums = RangeChecksums::default();
@@ -136,7 +146,7 @@ impl Table {
             && !mutant("forked purge is forgotten");
         let retained = (!keeps_all && self.bytes > 0).then(BTreeSet::new);
         self.horizon.transition =
-            Some(Transition { target, retained, is_fork, has_lost_delete: false });
+            Some(Transition { target, retained, is_fork, ..Transition::default() });
     }
 
     /// Exempts the tombstones of these keys from the sweep of the transition.
@@ -159,28 +169,33 @@ impl Table {
         self.horizon.is_receiving_copy
     }
 
-    /// Merges an item of the donor's copy. Returns `true` if it was stored.
+    /// Merges an item of the donor's copy. Returns `true` if it was stored. No value is dropped
+    /// yet, because the replica may still refuse the generation.
     pub(super) fn insert_copied(&mut self, item: Item) -> bool {
         let Some(mut transition) = self.horizon.transition.take() else { return false };
         let id = item.version();
         let may_be_deleted = transition.is_fork && self.generation().covers(id.at);
         let mut is_stored = false;
+        let version = Version { at: id.at, by: id.by };
+        let may_drop = transition.retained.is_some();
         match self.entry(id.key) {
-            None if may_be_deleted && self.bytes + TOMBSTONE_SIZE > self.replication_limit => {
-                transition.has_lost_delete = true;
-                self.overflowed = true;
+            None if may_be_deleted && matches!(item, Item::Value(_)) => {
+                transition.revived = Some(id.key);
             }
-            // The target knows nothing of this delete, so it needs a tombstone again.
-            None if may_be_deleted => self.drop_key(id.key, self.generation().horizon()),
+            Some(Entry::Value(row))
+                if may_drop && id.by == PURGE_WRITER && row.version() < version =>
+            {
+                transition.superseded.insert(id.key, id.at);
+            }
             // Once the donor's entry is collected, followers sweep their tombstones for this key.
             // One of them may supersede the local value, which therefore must not spread.
             Some(Entry::Value(row))
-                if transition.retained.is_some()
+                if may_drop
                     && !item.is_permanent()
                     && transition.target.covers(row.version().at)
-                    && row.version() > (Version { at: id.at, by: id.by }) =>
+                    && row.version() > version =>
             {
-                self.drop_key(id.key, transition.target.horizon());
+                transition.superseded.insert(id.key, transition.target.horizon());
             }
             _ => {
                 if may_be_deleted && item.is_permanent() {
@@ -200,11 +215,24 @@ impl Table {
         is_stored
     }
 
-    /// Deletes a key at `horizon`, and saves its value as lost.
-    fn drop_key(&mut self, hash: KeyHash, horizon: Hlc) {
-        let tombstone = Entry::Tombstone(Version { at: horizon, by: PURGE_WRITER });
+    /// Drops a value that [`scan_doomed`](Table::scan_doomed) has found, and saves it as lost.
+    pub(crate) fn drop_value(&mut self, hash: KeyHash) {
+        let Some(dropped) = self.version_of(hash) else { return };
+        let superseded_at = self.superseded_at(hash);
+        let at = superseded_at.unwrap_or(self.target_generation().horizon());
+        let tombstone = Entry::Tombstone(Version { at, by: PURGE_WRITER });
         self.save_overwritten(hash, &tombstone);
         self.replace(hash, tombstone);
+        // After a crash before the commit, the tombstone can spread to protected replicas. So it
+        // keeps only the earlier versions out.
+        if superseded_at.is_none() {
+            let at = Hlc(dropped.at.0.saturating_sub(1));
+            self.set(hash, Some(Entry::Tombstone(Version { at, by: PURGE_WRITER })));
+        }
+    }
+
+    fn superseded_at(&self, hash: KeyHash) -> Option<Hlc> {
+        self.horizon.transition.as_ref()?.superseded.get(&hash).copied()
     }
 
     /// Keeps an entry from being collected, because it supersedes a version without a TTL.
@@ -221,9 +249,19 @@ impl Table {
         self.unsaved.add(hash);
     }
 
-    /// Returns `true` if the transition cannot be committed without undoing a delete.
-    pub(crate) fn has_lost_delete(&self) -> bool {
-        self.horizon.transition.as_ref().is_some_and(|transition| transition.has_lost_delete)
+    /// Returns a key of the donor's copy that the current generation counts as deleted.
+    pub(crate) fn revived_key(&self) -> Option<KeyHash> {
+        self.horizon.transition.as_ref()?.revived
+    }
+
+    /// Returns the versions that `writer` has written after a timestamp, newest first.
+    pub(crate) fn written_after(&self, writer: PeerId, timestamp: Hlc) -> Vec<KeyVersion> {
+        let mut versions: Vec<_> = self
+            .versions(Order::Place, Span::ALL)
+            .filter(|version| version.by == writer && version.at > timestamp)
+            .collect();
+        versions.sort_by_key(|version| std::cmp::Reverse(version.at));
+        versions
     }
 
     fn retained(&self) -> Option<&BTreeSet<KeyHash>> {
@@ -247,18 +285,20 @@ impl Table {
         (old, entries.next().map(|(from, _)| Span { from, ..span }))
     }
 
-    /// Takes one step in dropping the old values that the donor lacks. Returns the remaining span.
-    pub(crate) fn drop_old_values(&mut self, span: Span) -> Option<Span> {
+    /// Takes one step in finding the old values that cannot stay. Also returns the remaining span.
+    pub(crate) fn scan_doomed(&mut self, span: Span) -> (Vec<KeyHash>, Option<Span>) {
         let (old, rest) = self.scan_old(span);
+        let mut doomed = Vec::new();
         for Scanned { hash, is_value, is_retained } in old {
-            if is_value && !is_retained && !mutant("follower keeps what a purge removed") {
-                self.drop_key(hash, self.target_generation().horizon());
+            let may_stay = is_retained && self.superseded_at(hash).is_none();
+            if is_value && !may_stay && !mutant("follower keeps what a purge removed") {
+                doomed.push(hash);
             } else if !is_value && is_retained {
                 // Its row needs the mark of `retained_in`.
                 self.unsaved.add(hash);
             }
         }
-        rest
+        (doomed, rest)
     }
 
     /// Makes the target the current generation.
@@ -320,8 +360,7 @@ impl Table {
             Transition {
                 target: generation.clone(),
                 retained: Some(retained),
-                is_fork: false,
-                has_lost_delete: false,
+                ..Transition::default()
             }
         });
         self.horizon =

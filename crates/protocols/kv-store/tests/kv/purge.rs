@@ -1,5 +1,8 @@
 //! Purges, and the replicas that miss them.
 
+mod cost;
+mod divergence;
+
 use crate::common::{Cluster, del, millis, put};
 use bruit_kv::{
     Awaiting, Config, DAMAGE_KEY, Event, GENERATION_KEY, HandoverState, LossCause, Mutation,
@@ -176,19 +179,6 @@ fn a_returning_replica_saves_what_it_drops_and_keeps_its_other_writes() {
 }
 
 #[test]
-fn forks_apply_the_purges_of_both_sides() {
-    let base = database(&["kept", "left", "right"], 1);
-    let mut cluster = boot(&[&purged(&base, "left", 2), &purged(&base, "right", 4), &base], 9);
-    let has_returned = cluster.h.run_until(MINUTE, |h| {
-        h.site(1).table().row("left").is_some() || h.site(2).table().row("right").is_some()
-    });
-    assert_eq!(has_returned, None);
-    assert_settles_with(&mut cluster, 3, &["kept"]);
-    assert_eq!(lost(&cluster, 1), ["right"]);
-    assert_eq!(lost(&cluster, 2), ["left"]);
-}
-
-#[test]
 fn a_replica_may_miss_more_purges_than_a_generation_lists() {
     let away = purged(&database(&["first", "job", "kept"], 1), "first", 2);
     let mut current = away.clone();
@@ -207,7 +197,10 @@ fn a_follower_survives_a_crash_or_disk_failure_at_any_step() {
     let current = purged(&base, "a", 5);
     for delay in 0.. {
         let mut cluster = boot(&[&current, &away], 9);
-        assert!(cluster.h.run_until(MINUTE, |h| h.site(2).is_following()).is_some());
+        // The survey before the copy changes nothing.
+        let copying =
+            cluster.h.run_until(MINUTE, |h| h.site(2).sync_status(h.now()).progress.is_some());
+        assert!(copying.is_some());
         cluster.h.run(millis(delay / 2));
         if !cluster.h.site(2).is_following() {
             assert!(delay > 10);

@@ -61,6 +61,8 @@ pub(super) struct KvModel {
     required: BTreeMap<u32, Vec<RequiredWrite>>,
     /// The time and host of each disk loss.
     lost: Vec<(Duration, u32)>,
+    /// The values that the operator has kept by merging diverged replicas.
+    pub(super) contested: BTreeSet<(String, Version)>,
     pub(super) excuses: Excuses,
 }
 
@@ -115,6 +117,12 @@ impl KvModel {
     /// Returns the latest version of `key` that any node has written.
     pub(super) fn last(&self, key: &str) -> Option<Version> {
         self.versions.get(key)?.last_key_value().map(|entry| *entry.0)
+    }
+
+    /// Returns the versions of the puts of `key`, from `first` on.
+    pub(super) fn puts_from(&self, key: &str, first: Version) -> impl Iterator<Item = Version> {
+        let versions = self.versions[key].range(first..);
+        versions.filter(|(_, version)| version.value.is_some()).map(|(stamp, _)| *stamp)
     }
 
     /// Returns the number of mutations since `at` and their total size in bytes.
@@ -198,6 +206,12 @@ impl KvModel {
         self.versions[key].range(stamp..).any(|(stamp, version)| {
             stamp.at <= horizon && (version.value.is_none() || version.has_ttl)
         })
+    }
+
+    /// Excuses a value that has returned when the operator merged diverged replicas.
+    pub(super) fn is_revived(&self, row: &Row) -> bool {
+        let is_contested = self.contested.contains(&(row.key().to_owned(), row.version()));
+        self.excuses.grant(Excuse::Merged, is_contested)
     }
 
     /// Returns whether one database accepted both versions of `key`.
@@ -285,7 +299,7 @@ impl KvModel {
 
     fn is_current(&self, base: &Table, key: &str, stamp: Version) -> bool {
         match base.row(key) {
-            Some(row) => row.version() >= stamp,
+            Some(row) => row.version() >= stamp || self.is_revived(row),
             None => self.versions[key]
                 .range(stamp..)
                 .any(|(_, version)| version.value.is_none() || version.has_ttl),

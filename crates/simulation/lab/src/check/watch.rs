@@ -74,7 +74,9 @@ impl Watcher {
                 Change::Gone(key, stamp) => (key.to_string(), (*stamp, true)),
             };
             let before = self.last.insert(key.clone(), now);
+            let is_revived = || matches!(&change, Change::Put(row) if model.is_revived(row));
             if before.is_some_and(|before| now < before)
+                && !is_revived()
                 && !model.excuses.grant(Excuse::ClockChange, clock_changed && model.has_ttl(&key))
             {
                 return Err((Invariant::K4, format!("{key} regressed from {before:?} to {now:?}")));

@@ -152,7 +152,7 @@ impl Run {
                         || self
                             .allows(Excuse::ConcurrentWrite, self.has_concurrent_rival(node, write))
                 }
-                _ => self.is_discarded(write),
+                _ => self.is_discarded(write) || self.is_revived(node, write),
             };
             if !self.hosts.is_applied(write, table) && !is_superseded() {
                 return Err(self.violation(
@@ -177,6 +177,7 @@ impl Run {
                     .running()
                     .find(|node| !self.hosts.is_applied(write, self.hosts.kv(*node).table()))
                 && !self.is_discarded(write)
+                && !self.is_revived(node, write)
                 && !self
                     .truth
                     .forfeited

@@ -6,6 +6,7 @@ use super::run::{Run, Step};
 use super::truth::Origin;
 use super::writes::Write;
 use crate::check::Invariant::{self, N1, N2, N3, N4};
+use crate::check::purge_log::Protection;
 use crate::cluster::id;
 use bruit_stacks::events::{Covered, EventId};
 use bruit_stacks::query::QueryId;
@@ -37,6 +38,7 @@ struct Contents {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
     pub(super) answers: Answers,
+    pub(super) protection: Protection,
     has_had_catalog: bool,
     /// When the catalog was last seen without the mark that it is stale.
     current_at: Duration,
@@ -173,6 +175,7 @@ impl Run {
             held.contains(write)
                 || table.held_version(&write.key()).is_some()
                 || self.allows(Excuse::DiscardedWrite, self.is_dropped_at(node, *write))
+                || self.is_revived(node, *write)
         };
         let lost = self
             .truth
@@ -247,6 +250,7 @@ impl Run {
             if self.truth.writes.contains(&write)
                 && !self.truth.holds(node, write)
                 && !self.is_discarded(write)
+                && !self.is_revived(node, write)
             {
                 let invariant = if is_ready { N4 } else { N2 };
                 let excuse = self

@@ -3,7 +3,7 @@
 //!
 //! `docs/lifecycle.md` lists the former, and `docs/invariants.md` the latter.
 
-use super::truth::Truth;
+use super::truth::{Origin, Truth};
 use super::writes::Write;
 use std::time::Duration;
 
@@ -55,8 +55,10 @@ pub enum Excuse {
     MissingMember,
     /// A node has been cut off for longer than `services_stale_for`.
     ExpiredCatalog,
-    /// The operator does not purge a copy with another database id, which might never rejoin.
-    Unmergeable,
+    /// A replica cannot hand over to one from which it has diverged.
+    Diverged,
+    /// A deleted value has returned, because the operator has merged diverged replicas.
+    Reunited,
     /// A purge waits for failed replicas, which a sole survivor detects one at a time.
     SoleSurvivor,
 }
@@ -82,7 +84,8 @@ impl Excuse {
             Excuse::UnacknowledgedWrite => "unacknowledged-write",
             Excuse::MissingMember => "missing-member",
             Excuse::ExpiredCatalog => "expired-catalog",
-            Excuse::Unmergeable => "unmergeable",
+            Excuse::Diverged => "diverged",
+            Excuse::Reunited => "reunited",
             Excuse::SoleSurvivor => "sole-survivor",
         }
     }
@@ -172,7 +175,10 @@ impl Truth {
         }
         let host = self.host(node);
         let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();
-        if self.process(node).is_overridden {
+        // A backup may be older than its record of a member, which `force-leave` then cannot name.
+        let is_restored_alone =
+            self.process(node).origin == Origin::OldCopy && self.process(node).has_given_up;
+        if self.process(node).is_overridden || is_restored_alone {
             Some(Excuse::Override)
         } else if !host.members.contains_key(&member) {
             (!self.must_await_seeds(node)).then_some(Excuse::UnknownMember)

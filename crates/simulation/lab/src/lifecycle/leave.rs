@@ -146,6 +146,7 @@ impl Run {
                     && !truth
                         .excuse_reunion(node, *other, since)
                         .is_some_and(|excuse| self.allows(excuse, true))
+                    && !self.allows(Excuse::Diverged, self.purges.has_diverged_since(node, since))
             };
             return match truth.contacts(node).find(can_take_over) {
                 Some(other) => {
@@ -162,6 +163,7 @@ impl Run {
             write.is_final()
                 && !truth.nodes().any(|other| keeps(other, *write))
                 && !self.is_discarded(*write)
+                && !self.is_revived(node, *write)
         };
         if let Some(write) = truth.host(node).writes.iter().copied().find(is_only_here) {
             let excuse = truth.excuse_lost_write(node, write);

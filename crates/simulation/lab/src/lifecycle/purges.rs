@@ -2,7 +2,8 @@
 //!
 //! A purge changes what it means to have a write in two ways. A replica has a delete without its
 //! tombstone if the key is absent and the horizon has passed the delete. And a value may be
-//! dropped, but only if a purger lacked it, its horizon covers it, and it is reported as lost.
+//! dropped, but only if a purger lacked it, its horizon covers it, it is reported as lost, and
+//! the replica was not protected.
 
 use super::excuses::Excuse;
 use super::hosts::Hosts;
@@ -20,18 +21,23 @@ const PURGE_TIMEOUT: Duration = Duration::from_secs(90);
 /// The interval at which a node that reaches no other checks one of its members.
 const SOLE_PROBE_INTERVAL: Duration = Duration::from_secs(8);
 
+/// How long the operator lets replicas stay diverged, and waits before repeating a merge.
+const MERGE_DELAY: Duration = Duration::from_secs(8);
+
 /// A purge that has not ended.
 struct Request {
     at: Duration,
     /// When the purger was last alone, and still listed a replica that it waited for as live.
     alone_at: Duration,
+    /// The number of other replicas at the start.
+    replicas: u32,
     /// The lost members for which it must be refused.
     lost: Vec<u32>,
 }
 
 #[derive(Default)]
 pub(super) struct Purges {
-    /// The id of the database that the operator purges.
+    /// The id of the cluster's database, once the operator has begun to purge.
     pub(super) database: Option<u64>,
     /// The number of commits that did not descend from the latest generation.
     pub(super) forks: u64,
@@ -42,11 +48,22 @@ pub(super) struct Purges {
     requests: BTreeMap<u32, Request>,
     /// The values that a node has rightly dropped and reported.
     dropped: BTreeSet<Write>,
+    /// When each node last had a diverged peer.
+    diverged_at: BTreeMap<u32, Duration>,
+    /// When the operator will merge the replicas that have diverged.
+    merge_at: Option<Duration>,
+    /// The number of such merges, and the values that they keep.
+    pub(super) reunions: u64,
+    contested: BTreeSet<(String, Version)>,
 }
 
 impl Purges {
     pub(super) fn committed(&self) -> u64 {
         self.commits.len() as u64
+    }
+
+    pub(super) fn has_diverged_since(&self, node: u32, since: Duration) -> bool {
+        self.diverged_at.get(&node).is_some_and(|at| *at >= since)
     }
 
     fn has_dropped(&self, write: Write) -> bool {
@@ -65,10 +82,9 @@ impl Hosts {
             Write::Delete => write.is_in(table) || self.is_purged(write, table),
             Write::Record { number, revision } => {
                 let last = table.last_write(&write.key()).map(|last| last.stamp);
-                match last.filter(|version| version.by != PURGE_WRITER) {
-                    Some(version) => Some(version) >= self.version_of(write),
-                    None => self.is_purged(Write::Record { number, revision: revision | 1 }, table),
-                }
+                let written = last.filter(|version| version.by != PURGE_WRITER);
+                written.is_some_and(|version| Some(version) >= self.version_of(write))
+                    || self.is_purged(Write::Record { number, revision: revision | 1 }, table)
             }
             _ => write.is_in(table),
         }
@@ -78,8 +94,9 @@ impl Hosts {
     fn is_purged(&self, removal: Write, table: &Table) -> bool {
         let horizon = match table.last_write(&removal.key()) {
             Some(last) if last.stamp.by == PURGE_WRITER => last.stamp.at,
+            Some(last) if last.value.is_some() => return false,
             // The horizon of an image's database says nothing about the cluster's keys.
-            None if table.row(SHARED_KEY).is_some() => table.generation().horizon(),
+            _ if table.row(SHARED_KEY).is_some() => table.generation().horizon(),
             _ => return false,
         };
         self.version_of(removal).is_some_and(|version| version.at <= horizon)
@@ -105,7 +122,9 @@ impl Run {
         outcome?;
         let members = self.truth.host(node).members.keys().copied();
         let lost = members.filter(|member| !options.force && self.is_lost(node, *member)).collect();
-        self.purges.requests.insert(node, Request { at: self.now(), alone_at: self.now(), lost });
+        let replicas = self.hosts.kv(node).replicas().len() as u32;
+        let request = Request { at: self.now(), alone_at: self.now(), replicas, lost };
+        self.purges.requests.insert(node, request);
         Ok(())
     }
 
@@ -125,6 +144,11 @@ impl Run {
 
     /// Records new generations, and checks the purges that are running.
     pub(super) fn check_purges(&mut self) -> Step {
+        for node in self.truth.running() {
+            let protection = &mut self.clients[node as usize].protection;
+            let result = protection.check(self.hosts.kv(node), self.hosts.monotonic(node));
+            result.map_err(|message| self.violation(N1, node, message))?;
+        }
         if self.purges.database.is_none() {
             return Ok(());
         }
@@ -139,14 +163,51 @@ impl Run {
                 self.check_request(node, request)?;
             }
         }
+        self.reunite();
         Ok(())
+    }
+
+    /// Follows the advice of `health` on a replica that has diverged.
+    fn reunite(&mut self) {
+        let has_diverged = |node: &u32| {
+            let kv = self.hosts.kv(*node);
+            kv.state().is_readable() && kv.diverged_peers().next().is_some()
+        };
+        let diverged: Vec<u32> = self.truth.running().filter(has_diverged).collect();
+        if diverged.is_empty() {
+            self.purges.merge_at = None;
+            return;
+        }
+        let now = self.now();
+        self.purges.diverged_at.extend(diverged.iter().map(|node| (*node, now)));
+        if now < *self.purges.merge_at.get_or_insert(now + MERGE_DELAY) {
+            return;
+        }
+        let node = diverged[now.as_millis() as usize % diverged.len()];
+        let replicas: Vec<_> = self.truth.running().map(|node| self.hosts.kv(node)).collect();
+        self.purges.contested.extend(purge_log::contested_values(&replicas));
+        self.purges.merge_at = None;
+        self.purges.reunions += 1;
+        self.record_change(|| format!("the operator merges the diverged replicas on n{node}"));
+        self.hosts.command(node, |full, cx| full.merge_kv(cx));
+    }
+
+    /// Excuses a node that lacks a write, because such a merge has kept an older value of its key.
+    pub(super) fn is_revived(&self, node: u32, write: Write) -> bool {
+        let row = self.hosts.kv(node).table().row(&write.key());
+        // A member that publishes a shared key becomes its writer.
+        let is_kept = |(key, version): &(String, Version)| {
+            row.is_some_and(|row| row.key() == key && row.version().at == version.at)
+        };
+        let is_contested = self.purges.contested.iter().any(is_kept);
+        self.allows(Excuse::Reunited, is_contested)
     }
 
     fn record_generation(&mut self, node: u32) {
         let kv = self.hosts.kv(node);
         let generation = kv.generation();
         let is_new = generation.is_purged() && self.purges.generations.insert(generation.id());
-        if !is_new || self.purges.database != Some(kv.id()) {
+        if !is_new || !self.purges.is_running(node) {
             return;
         }
         let commit = Commit::of(kv);
@@ -173,8 +234,7 @@ impl Run {
         {
             request.alone_at = self.now();
         }
-        let detected_at =
-            request.alone_at.min(request.at + SOLE_PROBE_INTERVAL * status.replicas as u32);
+        let detected_at = request.alone_at.min(request.at + SOLE_PROBE_INTERVAL * request.replicas);
         if status.is_finished() {
             self.log(|| format!("the purge on n{node} ends: {:?}", status.stage));
         } else if self.now() > request.at + PURGE_TIMEOUT

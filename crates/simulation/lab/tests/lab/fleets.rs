@@ -21,7 +21,8 @@ impl Stored {
 fn stored(folder: &str) -> Vec<Stored> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fleets").join(folder);
     let mut all = Vec::new();
-    for entry in folder.read_dir().unwrap() {
+    // Git does not keep an empty folder.
+    for entry in folder.read_dir().into_iter().flatten() {
         let path = entry.unwrap().path();
         let name = path.display().to_string();
         let text = std::fs::read_to_string(path).unwrap();
@@ -36,7 +37,9 @@ fn regression_fleets_pass() {
     let failure = |it: &Stored| {
         Some(format!("{}\n  bruit lab replay {}", it.plan.verify().violation?, it.name))
     };
-    let failures: Vec<String> = stored("regressions").iter().filter_map(failure).collect();
+    let fleets = stored("regressions");
+    assert!(!fleets.is_empty());
+    let failures: Vec<String> = fleets.iter().filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

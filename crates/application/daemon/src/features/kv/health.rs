@@ -24,16 +24,12 @@ const QUIET_START_CHECKS: u32 = 5;
 /// The maximum number of members that a message names.
 pub(super) const MAX_NAMES: usize = 5;
 
-/// The cause and the remedy for members whose database cannot be merged. It follows their names.
-pub(super) const UNMERGEABLE: &str = "database that cannot be merged with this one, because one side purged while the other was \
-     merged into a different database; run `bruit kv export` on one side, restart its agents with \
-     empty data directories, and import the keys that you still need";
 /// The cause and the remedies for [`Awaiting::PurgedDonor`], with the cost of each.
 pub(super) const PURGED_DONOR: &str = "the reachable replicas cannot repair it, because they have missed its last purge; start a \
      replica that has followed that purge; if none is left, either empty this agent's data \
      directory, which undoes the writes and deletes that only it has, or run `bruit kv merge --yes \
-     --force`, after which the others drop the old keys that this copy has lost, and save them in \
-     their kv-lost.jsonl";
+     --force`, after which the others may drop the old keys that this copy has lost, and save them \
+     in their kv-lost.jsonl";
 
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
@@ -126,7 +122,7 @@ fn separated_members(full: &Full) -> Option<String> {
             merge_command(full)
         )
     });
-    let problems = [conflicting, unmergeable_members(full), outdated_members(full)];
+    let problems = [conflicting, diverged_members(full), outdated_members(full)];
     problems.into_iter().flatten().reduce(|all, next| all + ". " + &next)
 }
 
@@ -137,25 +133,31 @@ fn merge_command(full: &Full) -> &'static str {
     }
 }
 
-fn unmergeable_members(full: &Full) -> Option<String> {
-    names(full, full.kv()?.unmergeable_peers()).map(|names| format!("{names}: {UNMERGEABLE}"))
+fn diverged_members(full: &Full) -> Option<String> {
+    names(full, full.kv()?.diverged_peers()).map(|names| {
+        format!(
+            "{names}: diverged from this agent, because one side purged without the other; both \
+             keep serving, but do not replicate; either stop the agents of one side and empty \
+             their data directories, or run `bruit kv merge --yes`, which keeps every key, so \
+             deleted ones may return"
+        )
+    })
 }
 
 fn outdated_members(full: &Full) -> Option<String> {
     names(full, full.kv()?.outdated_peers()).map(|names| {
         format!(
             "{names}: release too old for a purged database, so reads there are stale and writes \
-             there are not replicated; upgrade it, or check its link if it runs 0.4.0 or later"
+             there are not replicated; upgrade it, or check its link if it runs this release"
         )
     })
 }
 
-/// Lists the members that have another database that can be merged with this one. Returns `None` if
-/// there are none.
+/// Lists the members that have an independently created database, if there are any.
 fn conflicting_names(full: &Full) -> Option<String> {
     let kv = full.kv()?;
-    let unmergeable: Vec<PeerId> = kv.unmergeable_peers().collect();
-    names(full, kv.conflicting_peers().filter(|peer| !unmergeable.contains(peer)))
+    let diverged: Vec<PeerId> = kv.diverged_peers().collect();
+    names(full, kv.conflicting_peers().filter(|peer| !diverged.contains(peer)))
 }
 
 fn names(full: &Full, peers: impl Iterator<Item = PeerId>) -> Option<String> {
@@ -198,7 +200,11 @@ fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let conflicting = conflicting_names(full).map(|names| {
         format!("Another database is on {names}: {} merges it with this one", merge_command(full))
     });
-    [failed, conflicting, unmergeable_members(full), outdated_members(full)]
+    let following = full.kv().filter(|kv| kv.is_following()).map(|_| {
+        "This agent is still applying a purge: retry when `bruit kv status` shows it as synced"
+            .into()
+    });
+    [following, failed, conflicting, diverged_members(full), outdated_members(full)]
         .into_iter()
         .flatten()
         .collect()
@@ -253,7 +259,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     };
     let waiting = match status.awaiting? {
         Awaiting::Merge => {
-            let Some(names) = conflicting_names(full) else { return unmergeable_members(full) };
+            let Some(names) = conflicting_names(full) else { return diverged_members(full) };
             return Some(format!(
                 "this agent has joined with a key-value database of its own, and the cluster has \
                  another (on {names}); to discard this agent's keys, stop it and empty its data \

@@ -28,8 +28,8 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
         ),
         PurgeRefusal::UnreachedSeed => {
             "this agent is alone and cannot reach a seed; if its cluster runs elsewhere, a purge \
-             here would make it drop the old keys that this agent lacks; restore the connection, \
-             or use --force if this is the last replica"
+             here would separate this agent's data from the cluster's; restore the connection, or \
+             use --force if this is the last replica"
                 .into()
         }
         PurgeRefusal::TooOld(_) => {
@@ -44,8 +44,8 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
              or runs an older release, which needs an upgrade"
         ),
         PurgeRefusal::Differing(_) => format!(
-            "the data on {names} is not synced with this agent's, or cannot be written to disk; \
-             run `bruit health` there, and retry"
+            "the data on {names} has diverged, is not synced with this agent's, or cannot be \
+             written to disk; retry once `bruit health` passes here and there"
         ),
         _ => error.to_string(),
     };
@@ -79,11 +79,12 @@ pub(super) async fn log_outcome(node: Node, mut progress: PurgeProgress) {
     }
 }
 
-/// Logs when the replica starts to follow a purge, and when it has applied one.
+/// Logs when the replica starts to follow a purge, when it has applied one, and when it diverges.
 #[derive(Default)]
 pub(super) struct GenerationLog {
     generation: Option<u64>,
     was_following: bool,
+    had_diverged: bool,
 }
 
 impl GenerationLog {
@@ -105,6 +106,11 @@ impl GenerationLog {
             );
         }
         self.was_following = tombstones.following;
+        let has_diverged = !tombstones.diverged_peers.is_empty();
+        if has_diverged && !self.had_diverged {
+            warn!(target: LOG, "replicas have diverged after a purge; see `bruit health`");
+        }
+        self.had_diverged = has_diverged;
     }
 }
 

@@ -79,7 +79,8 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         failing: status.failing,
         members: named(&status.with),
         apart: named(&status.apart),
-        unmergeable: named(&tombstones.unmergeable_peers),
+        diverged: named(&tombstones.diverged_peers),
+        unmergeable: Vec::new(),
         outdated: named(&tombstones.outdated_peers),
         accepted: agent.state.replica.is_accepted.load(Ordering::Relaxed),
     }))

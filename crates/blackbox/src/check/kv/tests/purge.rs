@@ -74,6 +74,15 @@ fn a_deleted_key_never_returns() {
 }
 
 #[test]
+fn a_merge_undoes_only_the_deletes_that_its_fork_has_purged() {
+    let merged = |it: Builder| it.purge(PURGE).purge_event(PurgeEvent::Reunited).converge(Some(1));
+    let put = || history().put(N1, 1, 3);
+    assert_eq!(merged(put().prepare().delete(N1, 2, 1)).violated(), OK);
+    assert_eq!(merged(put().prepare().delete(N1, RECENT, 1)).violated(), [Rule::ResurrectedDelete]);
+    assert_eq!(merged(put().delete(N1, 2, 1).prepare()).violated(), [Rule::ResurrectedDelete]);
+}
+
+#[test]
 fn advanced_clocks_end_only_short_ttls() {
     let expired = |ttl| {
         let written = history().write(N1, Some(1), Some(ttl), acknowledged(1, 3));

@@ -29,7 +29,9 @@ impl Kv {
         let is_readable = self.state().is_readable();
         let has_cluster = self.discovery.has_database() || self.discovery.cluster.is_some();
         let is_copying = self.sync_status(now).awaiting == Some(Awaiting::Transfer);
-        if self.discovery.is_manual && (is_readable || !has_cluster) {
+        if is_readable && self.diverged_peers().next().is_some() {
+            MergeEffect::Merge
+        } else if self.discovery.is_manual && (is_readable || !has_cluster) {
             MergeEffect::RefusedWhileManual
         } else if is_readable && self.conflicting_peers().next().is_some() {
             MergeEffect::Merge

@@ -313,6 +313,7 @@ impl Run<'_> {
             (0..self.case.nodes).find(|node| self.can_act(*node) && self.is_orphaned(*node));
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
         self.log_line(None, || format!("operator runs merge at node {node}"));
+        self.record_reunion(node);
         let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.clients.accepted.insert(node);

@@ -23,6 +23,7 @@ pub(super) struct Purges {
     filled_at: BTreeMap<u64, Duration>,
     /// The hosts whose process has been readable during or after a purge.
     serving: BTreeSet<u32>,
+    protection: BTreeMap<u32, purge_log::Protection>,
     /// The last state of each replica that was written to the replay log.
     logged: BTreeMap<u32, String>,
 }
@@ -36,6 +37,7 @@ impl Purges {
     pub(super) fn on_process_start(&mut self, host: u32) {
         self.model.on_process_start(host);
         self.serving.remove(&host);
+        self.protection.remove(&host);
     }
 
     /// Records that the operator has accepted an incomplete replica. If that is purged, the others
@@ -100,11 +102,23 @@ impl Run<'_> {
             if !kv.table().is_empty() {
                 self.purges.filled_at.entry(kv.id()).or_insert(self.world.now());
             }
+            let protection = self.purges.protection.entry(node).or_default();
+            let result = protection.check(kv, self.world.monotonic(node));
+            result.map_err(|message| self.violation(Invariant::K8, Some(node), message))?;
             let result = self.purges.model.check(node, kv, &self.clients.model);
             result
                 .map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
         }
         Ok(())
+    }
+
+    /// Records the values that may return, if the operator's merge on `node` reunites replicas.
+    pub(super) fn record_reunion(&mut self, node: u32) {
+        if self.kv(node).is_some_and(|kv| kv.diverged_peers().next().is_some()) {
+            let replicas: Vec<&Kv> = (0..self.case.nodes).filter_map(|it| self.kv(it)).collect();
+            let contested = purge_log::contested_values(&replicas);
+            self.clients.model.contested.extend(contested);
+        }
     }
 
     /// Collects the coverage marks of purges from a process that is ending.

@@ -139,9 +139,6 @@ impl<'a> Fleet<'a> {
             Action::Purge { node, age_ms, force } => {
                 _ = self.run.begin_purge(node, forced().older_than(millis(age_ms)).force(force));
             }
-            Action::SkipPurge(node) => {
-                self.run.excuse(Some(Excuse::Unmergeable), N3, node, || "is not purged".into())?;
-            }
             Action::AwaitPurge(node) => self.await_purge(node)?,
             Action::AwaitFollower { nodes, timeout_ms, delay_ms } => {
                 self.find_follower(&nodes, timeout_ms)?;

@@ -132,8 +132,6 @@ pub(super) enum Action {
         age_ms: u64,
         force: bool,
     },
-    /// Counts a node that the operator does not purge, because it has another database.
-    SkipPurge(u32),
     AwaitPurge(u32),
     /// Runs until `delay_ms` after one of the nodes has begun to change its generation.
     AwaitFollower {

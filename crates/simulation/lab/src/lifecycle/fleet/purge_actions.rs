@@ -118,11 +118,15 @@ impl Fleet<'_> {
         let published = self.run.hosts.stack(purger).published_shared_keys();
         tombstones.retain(|last| !published.contains(&last.key));
         let earlier = table.generation().id();
+        let reunions = self.run.purges.reunions;
         if let PurgeStage::Refused(error) = self.purge_all(purger)? {
             let message = format!("refuses a forced purge after the faults: {error:?}");
             return Err(self.run.violation(N3, purger, message));
         }
         self.expect_one_generation()?;
+        if self.run.purges.reunions > reunions {
+            return Err(self.run.violation(N3, purger, "diverges without a fault".into()));
+        }
         let generation = self.run.hosts.kv(purger).generation();
         if generation.id() == earlier {
             return Ok(());

@@ -6,6 +6,8 @@ use super::plan::{Action, Merge};
 use crate::check::Violation;
 use crate::lifecycle::run::{Run, Step};
 use crate::lifecycle::scenario::Stop;
+use crate::lifecycle::truth::Origin;
+use crate::lifecycle::writes::Write;
 
 const EPISODES: u32 = 2;
 /// The number of keys that clients put and remove in turn: three of each kind.
@@ -36,7 +38,11 @@ impl Fleet<'_> {
                 }
                 _ => {}
             }
-            self.purge_episode()?;
+            if self.one_in(4) {
+                self.purge_on_outsider()?;
+            } else {
+                self.purge_episode()?;
+            }
             self.end_faults()?;
             if self.one_in(3) {
                 self.crash_follower(5_000)?;
@@ -75,19 +81,43 @@ impl Fleet<'_> {
         self.pause()
     }
 
+    /// Purges on a machine that is cut off: a restored backup, a member that has been forgotten, or
+    /// one that misses a merge. The cluster may purge too, before or afterwards.
+    fn purge_on_outsider(&mut self) -> Step {
+        let Some(mut node) = self.victims(1).pop() else { return Ok(()) };
+        let variant = self.run.rng.below(3);
+        let address = if variant == 0 { self.take_address() } else { self.run.hosts.address(node) };
+        self.act(Action::Partition(vec![address]))?;
+        if variant == 0 {
+            node = self.launch_at(address, Origin::OldCopy)?;
+            self.act(Action::WaitMs(15_000))?;
+            self.act(Action::RemoveDead(node))?;
+        } else if variant == 1 || self.run.truth.setup.is_manual {
+            self.act(Action::OutlastRetention)?;
+        } else if let Some(member) = self.purgers().into_iter().find(|other| *other != node) {
+            self.act(Action::WaitMs(30_000))?;
+            self.add_merged_image(member)?;
+        }
+        self.act(Action::WaitMs(12_000))?;
+        self.change_records()?;
+        self.act(Action::WaitMs(1_000))?;
+        self.act(Action::AddTombstone(node))?;
+        self.act(Action::Purge { node, age_ms: 0, force: true })?;
+        self.act(Action::AwaitPurge(node))?;
+        if self.one_in(2) { self.purge_each_side() } else { Ok(()) }
+    }
+
     /// Waits until a fleet without faults is in one generation, and notes its database.
     fn settle_purges(&mut self) -> Step {
         self.act(Action::ExpectOneGeneration)?;
         self.on_replica(Action::SelectDatabase)
     }
 
-    /// Returns the nodes on which the operator may purge, in random order. A copy from before a
-    /// `kv merge` is not among them, since it could never rejoin.
+    /// Returns the nodes on which the operator may purge, in random order.
     fn purgers(&mut self) -> Vec<u32> {
         let mut nodes = self.running();
         nodes.retain(|node| {
-            self.run.truth.is_in_service(*node)
-                && self.run.purges.database == Some(self.run.hosts.kv(*node).id())
+            self.run.truth.is_in_service(*node) && self.run.truth.holds(*node, Write::Original)
         });
         nodes
     }
@@ -128,11 +158,6 @@ impl Fleet<'_> {
     /// Purges on one node of each group that is in contact.
     fn purge_each_side(&mut self) -> Step {
         let mut nodes = self.purgers();
-        for node in self.run.truth.nodes() {
-            if self.run.truth.is_in_service(node) && !nodes.contains(&node) {
-                self.act(Action::SkipPurge(node))?;
-            }
-        }
         while let Some(node) = nodes.pop() {
             nodes.retain(|other| self.run.truth.contact_since(node, *other).is_none());
             if self.one_in(5) {
@@ -188,6 +213,14 @@ impl Fleet<'_> {
             self.purge_anywhere()?;
         }
         let Some(member) = self.purgers().pop() else { return Ok(()) };
+        let node = self.add_merged_image(member)?;
+        self.settle_purges()?;
+        self.retire(&[node])?;
+        self.act(Action::RestMs(1_000))
+    }
+
+    /// Merges a new machine's database with that of `member`, and returns the machine.
+    fn add_merged_image(&mut self, member: u32) -> Result<u32, Violation> {
         // A database that is under a minute old would be merged automatically.
         let age_ms = self.run.choose(&[80_000, 600_000]);
         let seed = self.run.rng.bits();
@@ -196,9 +229,7 @@ impl Fleet<'_> {
         let node = self.run.truth.nodes().end;
         let merger = self.run.choose(&[node, member]);
         self.act(Action::MergeImage(Merge { node, address, merger, seed, age_ms, is_purged }))?;
-        self.settle_purges()?;
-        self.retire(&[node])?;
-        self.act(Action::RestMs(1_000))
+        Ok(node)
     }
 
     fn purge_anywhere(&mut self) -> Step {

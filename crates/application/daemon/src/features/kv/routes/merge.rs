@@ -1,7 +1,7 @@
 //! The operator's merge, and its preview.
 
 use crate::agent::Agent;
-use crate::features::kv::health::{MAX_NAMES, PURGED_DONOR, UNMERGEABLE};
+use crate::features::kv::health::{MAX_NAMES, PURGED_DONOR};
 use crate::features::kv::lost::OVERWRITTEN_FILE;
 use crate::features::kv::note_accepted;
 use crate::health::name_some;
@@ -26,22 +26,14 @@ async fn plan(agent: &Agent, force: bool) -> Result<Plan, Problem> {
     if let Some(error) = CallError::of_merge(effect) {
         return Ok(Plan::Refuse(ProblemCode::MergeRefused, error.to_string()));
     }
-    let Status { mut apart, stage, with, .. } = agent.node.kv().status().await?;
+    let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
     let awaiting = agent.node.kv().sync_status().await?.awaiting;
     let tombstones = agent.node.kv().tombstones().await?;
     let names = Names::of(&agent.node).await?;
-    let unmergeable: Vec<String> =
-        tombstones.unmergeable_peers.iter().map(|peer| names.name(*peer)).collect();
-    apart.retain(|peer| !tombstones.unmergeable_peers.contains(peer));
     if apart.is_empty() && stage == Stage::Whole {
-        let why = if unmergeable.is_empty() {
-            "no member has an independently created database to merge with: join the other \
-             cluster first"
-                .into()
-        } else {
-            format!("{}: {UNMERGEABLE}", unmergeable.join(", "))
-        };
-        return Ok(Plan::Refuse(ProblemCode::NothingToMerge, why));
+        let why = "no member has an independently created database to merge with: join the other \
+                   cluster first";
+        return Ok(Plan::Refuse(ProblemCode::NothingToMerge, why.into()));
     }
     if !with.is_empty() && awaiting == Some(Awaiting::Room) {
         let why = "a complete replica is reachable, but its data does not fit on this agent: \
@@ -52,12 +44,12 @@ async fn plan(agent: &Agent, force: bool) -> Result<Plan, Problem> {
         let why = format!("this agent's copy is incomplete, and {PURGED_DONOR}");
         return Ok(Plan::Refuse(ProblemCode::NeedsForce, why));
     }
-    let with = if stage == Stage::Whole {
-        apart.iter().map(|peer| names.name(*peer)).collect()
-    } else {
-        Vec::new()
-    };
-    Ok(Plan::Apply(effect, Merged { with, unmergeable, purged: tombstones.generation != 0 }))
+    let mut merged = Merged { purged: tombstones.generation != 0, ..Merged::default() };
+    if stage == Stage::Whole {
+        merged.with = apart.iter().map(|peer| names.name(*peer)).collect();
+        merged.diverged = tombstones.diverged_peers.iter().map(|peer| names.name(*peer)).collect();
+    }
+    Ok(Plan::Apply(effect, merged))
 }
 
 /// Merges this database with the independently created databases of other members, or accepts an
@@ -93,6 +85,11 @@ pub(super) async fn preview(
             "this agent would stop waiting for its cluster's data, and serve its incomplete copy \
              (keys: {}) as complete",
             agent.node.kv().status().await?.keys
+        ),
+        Plan::Apply(_, Merged { with, diverged, .. }) if !diverged.is_empty() => format!(
+            "this agent would merge its data with that of {}, and keep the keys of both sides, so \
+             deleted keys may return; the last write to each key wins",
+            name_some(&with, MAX_NAMES)
         ),
         Plan::Apply(_, Merged { with, .. }) => format!(
             "this agent would merge its database with that of {}; the last write to each key \
