@@ -101,6 +101,9 @@ fn purger_that_no_replica_can_follow_reports_a_stall() {
         sleep(2 * SECOND).await;
         network.set_path_mtu("a", 1_400);
         nodes[0].kv().start_purge(options()).await.unwrap();
+        // The others have passed the checks and miss this write, so they need a copy.
+        sleep(250 * MS).await;
+        nodes[0].kv().put("kept", vec![8; 10_000]).await.unwrap();
         sleep(70 * SECOND).await;
         for node in &nodes {
             assert_eq!(node.stalled_repairs().await.unwrap().len(), 1, "{}", node.name());
