@@ -253,9 +253,12 @@ impl Run {
                 && !self.is_revived(node, write)
             {
                 let invariant = if is_ready { N4 } else { N2 };
+                let started = self.truth.process(node).started;
+                let has_diverged = self.purges.has_diverged_since(node, started);
                 let excuse = self
                     .truth
                     .excuse_outdated(node, write, is_ready)
+                    .or(has_diverged.then_some(Excuse::Diverged))
                     .or(is_overridden.then_some(Excuse::Override));
                 self.excuse(excuse, invariant, node, || {
                     format!("serves reads without the write {write:?}")

@@ -55,7 +55,7 @@ pub enum Excuse {
     MissingMember,
     /// A node has been cut off for longer than `services_stale_for`.
     ExpiredCatalog,
-    /// A replica cannot hand over to one from which it has diverged.
+    /// A replica cannot catch up with or hand over to one from which it has diverged.
     Diverged,
     /// A deleted value has returned, because the operator has merged diverged replicas.
     Reunited,
