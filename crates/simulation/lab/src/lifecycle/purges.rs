@@ -11,6 +11,7 @@ use super::run::{Run, Step};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::check::Invariant::{N1, N2, N3};
 use crate::check::purge_log::{self, Commit};
+use bruit_kit::Hlc;
 use bruit_kv::{PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version};
 use bruit_proto::Peers;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,7 +94,8 @@ impl Hosts {
     /// Returns whether a horizon stands for the tombstone of `removal` in `table`.
     fn is_purged(&self, removal: Write, table: &Table) -> bool {
         let horizon = match table.last_write(&removal.key()) {
-            Some(last) if last.stamp.by == PURGE_WRITER => last.stamp.at,
+            // Until the commit, a dropped value leaves a tombstone just below its own version.
+            Some(last) if last.stamp.by == PURGE_WRITER => Hlc(last.stamp.at.0 + 1),
             Some(last) if last.value.is_some() => return false,
             // The horizon of an image's database says nothing about the cluster's keys.
             _ if table.row(SHARED_KEY).is_some() => table.generation().horizon(),
