@@ -119,12 +119,6 @@ impl KvModel {
         self.versions.get(key)?.last_key_value().map(|entry| *entry.0)
     }
 
-    /// Returns the versions of the puts of `key`, from `first` on.
-    pub(super) fn puts_from(&self, key: &str, first: Version) -> impl Iterator<Item = Version> {
-        let versions = self.versions[key].range(first..);
-        versions.filter(|(_, version)| version.value.is_some()).map(|(stamp, _)| *stamp)
-    }
-
     /// Returns the number of mutations since `at` and their total size in bytes.
     pub(super) fn since(&self, at: Duration) -> (u64, u64) {
         let recent = self.sizes.iter().rev().take_while(|size| size.0 >= at);

@@ -93,11 +93,7 @@ impl PurgeModel {
     /// Checks that each dropped value is at or below the horizon of a purger that lacked it (K8).
     fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel) -> CheckResult {
         for lost in kv.lost().filter(|lost| lost.cause == LossCause::Purge) {
-            // A value with a TTL goes together with a dropped one that has replaced it.
-            let permits = |purge: &Purge| {
-                let mut versions = writes.puts_from(&lost.key, lost.version);
-                versions.any(|version| purge.commit.drops(&lost.key, version))
-            };
+            let permits = |purge: &Purge| purge.commit.drops(&lost.key, lost.version);
             if !self.purges.iter().any(|purge| !purge.is_accepted && permits(purge))
                 && !writes.excuses.grant(Excuse::AcceptedCopy, self.purges.iter().any(permits))
             {
