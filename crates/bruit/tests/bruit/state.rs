@@ -167,7 +167,9 @@ async fn a_flipped_bit_is_counted_and_changes_nothing() {
     let mut packet = vec![0; 2048];
     let joined = async {
         join(&b, &a).await;
-        until(async || b.state().endpoint("a").await.unwrap().is_some()).await;
+        // A member's endpoint is listed before its state arrives, and an update needs that state.
+        let copy = async || b.state().endpoint("a").await.unwrap();
+        until(async || copy().await.is_some_and(|it| it.heart_beat.generation > 0)).await;
     };
     let relay = async {
         loop {
