@@ -119,6 +119,7 @@ impl Builder {
             bootstrap,
             bootstrap_expect,
             pause_tolerance,
+            outage_tolerance,
             features: settings,
         } = self;
         config.events.check()?;
@@ -180,6 +181,7 @@ impl Builder {
                     .with_pause_tolerance(pause_tolerance);
                 let mut parts = Parts::default();
                 parts.lifecycle = lifecycle;
+                parts.outage_tolerance = outage_tolerance;
                 parts.status_listener =
                     Some(Box::new(move |status| _ = status_sender.send_replace(status)));
                 parts.marks_events = marks_events;

@@ -176,8 +176,8 @@ pub use bruit_stacks::state::{
     NotRemoved, Value,
 };
 pub use bruit_stacks::swim::{
-    DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE, Member, ProbeAction, ProbeStep, Profile, Status,
-    SuspicionOutcome, SuspicionRecord,
+    DEFAULT_PAUSE_TOLERANCE, MAX_OUTAGE_TOLERANCE, MAX_PAUSE_TOLERANCE, Member, ProbeAction,
+    ProbeStep, Profile, Status, SuspicionOutcome, SuspicionRecord,
 };
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};

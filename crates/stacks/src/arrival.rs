@@ -189,6 +189,11 @@ impl Arrivals {
         self.awaits_any().then_some(self.rounds.next)
     }
 
+    /// Delays the next round of queries, so that those of the last one can be answered.
+    pub(crate) fn postpone_round(&mut self, until: Time) {
+        self.rounds.next = self.rounds.next.max(until);
+    }
+
     /// Handles a change of another member's status, record or generation.
     pub(crate) fn on_change(&mut self, sources: &impl Sources, peer: PeerId, now: Time) {
         if !sources.evidence(peer).is_some_and(|evidence| evidence.is_live) {

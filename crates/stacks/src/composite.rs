@@ -153,17 +153,17 @@ compose_with_core! {
 
     /// A type-erased custom protocol.
     Guest: AnyProtocol = call_custom,
-        [custom.protocol], [custom.rng], [custom.peers],
+        [custom.protocol], [custom.rng], [custom.peers within core.swim],
         [tags!(user)], 6, optional;
 
     /// Cluster-wide aggregation.
     Aggregate: Aggregate = call_aggregate,
-        [aggregate.protocol], [aggregate.rng], [aggregate.peers],
+        [aggregate.protocol], [aggregate.rng], [aggregate.peers within core.swim],
         [tags!(aggregate)], 7, optional;
 
     /// The key-value store.
     Kv: Kv = call_kv,
-        [kv.protocol], [kv.rng], [kv.peers],
+        [kv.protocol], [kv.rng], [kv.peers within core.swim],
         [tags!(kv)], 8, optional;
 
     /// Comparison of ring versions.

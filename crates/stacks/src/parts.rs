@@ -22,6 +22,8 @@ pub struct Parts {
     pub lifecycle: lifecycle::Config,
     /// Receives the status of the lifecycle.
     pub status_listener: Option<lifecycle::Listener>,
+    /// The shortest suspicion of a silent member, or `None` for the default of the profile.
+    pub outage_tolerance: Option<Duration>,
     /// Whether the node also emits the events that are not new to it.
     pub marks_events: bool,
     /// Direct messages.
@@ -133,6 +135,10 @@ impl Full {
         // The hooks of the parts run in this order, and endpoint state precedes those that use it.
         let listener = parts.status_listener.unwrap_or_else(|| Box::new(drop));
         let mut full = self.with_lifecycle(parts.lifecycle, listener);
+        let swim = &mut full.core.swim;
+        swim.set_outage_tolerance(
+            parts.outage_tolerance.unwrap_or(swim.default_outage_tolerance()),
+        );
         if parts.marks_events {
             full = full.with_event_marks();
         }

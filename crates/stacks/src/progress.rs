@@ -2,13 +2,15 @@
 
 use crate::Full;
 use bruit_kit::Stall;
-use bruit_proto::{Duration, Peers, Time, mutant};
+use bruit_proto::{Duration, PeerId, Peers, Time, mutant};
 use std::fmt;
 
 pub use bruit_kit::{STALL_AFTER, StallCause};
 
 /// The maximum number of members that a message names.
 const MAX_NAMES: usize = 5;
+/// A round trip that only a full queue explains. A wrong MTU does not delay probes.
+const SLOW_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 /// A kind of replicated data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,6 +96,10 @@ impl fmt::Display for StalledRepair {
                 "small datagrams arrive but those with the data do not, as on a link that drops \
                  large packets; {location}: raise the MTU of that machine's link to at least 1280"
             ),
+            StallCause::SlowLink => f.write_str(
+                "round trips take more than a second, so the link is too slow for its traffic; \
+                 reduce its load, or set `profile = \"wan\"` on all nodes",
+            ),
             StallCause::Full if self.data == DataSet::Keys => f.write_str(
                 "this node's store is full; raise kv.max or the memory limit, and restart the node",
             ),
@@ -132,9 +138,18 @@ impl Full {
             Some(member) => member.record.name().to_owned(),
             None => format!("{peer}"),
         };
+        let is_slow = |peer: &&PeerId| Peers::round_trip(self.swim(), **peer) > SLOW_ROUND_TRIP;
+        let cause = match stall.cause {
+            Some(
+                cause @ (StallCause::Full | StallCause::ClockSkew | StallCause::ConnectionsRefused),
+            ) => cause,
+            _ if 2 * stall.peers.iter().filter(is_slow).count() >= stall.peers.len() => {
+                StallCause::SlowLink
+            }
+            cause => cause.unwrap_or(StallCause::Unknown),
+        };
         let mut peers: Vec<String> = stall.peers.into_iter().map(name).collect();
         peers.sort_unstable();
-        let cause = stall.cause.unwrap_or(StallCause::Unknown);
         StalledRepair { data, peers, duration: stall.duration, cause }
     }
 }

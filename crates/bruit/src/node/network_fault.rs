@@ -22,6 +22,8 @@ pub enum NetworkFaultKind {
     AddressUnreachable,
     /// Under partial membership, another node at this address has the same name.
     DuplicateName(SocketAddr),
+    /// No member has ever connected to this node, as behind NAT.
+    NoInboundConnections,
 }
 
 /// A fault that keeps a node from exchanging data with members that it still considers alive. Its
@@ -69,6 +71,12 @@ impl fmt::Display for NetworkFault {
                  values do not get through; allow TCP in both directions between {advertised} and \
                  {others}"
             ),
+            NetworkFaultKind::NoInboundConnections => write!(
+                f,
+                "no member has connected to this node, although {peers} tries every minute, so \
+                 large values and direct messages do not get through; if it is behind NAT or a \
+                 firewall, forward TCP and UDP to {advertised}, or use a VPN"
+            ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
                 "the node at {other} has the same name as this one, so each misses messages; give \
@@ -115,11 +123,16 @@ impl Node {
                     let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
                     if peers.is_empty() {
                         let peers = swim.tcp_only_members();
-                        (!peers.is_empty()).then_some((
-                            NetworkFaultKind::UdpBlocked,
-                            false,
-                            peers,
-                        ))?
+                        if peers.is_empty() {
+                            // The fault may also be that member's, so it does not affect readiness.
+                            (
+                                NetworkFaultKind::NoInboundConnections,
+                                false,
+                                vec![swim.failed_visitor()?],
+                            )
+                        } else {
+                            (NetworkFaultKind::UdpBlocked, false, peers)
+                        }
                     } else {
                         (NetworkFaultKind::TcpBlocked, is_local, peers)
                     }

@@ -29,6 +29,7 @@ pub struct Builder {
     pub(crate) bootstrap: Bootstrap,
     pub(crate) bootstrap_expect: u32,
     pub(crate) pause_tolerance: Duration,
+    pub(crate) outage_tolerance: Option<Duration>,
     pub(crate) features: FeatureSettings,
 }
 
@@ -44,6 +45,7 @@ impl Builder {
             bootstrap: Bootstrap::Auto,
             bootstrap_expect: 0,
             pause_tolerance: DEFAULT_PAUSE_TOLERANCE,
+            outage_tolerance: None,
             features: FeatureSettings::default(),
         }
     }
@@ -116,6 +118,16 @@ impl Builder {
     /// membership with up to 1,000 members.
     pub fn pause_tolerance(mut self, tolerance: Duration) -> Builder {
         self.pause_tolerance = tolerance;
+        self
+    }
+
+    /// Sets the shortest time for which a silent member stays suspect, so that it survives a network
+    /// outage of that length. Use the same value on all nodes.
+    ///
+    /// The default is 4 s with the timeouts of [`Profile::Lan`], and zero with any others. Values
+    /// above [`MAX_OUTAGE_TOLERANCE`](crate::MAX_OUTAGE_TOLERANCE) count as that.
+    pub fn outage_tolerance(mut self, tolerance: Duration) -> Builder {
+        self.outage_tolerance = Some(tolerance);
         self
     }
 

@@ -166,9 +166,24 @@ impl Transport for Sockets {
 fn into_stream(socket: TcpStream) -> Stream {
     // Frames are written complete, so Nagle's algorithm would only delay them.
     let _ = socket.set_nodelay(true);
+    limit_backlog(&socket);
     let (reader, writer) = socket.into_split();
     Stream { reader: Box::new(reader), writer: Box::new(writer) }
 }
+
+/// Keeps the kernel from hiding minutes of a slow link's data from the stream's idle timeout, and
+/// makes it report a peer that acknowledges nothing.
+#[cfg(target_os = "linux")]
+fn limit_backlog(socket: &TcpStream) {
+    const MAX_UNSENT: u32 = 32 << 10;
+    const ACK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(40);
+    let socket = SockRef::from(socket);
+    _ = socket.set_tcp_notsent_lowat(MAX_UNSENT);
+    _ = socket.set_tcp_user_timeout(Some(ACK_TIMEOUT));
+}
+
+#[cfg(not(target_os = "linux"))]
+fn limit_backlog(_: &TcpStream) {}
 
 impl StreamWriter for OwnedWriteHalf {
     #[cfg(target_os = "linux")]

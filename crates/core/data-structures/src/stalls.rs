@@ -33,6 +33,8 @@ pub enum StallCause {
     ClockSkew,
     /// There is no evidence of a cause.
     Unknown,
+    /// Round trips take seconds, so the link is too slow for its traffic.
+    SlowLink,
 }
 
 impl StallCause {

@@ -33,6 +33,7 @@ mod deprecated;
 mod diagnostics;
 mod effect_sink;
 mod failures;
+mod idle_timeout;
 mod mismatches;
 mod node;
 mod output;

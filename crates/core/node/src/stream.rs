@@ -1,3 +1,4 @@
+use crate::idle_timeout::IdleTimeout;
 use bruit_proto::boundary::Mark;
 use bruit_proto::{Class, CloseReason, PeerId, StreamId, Time, Wire};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
@@ -15,9 +16,9 @@ pub const STREAM_BUFFER_SIZE: usize = 64 * 1024;
 /// It allows for three TCP retransmissions, after 1, 2 and 4 s (RFC 6298, sections 2 and 5.5).
 pub const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The part of a frame that restarts the idle timeout. On a slow link a whole frame can take longer
-/// than that, but a trickle of bytes must not keep a stream open.
-const MIN_PROGRESS: usize = 4 << 10;
+/// A first frame above this size is cut after its first message. Until that arrives, the receiver
+/// neither knows what the stream carries nor counts its bytes as activity.
+const MAX_FIRST_FRAME: usize = 2 << 10;
 
 /// The bytes reserved in a frame for its length and checksum.
 const FRAME_HEADER: usize = 7;
@@ -83,19 +84,18 @@ pub(crate) struct Stream {
     /// When the stream times out, and the reason to report then.
     pub(crate) deadline: (Time, CloseReason),
     /// The idle timeout by which activity extends the deadline, or `None` for a fixed deadline.
-    idle_timeout: Option<Duration>,
+    idle_timeout: Option<IdleTimeout>,
     close_state: CloseState,
     /// Whether the peer is outside the node's boundary.
     pub(crate) is_foreign: bool,
-    /// The size of the first message, or zero before it.
+    /// The size of the first message with its mark, or zero before it.
     first_size: usize,
     is_marked: bool,
     /// The body of the next frame.
     body: Vec<u8>,
     /// The number of bytes passed to the driver that the connection has not accepted yet.
     unsent: usize,
-    /// The number of bytes that have arrived since the deadline was last extended.
-    arrived: usize,
+    has_sent_frame: bool,
 }
 
 impl Stream {
@@ -107,7 +107,7 @@ impl Stream {
         class: Class,
         (now, deadline): (Time, Duration),
     ) -> Stream {
-        let idle_timeout = (class == Class::Bulk).then_some(deadline);
+        let idle_timeout = (class == Class::Bulk).then(|| IdleTimeout::new(deadline, now));
         let new = Stream::new(id, peer, idle_timeout, (now + deadline, CloseReason::Late));
         Stream {
             known: true,
@@ -123,7 +123,7 @@ impl Stream {
         let new = Stream::new(
             id,
             PeerId::NONE,
-            Some(INBOUND_IDLE_TIMEOUT),
+            Some(IdleTimeout::new(INBOUND_IDLE_TIMEOUT, now)),
             (now + INBOUND_IDLE_TIMEOUT, CloseReason::Late),
         );
         Stream { inbound: true, address: Some(from), connected: true, open: true, ..new }
@@ -132,7 +132,7 @@ impl Stream {
     fn new(
         id: StreamId,
         peer: PeerId,
-        idle_timeout: Option<Duration>,
+        idle_timeout: Option<IdleTimeout>,
         deadline: (Time, CloseReason),
     ) -> Stream {
         Stream {
@@ -158,24 +158,23 @@ impl Stream {
             is_marked: false,
             body: Vec::new(),
             unsent: 0,
-            arrived: 0,
+            has_sent_frame: false,
         }
     }
 
-    /// Restarts the idle timeout, after a frame or [`MIN_PROGRESS`] bytes of one have arrived, or
-    /// the connection has accepted output.
-    pub(crate) fn extend_deadline(&mut self, now: Time) {
-        self.arrived = 0;
-        if let Some(idle_timeout) = self.idle_timeout {
-            self.deadline.0 = now + idle_timeout;
+    /// Passes an event to the idle timeout, if the stream has one, and updates the deadline.
+    pub(crate) fn update_timeout(&mut self, event: impl FnOnce(&mut IdleTimeout)) {
+        if let Some(timeout) = &mut self.idle_timeout {
+            event(timeout);
+            self.deadline.0 = timeout.deadline();
         }
     }
 
     /// Counts input as activity before its frame is complete, except for a stranger's first frame.
     pub(crate) fn on_received(&mut self, now: Time, bytes: usize) {
-        self.arrived = self.arrived.saturating_add(bytes);
-        if self.known && self.arrived >= MIN_PROGRESS {
-            self.extend_deadline(now);
+        let continues_frame = self.channel.buffered() > 0;
+        if self.known {
+            self.update_timeout(|timeout| timeout.on_input(now, bytes, continues_frame));
         }
     }
 
@@ -204,6 +203,7 @@ impl Stream {
         self.is_marked |= is_due;
         if let Some(mark) = mark.filter(|_| is_due && self.body.len() + Mark::SIZE <= MAX_FRAME) {
             mark.insert(&mut self.body, self.first_size);
+            self.first_size += Mark::SIZE;
         }
     }
 
@@ -251,9 +251,12 @@ impl Stream {
         if self.rejected {
             self.channel.write_hello(envelope, self.peer, &mut flushed.bytes);
         }
-        let had_body = !self.body.is_empty();
-        self.channel.write(now, envelope, self.peer, &mut self.body, &mut flushed.bytes);
-        flushed.frames = u64::from(had_body && self.body.is_empty());
+        if !self.inbound && !self.has_sent_frame && self.body.len() > MAX_FIRST_FRAME {
+            let rest = self.body.split_off(self.first_size);
+            self.write_frame(now, envelope, &mut flushed);
+            self.body.extend(rest);
+        }
+        self.write_frame(now, envelope, &mut flushed);
         flushed.shut = self.close_state.closing && !self.close_state.shut && self.body.is_empty();
         if flushed.shut {
             self.close_state.shut = true;
@@ -261,6 +264,16 @@ impl Stream {
         }
         self.unsent += flushed.bytes.len();
         flushed
+    }
+
+    /// Moves the body to `flushed`, unless it has to wait for the handshake.
+    fn write_frame(&mut self, now: Time, envelope: &Envelope, flushed: &mut Flushed) {
+        let had_body = !self.body.is_empty();
+        self.channel.write(now, envelope, self.peer, &mut self.body, &mut flushed.bytes);
+        if had_body && self.body.is_empty() {
+            flushed.frames += 1;
+            self.has_sent_frame = true;
+        }
     }
 
     /// Closes the protocol's side. A stream that is still connecting and has nothing buffered ends
@@ -324,6 +337,7 @@ impl Stream {
     /// encrypted stream without its end marker.
     pub(crate) fn on_half_close(&mut self) {
         self.close_state.peer_closed = true;
+        self.update_timeout(IdleTimeout::on_half_close);
         self.note_hang_up();
         // A contact is known only by address, so it must identify itself before closing.
         if self.is_unanswered() {

@@ -145,6 +145,9 @@ impl Streams {
         };
         table.soonest = NEVER;
         for (id, stream) in &mut table.list {
+            if stream.open && stream.deadline.0 <= now {
+                stream.update_timeout(|timeout| timeout.on_expiry(now));
+            }
             if stream.deadline.0 <= now {
                 stream.end(stream.deadline.1);
                 expired.push(*id);

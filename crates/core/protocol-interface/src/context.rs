@@ -122,9 +122,13 @@ impl<'a, P: Protocol> Context<'a, P> {
     }
 
     /// Opens a stream to a peer or a contact. `deadline` counts from now, and [`Class`] determines
-    /// what it covers.
+    /// what it covers. An idle timeout is lengthened by two round trips to the peer.
     pub fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
-        self.sink.open(to, class, deadline)
+        let delay = match class {
+            Class::Ask => Duration::ZERO,
+            Class::Bulk => self.peers.round_trip(to) * 2,
+        };
+        self.sink.open(to, class, deadline.saturating_add(delay))
     }
 
     /// Writes `message` to a stream. Returns the message if the stream is closed or its buffer is

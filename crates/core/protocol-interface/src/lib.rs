@@ -75,7 +75,7 @@ pub use mutant::mutant;
 #[cfg(feature = "mutants")]
 pub use mutant::plant;
 pub use notation::Notation;
-pub use peer::{Change, NoPeers, PeerId, PeerRange, PeerRangeExcept, Peers, Sorted};
+pub use peer::{Change, NoPeers, PeerId, PeerRange, PeerRangeExcept, Peers, Sorted, Subset};
 pub use protocol::Protocol;
 pub use record::{BadRecord, Record, Tags};
 pub use restored::Restored;

@@ -1,6 +1,7 @@
 use crate::mix;
 use crate::rng::Rng;
 use std::fmt;
+use std::time::Duration;
 
 /// The 8-byte id of a node: a hash of its name, or a dense index in the simulator.
 ///
@@ -138,6 +139,17 @@ pub trait Peers {
         revision <= 1
     }
 
+    /// Returns a recent round-trip time to `peer`, or zero if none is known. A queue can fill faster
+    /// than it is measured, so retries must still back off.
+    fn round_trip(&self, _peer: PeerId) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns the zone of `peer`, which may be the local node. Traffic within a zone is cheap.
+    fn zone(&self, _peer: PeerId) -> Option<&str> {
+        None
+    }
+
     /// Draws a random peer. A table with non-uniform weights overrides only this method.
     ///
     /// # Panics
@@ -273,6 +285,43 @@ impl Peers for Sorted<'_> {
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
         let before = self.0.partition_point(|x| *x < peer);
         before.checked_sub(1).map_or(self.0.last(), |i| self.0.get(i)).copied()
+    }
+}
+
+/// A peer table that takes round trips and zones from a larger one.
+#[derive(Clone, Copy)]
+#[doc(hidden)]
+pub struct Subset<'a> {
+    /// The peers.
+    pub peers: &'a dyn Peers,
+    /// The larger table.
+    pub of: &'a dyn Peers,
+}
+
+impl Peers for Subset<'_> {
+    fn len(&self) -> u32 {
+        self.peers.len()
+    }
+    fn get(&self, i: u32) -> PeerId {
+        self.peers.get(i)
+    }
+    fn contains(&self, peer: PeerId) -> bool {
+        self.peers.contains(peer)
+    }
+    fn next(&self, peer: PeerId) -> Option<PeerId> {
+        self.peers.next(peer)
+    }
+    fn previous(&self, peer: PeerId) -> Option<PeerId> {
+        self.peers.previous(peer)
+    }
+    fn supports(&self, peer: PeerId, revision: u8) -> bool {
+        self.peers.supports(peer, revision)
+    }
+    fn round_trip(&self, peer: PeerId) -> Duration {
+        self.of.round_trip(peer)
+    }
+    fn zone(&self, peer: PeerId) -> Option<&str> {
+        self.of.zone(peer)
     }
 }
 

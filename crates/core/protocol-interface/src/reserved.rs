@@ -16,7 +16,7 @@
 //! | endpoint state | request for a new generation | a digest with the highest possible version |
 //! | endpoint state | checksum of omitted nodes | a checksum (56) before a SYN, with heartbeats |
 //! | history | entry to forward | the entry of a sync session (49), in a datagram |
-//! | key-value store | start of a large entry | an update (120) without entries, on a stream |
+//! | key-value store | entries are on their way | an update (120) without entries |
 //! | key-value store | update to confirm | anti-entropy pieces (124), in datagrams |
 //! | key-value store | request for range checksums | a comparison (124) in which no entries flow |
 //! | key-value store | barrier of a handover | an acknowledgement request (121) without versions |
@@ -78,6 +78,8 @@ pub const SERVICE_COPY_SIGN: &str = "+";
 
 /// The total size that makes an anti-entropy piece (124) in a datagram the receipt for an update.
 pub const KV_RECEIPT_SIZE: u32 = 0;
+/// The root of an update that is relayed only within the receiver's zone. No node has this id.
+pub const KV_ZONED_ROOT: crate::PeerId = crate::PeerId::NONE;
 /// The database id in the handshake (123) of a node that has no database or declines to donate it.
 pub const KV_NO_DATABASE_ID: u64 = 0;
 /// The bits that are set in a new database id. Of two young databases, earlier releases keep the

@@ -33,6 +33,7 @@
 /// * `[outer]`: the composition's own peers.
 /// * `[swim]`: a field.
 /// * `[view or swim]`: an optional field, with a fallback.
+/// * `[replicas within swim]`: the first field, with the round trips and zones of the second.
 /// * `[by swim.full_membership()]`: a method call that returns the peers.
 ///
 /// The index may be followed by:
@@ -318,6 +319,9 @@ macro_rules! compose {
             Some(first) => first as &dyn $crate::Peers,
             None => &$me.$($other).+,
         }
+    };
+    (@peers $me:tt, $cx:ident, [$($peers:ident).+ within $($all:ident).+]) => {
+        &$crate::Subset { peers: &$me.$($peers).+, of: &$me.$($all).+ }
     };
     (@peers $me:tt, $cx:ident, [$($field:tt)+]) => { &$me.$($field)+ };
 

@@ -106,6 +106,7 @@ pub struct AntiEntropy<L: Ledger> {
     pub(crate) partial_sketches: Vec<PartialSketch>,
     pub(crate) sessions: Vec<Session<L>>,
     pub(crate) fetching: Option<FetchState>,
+    pub(crate) is_busy_elsewhere: bool,
     pub(crate) findings: Findings,
     pub(crate) counters: Counters,
 }
@@ -133,6 +134,7 @@ where
             partial_sketches,
             sessions,
             fetching,
+            is_busy_elsewhere: false,
             findings: Findings::default(),
             counters,
         })
@@ -166,6 +168,9 @@ where
         self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
             Compare::Full => this.list_all(turn, flow),
             Compare::Recent { .. } => this.list_recent(turn, flow, Position::EDGE),
+            Compare::Sketch if this.is_busy_beside(None) => {
+                this.check(turn, flow, NextMethod::Sketch, Position::EDGE)
+            }
             Compare::Sketch => this.send_sketch(turn, flow),
             compare => this.check(turn, flow, NextMethod::of(compare), Position::EDGE),
         });
@@ -340,7 +345,11 @@ where
         let mut peers = Vec::new();
         cx.pick(1, &|_| false, &mut peers);
         for peer in peers {
-            self.compare(cx, peer);
+            // Arriving bulk data fills the queue sooner than a probe shows it.
+            let least = if self.is_busy_beside(None) { self.config.every } else { Duration::ZERO };
+            if self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every) {
+                self.compare(cx, peer);
+            }
         }
     }
 

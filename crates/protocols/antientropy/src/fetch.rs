@@ -18,7 +18,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct FetchState {
     donor: PeerId,
     stream: Option<StreamId>,
-    /// The position at which the current donor started.
+    /// The donor that supplied the last items, and the number of attempts that have failed since.
+    supplier: Option<PeerId>,
+    failures: u32,
+    /// The position at which the supplier started.
     since: Position,
     /// The position up to which items have been received and verified.
     at: Position,
@@ -46,16 +49,15 @@ where
         let new = FetchState {
             donor,
             stream: None,
+            supplier: None,
+            failures: 0,
             since: Position::EDGE,
             at: Position::EDGE,
             wrapped: false,
             made_progress: false,
             items: 0,
         };
-        let mut fetching = self.fetching.unwrap_or(new);
-        if fetching.donor != donor {
-            fetching = FetchState { donor, since: fetching.at, wrapped: false, ..fetching };
-        }
+        let mut fetching = FetchState { donor, ..self.fetching.unwrap_or(new) };
         fetching.made_progress = false;
         fetching.stream = None;
         if let Some(at) = self.open(cx, donor) {
@@ -104,6 +106,10 @@ where
         else {
             return;
         };
+        if fetching.supplier.replace(fetching.donor) != Some(fetching.donor) {
+            fetching.since = fetching.at;
+            fetching.wrapped = false;
+        }
         let ends = upto == if fetching.wrapped { fetching.since } else { Position::EDGE };
         // Each batch of items is followed by its own progress report, so the final one covers no
         // new items.
@@ -114,6 +120,7 @@ where
         }
         fetching.at = upto;
         fetching.made_progress = true;
+        fetching.failures = 0;
         let is_complete = ends
             && (fetching.wrapped
                 || fetching.since == Position::EDGE
@@ -155,13 +162,24 @@ where
         self.fetching = None;
     }
 
-    /// Resumes with the same donor if it was making progress, and otherwise with another.
+    /// Resumes with the last supplier if possible. Another donor has to send the earlier ranges
+    /// again, unless the data turns out to be equal.
     pub(crate) fn resume_fetch(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(FetchState { donor, made_progress, stream: None, .. }) = self.fetching else {
+        let Some(fetching) = self.fetching.as_mut().filter(|it| it.stream.is_none()) else {
             return;
         };
-        let any = if made_progress { None } else { cx.pick_one(&|peer| peer == donor) };
-        self.fetch(cx, any.unwrap_or(donor));
+        let FetchState { donor, supplier, made_progress, failures, .. } = *fetching;
+        // A failure during an outage says nothing about the supplier.
+        fetching.failures = if cx.peers.is_empty() { 0 } else { failures.saturating_add(1) };
+        let is_usable = |peer: &PeerId| {
+            made_progress || cx.peers.is_empty() || (failures == 0 && cx.peers.contains(*peer))
+        };
+        let next = supplier.filter(is_usable).or_else(|| cx.pick_one(&|peer| peer == donor));
+        self.fetch(cx, next.unwrap_or(donor));
+    }
+
+    pub(crate) fn is_fetching_on(&self, stream: StreamId) -> bool {
+        self.fetching.is_some_and(|fetching| fetching.stream == Some(stream))
     }
 }
 
@@ -170,7 +188,11 @@ impl FetchState {
     fn request<K, Item>(&self) -> Message<K, Item> {
         Message::Fetch(Span {
             from: self.at,
-            upto: if self.wrapped { self.since } else { Position::EDGE },
+            upto: if self.wrapped && self.supplier == Some(self.donor) {
+                self.since
+            } else {
+                Position::EDGE
+            },
         })
     }
 

@@ -23,11 +23,12 @@ where
         std::mem::take(&mut self.findings)
     }
 
-    /// Returns the peer and the cause if an outbound session fails by closing for `reason`. Call it
-    /// before the event is handled.
+    /// Returns the peer and the cause if closing for `reason` fails a session that is outbound or
+    /// awaits items. Call it before the event is handled.
     pub fn failure(&self, stream: StreamId, reason: CloseReason) -> Option<(PeerId, StallCause)> {
-        let session =
-            self.sessions.iter().find(|session| session.stream == stream && session.is_outbound)?;
+        let session = self.sessions.iter().find(|session| {
+            session.stream == stream && (session.is_outbound || session.awaits_items)
+        })?;
         session.peer.zip(StallCause::of_stream(session.has_connected(), reason))
     }
 }

@@ -39,6 +39,7 @@ mod database;
 mod entry;
 mod fetch;
 mod findings;
+mod intake;
 mod message;
 mod pace;
 mod part;

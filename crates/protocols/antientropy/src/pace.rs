@@ -1,7 +1,12 @@
+use bruit_proto::{Duration, Time};
+
 /// The number of cycles after a change during which exchanges run at the full rate. A node that
 /// missed the change is contacted once per cycle on average, so the chance that no peer contacts it
 /// in this time is below 1%.
 const ACTIVE_CYCLES: u32 = 5;
+
+/// The round trips of an exchange: two by datagram, and two until its stream carries an offer.
+const ROUND_TRIPS: u32 = 4;
 
 /// Reduces the rate of exchanges while the data is unchanged and in sync.
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,6 +17,8 @@ pub(crate) struct Pace {
     steady: u32,
     /// The last total checksum that matched a peer's.
     agreed: Option<u64>,
+    /// When the last exchange that takes longer than a cycle should have ended.
+    slow_until: Time,
 }
 
 impl Pace {
@@ -33,6 +40,19 @@ impl Pace {
     /// afterwards.
     pub(crate) fn resume(&mut self) {
         self.steady = 0;
+    }
+
+    /// Returns `true` if an exchange with this round trip may start. Slow ones do not overlap.
+    pub(crate) fn admit(&mut self, now: Time, round_trip: Duration, cycle: Duration) -> bool {
+        let duration = round_trip * ROUND_TRIPS;
+        if duration <= cycle {
+            return true;
+        }
+        let is_free = now >= self.slow_until;
+        if is_free {
+            self.slow_until = now + duration;
+        }
+        is_free
     }
 
     /// Starts a cycle, and returns `true` if it should have an exchange.

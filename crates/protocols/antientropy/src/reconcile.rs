@@ -129,6 +129,7 @@ where
             }
             NextMethod::PeelBack => self.peel(turn, mine, upto, 0),
             NextMethod::Merkle => self.send_checksums(turn, mine, Part::ALL),
+            NextMethod::Sketch if self.decline_if_busy(turn) => {}
             NextMethod::Sketch => self.send_sketch(turn, mine),
         }
     }

@@ -1,4 +1,5 @@
 use crate::config::Config;
+use crate::intake::Offer;
 use crate::message::Message;
 use crate::turn::{MAX_STREAM_BYTES, StreamOutput};
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
@@ -58,7 +59,9 @@ pub(crate) struct Session<L: Ledger> {
     large_items: VecDeque<Version<L::Key>>,
     /// The large item being sent: its version, its encoding, and the number of bytes already sent.
     piece: Option<(Version<L::Key>, Vec<u8>, usize)>,
-    last_large_item: Option<Version<L::Key>>,
+    offer: Offer<L::Key>,
+    /// Whether the peer may send items in its next or current turn.
+    pub(crate) awaits_items: bool,
     donation: Option<Donation>,
     /// The reassembly buffer for the large item being received.
     reassembly: Vec<u8>,
@@ -128,7 +131,8 @@ where
             items: VecDeque::new(),
             large_items: VecDeque::new(),
             piece: None,
-            last_large_item: None,
+            offer: Offer::new(),
+            awaits_items: false,
             donation: None,
             reassembly: Vec::new(),
             sent: 0,
@@ -164,7 +168,7 @@ where
             self.queued_bytes += size;
             self.messages.push_back(message);
         }
-        let room = MAX_QUEUED_ITEMS.saturating_sub(self.items.len() + self.large_items.len());
+        let room = MAX_QUEUED_ITEMS.saturating_sub(self.queued() - self.messages.len());
         dropped += output.items.len().saturating_sub(room) as u64;
         self.items.extend(output.items.into_iter().take(room));
         dropped
@@ -184,6 +188,8 @@ where
                 self.stage = Stage::Sending;
                 self.peer_finished = !has_sent;
                 self.has_sent = false;
+                self.awaits_items = false;
+                self.offer = Offer::new();
             }
             Stage::Connecting | Stage::Sending if !has_sent => {
                 *self = Session {
@@ -204,6 +210,7 @@ where
     /// Records that the local side is closed.
     pub(crate) fn on_closed(&mut self) {
         self.stage = Stage::Closed;
+        self.awaits_items = false;
     }
 
     pub(crate) fn on_received(&mut self, item: &L::Item) {
@@ -217,17 +224,30 @@ where
 
     /// Returns the number of queued messages and items.
     pub(crate) fn queued(&self) -> usize {
-        self.messages.len() + self.items.len() + self.large_items.len()
+        self.messages.len() + self.items.len() + self.large_items.len() + self.offer.versions.len()
     }
 
-    /// Returns the large item that was started last. Its end may still be on its way.
-    pub(crate) fn last_large_item(&self) -> Option<Version<L::Key>> {
-        self.last_large_item
+    /// Queues items that are sent only if the peer wants them. Returns how many were dropped.
+    pub(crate) fn offer(&mut self, versions: Vec<Version<L::Key>>) -> u64 {
+        // Another exchange has found the same difference again.
+        self.offer.versions.extend(versions);
+        self.offer.versions.sort_by_key(|version| version.key);
+        self.offer.versions.dedup();
+        let room = MAX_QUEUED_ITEMS.saturating_sub(self.items.len() + self.large_items.len());
+        let dropped = self.offer.versions.len().saturating_sub(room);
+        self.offer.versions.truncate(room);
+        dropped as u64
     }
 
-    /// Removes a version from the requested items.
-    pub(crate) fn skip(&mut self, version: Version<L::Key>) {
-        self.items.retain(|queued| *queued != version);
+    /// Handles the peer's request for an item, which accepts the whole offer.
+    pub(crate) fn on_request(&mut self) {
+        self.items.extend(std::mem::take(&mut self.offer.versions));
+    }
+
+    /// Drops the queued messages that the peer would answer with items.
+    pub(crate) fn withdraw_invitations(&mut self) {
+        self.messages.retain(|message| !message.invites_items());
+        self.queued_bytes = self.messages.iter().map(Wire::size).sum();
     }
 
     /// Adds a fragment of a large item, and returns the item once it is complete.
@@ -294,7 +314,9 @@ where
         }
         let message = self.messages.pop_front();
         self.queued_bytes -= message.as_ref().map_or(0, Wire::size);
+        self.awaits_items |= message.as_ref().is_some_and(Message::invites_items);
         let next = message
+            .or_else(|| self.offer.next_message())
             .or_else(|| self.next_items(ledger, config, stats))
             .or_else(|| self.next_piece(ledger));
         let next = next.or_else(|| self.next_transfer_message(ledger, config, stats));
@@ -341,7 +363,6 @@ where
     fn next_piece(&mut self, ledger: &L) -> Option<Message<L::Key, L::Item>> {
         while self.piece.is_none() {
             let version = self.large_items.pop_front()?;
-            self.last_large_item = Some(version);
             self.piece = ledger.get(version).map(|item| {
                 let mut bytes = Vec::with_capacity(item.size());
                 item.encode(&mut bytes);

@@ -19,6 +19,11 @@ const INITIAL_CELLS: usize = 24;
 /// fewer exchanges than this in the time that one takes.
 const MAX_PARTIAL_SKETCHES: usize = 4;
 
+/// The packets of items that one step sends as datagrams, which have no congestion control.
+const MAX_ITEM_PACKETS: usize = 4;
+/// The conflicting keys that one step lists in datagrams. Each may cause a packet.
+const MAX_DATAGRAM_CONFLICTS: usize = 8;
+
 /// The cells received so far of a peer's sketch.
 #[derive(Debug)]
 pub(crate) struct PartialSketch {
@@ -78,6 +83,9 @@ where
         let received: Vec<_> = cells.iter().copied().map(Some).collect();
         if let Some(difference) = self.decode_difference(theirs, &received) {
             return self.reconcile_difference(turn, flow, difference);
+        }
+        if self.decline_if_busy(turn) {
+            return;
         }
         let enough = RatelessIblt::cells_needed(sketch.estimate(mine.count, counts, theirs.count))
             .max(2 * cells.len());
@@ -153,7 +161,7 @@ where
         if cells.is_empty() || end > upto || upto > RatelessIblt::CELLS {
             return;
         }
-        if total_checksum(&self.ledger) == sum {
+        if total_checksum(&self.ledger) == sum || self.decline_if_busy(turn) {
             return;
         }
         let at = self.partial_sketches.iter().position(|partial| partial.peer == peer);
@@ -259,8 +267,9 @@ where
                 turn.send(Message::Places(key_hashes.to_vec()));
             }
         }
-        for span in difference.conflicting.into_iter().map(Span::of_key_hash) {
-            if !turn.fits(self.config.packet) {
+        for (listed, span) in difference.conflicting.into_iter().map(Span::of_key_hash).enumerate()
+        {
+            if listed == MAX_DATAGRAM_CONFLICTS || !turn.fits(self.config.packet) {
                 turn.by_stream();
             }
             let versions = self.ledger.versions(order, span).take(per_message / 8).collect();
@@ -290,9 +299,11 @@ where
         }
     }
 
-    /// Sends an item, switching to a stream once the burst is exhausted.
+    /// Sends an item, switching to a stream after a few packets.
     fn send_version(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
-        if !turn.fits(self.config.packet) {
+        if turn.bytes >= (MAX_ITEM_PACKETS * self.config.packet) as u64
+            || !turn.fits(self.config.packet)
+        {
             turn.by_stream();
         }
         if turn.is_by_stream() {

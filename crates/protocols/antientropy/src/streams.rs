@@ -8,8 +8,7 @@ use crate::turn::{Destination, StreamOutput};
 use bruit_kit::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
-/// The idle timeout of a stream. Peers reply immediately, and even the slowest link drains a full
-/// 64 KiB buffer in this time.
+/// The idle timeout of a stream. Peers reply immediately, and the node allows for a slow link.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age at which an inbound session is closed to admit a new one. Ten million items take two
 /// minutes, and an interrupted transfer resumes.
@@ -44,28 +43,6 @@ where
         self.sessions.iter().any(|session| session.stream == stream)
     }
 
-    /// Keeps the session on `stream` from sending a large item that is on its way to the same peer,
-    /// in another session or as `elsewhere` reports. Call this before each `fill`.
-    ///
-    /// The peer asks for the item in every cycle until it has arrived, and on a slow link the
-    /// transfers would starve each other.
-    pub fn skip_items_in_flight(
-        &mut self,
-        stream: StreamId,
-        elsewhere: impl FnOnce(PeerId) -> Option<Version<L::Key>>,
-    ) {
-        let at = self.sessions.iter().position(|session| session.stream == stream);
-        let Some((at, peer)) = at.and_then(|at| Some((at, self.sessions[at].peer?))) else {
-            return;
-        };
-        let to_peer = self.sessions.iter().filter(|session| session.peer == Some(peer));
-        let in_flight: Vec<_> =
-            to_peer.filter_map(Session::last_large_item).chain(elsewhere(peer)).collect();
-        for version in in_flight {
-            self.sessions[at].skip(version);
-        }
-    }
-
     /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by
     /// unrelated data.
     pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {
@@ -76,12 +53,12 @@ where
     }
 
     /// Queues a turn's remaining output on the stream that the input came from, or on a stream to
-    /// the peer.
+    /// the peer, where its items are only [offered](crate::intake).
     pub(crate) fn queue_on_stream(
         &mut self,
         cx: &mut Context<'_, Self>,
         to: Destination,
-        output: StreamOutput<L>,
+        mut output: StreamOutput<L>,
     ) {
         if output.messages.is_empty() && output.items.is_empty() {
             return;
@@ -98,7 +75,11 @@ where
             return;
         };
         let stream = session.stream;
-        let lost = session.add(output);
+        let mut lost = 0;
+        if !matches!(to, Destination::Stream(_)) {
+            lost += session.offer(std::mem::take(&mut output.items));
+        }
+        lost += session.add(output);
         self.counters.crowded += lost;
         cx.wake(stream);
     }
@@ -168,6 +149,12 @@ where
             return;
         };
         match message {
+            // Earlier releases send items without an offer.
+            Message::Items(_) | Message::Piece { .. } => session.awaits_items = true,
+            Message::Want(_) => session.on_request(),
+            _ => {}
+        }
+        match message {
             Message::Items(items) => {
                 for item in items.iter() {
                     session.on_received(item);
@@ -218,10 +205,14 @@ where
         stream: StreamId,
         room: &mut Room<'_, Message<L::Key, L::Item>>,
     ) {
+        let is_busy = self.is_busy_beside(Some(stream));
         let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream)
         else {
             return;
         };
+        if is_busy && !session.awaits_items {
+            session.withdraw_invitations();
+        }
         let stats = session.fill(&self.ledger, &self.config, room);
         self.counters.given += stats.items;
         self.counters.streamed += stats.bytes;

@@ -96,6 +96,11 @@ where
         }
     }
 
+    /// Returns the stream that the input came from.
+    pub(crate) fn stream(&self) -> Option<StreamId> {
+        if let Destination::Stream(stream) = self.to { Some(stream) } else { None }
+    }
+
     /// Returns `true` if further messages are sent on a stream.
     pub(crate) fn is_by_stream(&self) -> bool {
         self.streams

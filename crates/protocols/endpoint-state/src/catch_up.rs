@@ -1,4 +1,5 @@
-//! The exchange over a stream, for a peer that datagrams do not reach.
+//! The exchange over a stream, for bulk data on a slow link, and for a peer that datagrams do not
+//! reach.
 //!
 //! ```text
 //!   initiator                                         responder
@@ -72,8 +73,22 @@ impl<S: Spread> State<S> {
         write(cx, stream, self.checksum_message(MIN_ID));
     }
 
-    pub(crate) fn on_session_event(&mut self, stream: StreamId, event: StreamEvent) {
-        self.session.take_if(|session| session.stream == stream && event != StreamEvent::Opened);
+    /// Returns whether a session has begun to transfer the missing state.
+    pub(crate) fn is_streaming(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.end.is_some() || session.exchanges > 0)
+    }
+
+    pub(crate) fn on_session_event(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        stream: StreamId,
+        event: StreamEvent,
+    ) {
+        let has_ended =
+            |session: &mut Box<Session>| session.stream == stream && event != StreamEvent::Opened;
+        if self.session.take_if(has_ended).is_some() {
+            self.send_requests(cx);
+        }
     }
 
     pub(crate) fn on_stream_message(

@@ -345,7 +345,7 @@ impl<S: Spread> State<S> {
             let limit = self.config.every * MAX_POSTPONED_ROUNDS;
             self.exchanges.postponed_since.take_if(|since| cx.now.since(*since) >= limit);
         }
-        wants.retain(|want| !self.fetches.contains(want.node));
+        wants.retain(|want| !self.fetches.contains(want.node) && !self.is_streaming());
         let differs = omitted_checksum
             .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
         self.batch_if_linked(cx, from.peer, &mut to_send);
@@ -463,7 +463,7 @@ impl<S: Spread> State<S> {
     }
 
     pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
-        self.note_replies(cx.now, from, &ack2.deltas);
+        self.note_replies(cx, from, &ack2.deltas);
         let progress = self.apply_deltas(cx, from, &ack2.deltas, false);
         if ack2.more && progress {
             self.note_transfer(cx.now, from, &ack2.deltas);

@@ -3,6 +3,8 @@
 //! A truncated delta or a gap shows that its sender has more of a node's state. The receiver asks
 //! for one packet of it at a time, for a limited number of nodes at once. So each value crosses the
 //! network about once, even if packets are lost, the receiver is slow or many peers offer it.
+//! If the replies are slow or keep getting lost, the rest follows [on a stream](crate::catch_up).
+//!
 //! With heartbeats, a request is sent at once, and the next round makes up for its loss.
 
 use crate::delta::Delta;
@@ -16,7 +18,13 @@ use std::collections::BTreeMap;
 
 /// The maximum number of unanswered requests. Their replies take a third of Linux's default socket
 /// buffer.
-const WINDOW: usize = 32;
+const MAX_WINDOW: usize = 32;
+/// The first window. It grows by one with each prompt reply.
+const MIN_WINDOW: usize = 4;
+/// A reply that takes longer than this has waited in a queue, or come a long way.
+const SLOW_REPLY: Duration = Duration::from_millis(100);
+/// A wire revision whose releases all exchange state on streams.
+const STREAMS_REVISION: u8 = 5;
 /// A request is repeated after this time and two round trips.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 /// The number of unanswered requests after which a node's state is left to the exchange.
@@ -35,6 +43,8 @@ pub(crate) struct Fetches {
     started: Time,
     /// The smoothed time until a request is answered.
     round_trip: Duration,
+    /// The number of prompt replies since the last slow one.
+    prompt_replies: usize,
     /// A peer that had more state than it has sent. Tables are compared with it at the end.
     resume_with: Option<PeerId>,
 }
@@ -51,6 +61,7 @@ struct Request {
     /// What the local copy had when the request was last sent.
     above: Digest,
     since: Time,
+    timeout_at: Time,
     attempts: u32,
 }
 
@@ -63,20 +74,18 @@ impl Fetches {
         self.requested.contains_key(&node) || self.waiting.contains_key(&node)
     }
 
-    fn timeout_at(&self, request: &Request) -> Time {
-        request.since + (MIN_TIMEOUT + self.round_trip * 2) * request.attempts.pow(2)
-    }
-
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.requested.values().map(|request| self.timeout_at(request)).min()
+        self.requested.values().map(|request| request.timeout_at).min()
     }
 }
 
 impl<S: Spread> State<S> {
     /// Returns whether comparisons of the table are put off.
     pub(crate) fn is_busy_fetching(&self, now: Time) -> bool {
-        self.fetches.len() > BUSY_ABOVE
-            && now.since(self.fetches.started) < self.config.every * MAX_BUSY_ROUNDS
+        let is_slow = self.fetches.round_trip > MIN_TIMEOUT;
+        self.is_streaming()
+            || (self.fetches.len() > if is_slow { 0 } else { BUSY_ABOVE }
+                && now.since(self.fetches.started) < self.config.every * MAX_BUSY_ROUNDS)
     }
 
     /// Applies the deltas of a message, and requests what they skip or leave out. New ones are
@@ -130,16 +139,36 @@ impl<S: Spread> State<S> {
     }
 
     /// Closes the requests that `deltas` answer, before they are applied.
-    pub(crate) fn note_replies(&mut self, now: Time, from: Origin, deltas: &[Delta]) {
-        let fetches = &mut self.fetches;
+    pub(crate) fn note_replies(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+    ) {
         for delta in deltas {
+            let fetches = &mut self.fetches;
             let Some(request) = fetches.requested.get(&delta.node) else { continue };
+            let source = request.offer.source;
             let is_repeated = !delta.values.is_empty() && delta.digest() <= request.above;
-            if from.peer == Some(request.offer.source) && !is_repeated {
-                let sample = now.since(request.since).min(self.config.every / 2);
-                fetches.round_trip = (fetches.round_trip * 7 + sample) / 8;
-                fetches.requested.remove(&delta.node);
+            if from.peer != Some(source) || is_repeated {
+                continue;
             }
+            let sample = cx.now.since(request.since);
+            fetches.round_trip = (fetches.round_trip * 3 + sample) / 4;
+            fetches.requested.remove(&delta.node);
+            fetches.prompt_replies =
+                if sample > SLOW_REPLY { 0 } else { fetches.prompt_replies + 1 };
+            if fetches.round_trip > SLOW_REPLY
+                && (delta.is_truncated() || fetches.len() > MIN_WINDOW)
+            {
+                self.fetch_on_stream(cx, source);
+            }
+        }
+    }
+
+    fn fetch_on_stream(&mut self, cx: &mut Context<'_, Self>, source: PeerId) {
+        if cx.peers.supports(source, STREAMS_REVISION) {
+            self.catch_up(cx, source);
         }
     }
 
@@ -165,27 +194,37 @@ impl<S: Spread> State<S> {
     /// Repeats the requests that have timed out.
     pub(crate) fn retry_fetches(&mut self, cx: &mut Context<'_, Self>) {
         for (node, request) in std::mem::take(&mut self.fetches.requested) {
-            if cx.now < self.fetches.timeout_at(&request) {
+            if cx.now < request.timeout_at {
                 self.fetches.requested.insert(node, request);
+            } else if self.is_streaming() {
+                self.fetches.waiting.insert(node, request.offer);
             } else if request.attempts < MAX_ATTEMPTS {
                 let above = self.missing_above(node, request.offer.generation);
                 self.request(cx, Request { above, attempts: request.attempts + 1, ..request });
             } else {
                 self.fetches.waiting.retain(|_, offer| offer.source != request.offer.source);
+                self.fetch_on_stream(cx, request.offer.source);
             }
         }
         self.send_requests(cx);
     }
 
-    fn send_requests(&mut self, cx: &mut Context<'_, Self>) {
-        let Fetches { waiting, requested, .. } = &self.fetches;
+    pub(crate) fn send_requests(&mut self, cx: &mut Context<'_, Self>) {
+        let Fetches { waiting, requested, prompt_replies, .. } = &self.fetches;
+        let window =
+            if self.is_streaming() { 0 } else { MAX_WINDOW.min(MIN_WINDOW + prompt_replies) };
         let ready = waiting.iter().filter(|(node, _)| !requested.contains_key(node));
-        let ready: Vec<(PeerId, Offer)> =
-            ready.map(|(node, offer)| (*node, *offer)).take(WINDOW - requested.len()).collect();
+        let ready: Vec<(PeerId, Offer)> = ready
+            .map(|(node, offer)| (*node, *offer))
+            .take(window.saturating_sub(requested.len()))
+            .collect();
         for (node, offer) in ready {
             self.fetches.waiting.remove(&node);
             let above = self.missing_above(node, offer.generation);
-            self.request(cx, Request { offer, above, since: cx.now, attempts: 1 });
+            self.request(
+                cx,
+                Request { offer, above, since: cx.now, timeout_at: cx.now, attempts: 1 },
+            );
         }
         if self.fetches.len() > 0 {
             self.set_tree_timer(cx);
@@ -194,7 +233,10 @@ impl<S: Spread> State<S> {
         }
     }
 
-    fn request(&mut self, cx: &mut Context<'_, Self>, request: Request) {
+    fn request(&mut self, cx: &mut Context<'_, Self>, mut request: Request) {
+        let round_trip = self.fetches.round_trip.max(cx.peers.round_trip(request.offer.source));
+        request.timeout_at =
+            request.since + (MIN_TIMEOUT + round_trip * 2) * request.attempts.pow(2);
         self.counters.acks += 1;
         let wants = vec![request.above];
         cx.send(request.offer.source, Message::Ack(Ack { wants, ..Ack::default() }));

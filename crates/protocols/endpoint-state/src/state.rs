@@ -394,8 +394,8 @@ impl<S: Spread> Protocol for State<S> {
         }
     }
 
-    fn on_stream(&mut self, _: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
-        self.on_session_event(stream, event);
+    fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
+        self.on_session_event(cx, stream, event);
     }
 
     fn on_stored(

@@ -219,9 +219,8 @@ impl<S: Spread> State<S> {
             cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
         }
         self.tree.attempts += 1;
-        self.tree.attach_at = Some(
-            cx.now + if is_late { self.config.every } else { retry_interval(self.tree.attempts) },
-        );
+        let interval = if is_late { self.config.every } else { retry_interval(self.tree.attempts) };
+        self.tree.attach_at = Some(cx.now + interval.max(cx.peers.round_trip(peer)));
     }
 
     /// Selects the peer to contact: a parent or, for a root that is waiting for its first child,

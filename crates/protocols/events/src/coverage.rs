@@ -235,6 +235,7 @@ impl<S: Spread> Events<S> {
             tracker.due =
                 cx.now + tracker.backoff(hop_time * RETRANSMIT_HOPS).min(MAX_RETRANSMIT_TIMEOUT);
             let Some((to, holders)) = tracker.next_report(|| out.pop()) else { continue };
+            tracker.due = tracker.due.max(cx.now + cx.peers.round_trip(to));
             let have = self.encode_report(cx, tracker, holders);
             self.counters.reported += 1;
             cx.send(

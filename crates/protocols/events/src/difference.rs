@@ -36,6 +36,8 @@ pub(crate) struct Difference {
     pub(crate) lacking: BTreeSet<u32>,
     /// When the first event was written to the stream.
     pub(crate) sending_since: Option<Time>,
+    /// Whether the peer is sending a backlog, which no other session should bring again.
+    pub(crate) brings_backlog: bool,
     salt: u32,
     /// The Lamport time at which the recent events start.
     since: u64,

@@ -63,7 +63,10 @@ impl<S: Spread> Events<S> {
         }
         self.mismatches = self.mismatches.saturating_add(1);
         // Under load, the newest events are still in flight, and a push would only duplicate them.
-        if self.mismatches <= MAX_PUSHES && !self.batch.is_under_load(cx.now) {
+        if self.mismatches <= MAX_PUSHES
+            && !self.batch.is_under_load(cx.now)
+            && !self.is_receiving_backlog()
+        {
             self.push_recent(cx, peer);
         }
         if (self.mismatches > 1 || persists || !self.joined)

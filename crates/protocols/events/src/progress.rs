@@ -97,6 +97,7 @@ impl<S: Spread> Events<S> {
     /// Repeats the comparison and the session with the peer that has differed the longest.
     pub(crate) fn recheck_difference(&mut self, cx: &mut Context<'_, Self>) {
         if !self.progress.stalls.is_empty()
+            && !self.is_receiving_backlog()
             && self.sessions.may_begin(cx.now, true, |stream| cx.close(stream))
             && let Some(Recheck { peer, .. }) =
                 self.progress.stalls.recheck(cx.now, RECHECK_INTERVAL)

@@ -55,10 +55,14 @@ impl<S: Spread> Events<S> {
             is_missing && *attempts < MAX_ATTEMPTS
         });
         if !due.is_empty()
+            && !self.is_receiving_backlog()
             && let Some(peer) = cx.pick_one(&|_| false)
         {
             self.batch.on_loss(now);
             for id in due {
+                if let Some((at, _)) = self.missing.0.get_mut(&id) {
+                    *at = (*at).max(now + cx.peers.round_trip(peer));
+                }
                 cx.send(peer, EventRequest { id }.encode());
             }
         }

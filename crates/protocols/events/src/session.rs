@@ -78,6 +78,16 @@ impl<S: Spread> Events<S> {
         (self.matched_since_session || self.batch.is_under_load(now)) && self.mismatch_persists(now)
     }
 
+    pub(crate) fn is_receiving_backlog(&self) -> bool {
+        self.sessions.iter().any(|session| session.state.brings_backlog)
+    }
+
+    /// Returns whether new events arrive at a high rate. Repairs then cannot wait for each other.
+    fn is_under_live_load(&self, now: Time) -> bool {
+        let newest = self.store.entries().next_back();
+        self.batch.is_under_load(now) && newest.is_some_and(|event| event.age(now) < BACKLOG_AGE)
+    }
+
     /// Starts a repair session, unless one is in progress or the last one was too recent. Returns
     /// its stream.
     pub(crate) fn start_session(
@@ -85,7 +95,9 @@ impl<S: Spread> Events<S> {
         cx: &mut Context<'_, Self>,
         peer: PeerId,
     ) -> Option<StreamId> {
-        if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream)) {
+        if !self.sessions.may_begin(cx.now, self.is_urgent(cx.now), |stream| cx.close(stream))
+            || self.is_receiving_backlog()
+        {
             return None;
         }
         Some(self.open_session(cx, peer))
@@ -121,6 +133,9 @@ impl<S: Spread> Events<S> {
     }
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        if self.is_receiving_backlog() && self.sessions.stop(stream) {
+            return self.wake_at(cx, cx.now);
+        }
         if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
             let in_flight = self
                 .store
@@ -176,6 +191,7 @@ impl<S: Spread> Events<S> {
                 }
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
+                    session.state.brings_backlog |= seen == Seen::New && age >= BACKLOG_AGE;
                     session.renew(cx.now, MAX_TRANSFER_TIME);
                     session.state.on_received(&stamp);
                 }
@@ -197,7 +213,16 @@ impl<S: Spread> Events<S> {
         if self.sessions.get(stream).is_some() {
             return cx.reject(from, "a second hello");
         }
-        if !self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
+        // The hello shows that older events differ, but not which side lacks them.
+        let may_be_behind = !self.is_under_live_load(cx.now)
+            && !self.store.matches_before(hello.since, hello.floor, hello.older);
+        // Of two nodes that ask each other, the one with the lower id answers.
+        let awaits_reply = self.sessions.iter().any(|it| {
+            let has_priority = it.peer != from.peer || from.peer < Some(self.me);
+            it.is_outbound() && !it.is_connecting() && !it.has_peer_responded() && has_priority
+        });
+        let is_busy = self.is_receiving_backlog() || (may_be_behind && awaits_reply);
+        if is_busy || !self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
             self.counters.turned_away += 1;
             cx.reply(from.path, Message::Busy);
             return cx.close(stream);
@@ -208,6 +233,7 @@ impl<S: Spread> Events<S> {
         if let Some(session) = self.sessions.get(stream) {
             let (mut reply, missing_at_peer) =
                 session.state.reply(&self.store, self.clock.now(), hello, recent);
+            session.state.brings_backlog = may_be_behind;
             let runs = self.store.losses.ledger().newest_first();
             reply.want = WantList { fingerprints: &reply.want, runs }.encode(cx.now);
             session.queue_message(Message::Reply(reply));
@@ -232,9 +258,11 @@ impl<S: Spread> Events<S> {
             return cx.reject(from, "a reply to nothing");
         }
         let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
+        let is_calm = !self.is_under_live_load(cx.now);
         if let Some(session) = self.sessions.get(stream) {
             session.transferred |= evicted;
             let (lacking, missing_at_peer) = session.state.want(&self.store, reply);
+            session.state.brings_backlog = is_calm && !lacking.is_empty();
             let runs = self.store.losses.ledger().newest_first();
             let want = WantList { fingerprints: &lacking, runs }.encode(cx.now);
             session.queue_message(Message::Want(want));
@@ -263,6 +291,7 @@ impl<S: Spread> Events<S> {
             && !session.is_outbound()
             && session.accept_turn()
         {
+            session.state.brings_backlog &= requested.fingerprints.is_empty();
             session.queue_items(session.state.wanted(&self.store, requested.fingerprints));
             session.end();
             self.on_runs(cx, requested.runs.into_iter());

@@ -118,7 +118,7 @@ impl Deferred {
                     interval.min(timeout(*peer) * 2u32.saturating_pow(waiting.urgent_requests));
                 waiting.urgent_requests += 1;
             }
-            waiting.request_at = now + interval;
+            waiting.request_at = now + interval.max(timeout(*peer));
             due.push(*peer);
         }
         due

@@ -17,6 +17,7 @@ mod follower;
 mod generations;
 mod handover;
 mod identity;
+mod inflow;
 mod invariants;
 mod merge;
 mod progress;
@@ -44,6 +45,7 @@ use self::expiry::Expiry;
 use self::follower::Follower;
 use self::generations::PeerGenerations;
 use self::handover::Handover;
+use self::inflow::Inflow;
 use self::progress::Progress;
 use self::protection::Protection;
 use self::purge::Scan;
@@ -68,7 +70,7 @@ use bruit_antientropy::{self as antientropy, AntiEntropy};
 use bruit_kit::Invalid;
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored,
-    Room, Sorted, StreamEvent, StreamId, Time, Wiring, part,
+    Room, Sorted, StreamEvent, StreamId, Subset, Time, Wiring, part,
 };
 use std::collections::BTreeMap;
 use std::mem::Discriminant;
@@ -150,6 +152,7 @@ pub struct Kv {
     deferred_writes: BTreeMap<String, LastWrite>,
 
     dissemination: Dissemination,
+    inflow: Inflow,
     acks: Acks,
 
     schedule: Schedule,
@@ -227,6 +230,7 @@ impl Kv {
             expiry: Expiry::default(),
             downtime: Downtime::default(),
             dissemination: Dissemination::default(),
+            inflow: Inflow::default(),
             acks: Acks::default(),
             schedule: Schedule::default(),
             counters: Counters::default(),
@@ -300,6 +304,7 @@ impl Kv {
             PeerSelection::ActiveAndPresumed => self.replicas.all(self.id()),
             PeerSelection::Only(peers) => peers,
         });
+        let peers = Subset { peers: &peers, of: cx.peers };
         let mut rng = cx.rng.clone();
         let now = cx.now;
         let wall = cx.wall;
@@ -481,8 +486,6 @@ impl Protocol for Kv {
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
         if let Outlet::Stream(stream) = to {
             self.fill_push_stream(cx.now, stream, room);
-            self.repair
-                .skip_items_in_flight(stream, |peer| self.dissemination.streams.in_flight(peer));
             room.with_part::<InRepair, _>(|room| {
                 self.in_repair(cx, |repair, cx| repair.fill(cx, to, room))
             });

@@ -56,6 +56,7 @@ mod saver;
 mod shared;
 mod sync;
 mod table;
+mod tree;
 mod tunnels;
 mod unsaved;
 mod version;

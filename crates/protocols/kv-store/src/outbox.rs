@@ -1,7 +1,8 @@
 use crate::item::Item;
 use crate::message::{MAX_ITEMS, Message, UPDATE_OVERHEAD};
-use bruit_kit::{Segment, SpanningTree};
-use bruit_proto::{Duration, PeerId, Peers, Time, Wire};
+use crate::tree::Tree;
+use bruit_kit::Segment;
+use bruit_proto::{Duration, PeerId, Time, Wire};
 use std::collections::VecDeque;
 
 /// The maximum size of the queued updates: one second at the highest write rate. Anti-entropy
@@ -50,14 +51,11 @@ impl Outbox {
         (!self.queue.is_empty()).then_some(self.not_before)
     }
 
-    /// Dequeues one burst of updates, packed into messages of at most `packet` bytes. `peers` and
-    /// `fan_out` define the tree.
+    /// Dequeues one burst of updates, packed into messages of at most `packet` bytes.
     pub(crate) fn take(
         &mut self,
         now: Time,
-        me: PeerId,
-        peers: &dyn Peers,
-        fan_out: u32,
+        tree: Tree<'_>,
         packet: usize,
     ) -> Vec<(PeerId, Message)> {
         self.not_before = now + BATCH_INTERVAL;
@@ -66,8 +64,7 @@ impl Outbox {
         while let Some(Update { root, segment, .. }) = self.queue.front() {
             let root = *root;
             let segment = *segment;
-            let ring = SpanningTree { peers, me, root, fan_out };
-            let children = ring.children(segment, me);
+            let children = Tree { root, ..tree }.children(segment, tree.me);
             let same = |update: &Update| (update.root, update.segment) == (root, segment);
             while self.queue.front().is_some_and(same) {
                 let mut items = Vec::new();

@@ -1,14 +1,15 @@
-//! The streams on which a node pushes items that exceed a packet to its children in the broadcast
-//! tree.
+//! The streams on which a node pushes large items, and bursts of small ones, to its children in the
+//! broadcast tree.
 //!
-//! An item of up to [`PIECE_SIZE`] bytes is sent as an ordinary update. A larger one is sent as an
-//! update without items, which names the receiver's segment, followed by its pieces. A stream stays
-//! open for further items, and ends with [`END`].
+//! Data follows an update without items, which names the receiver's segment and tells it that
+//! something is [on its way](crate::reassembly). Items of up to [`PIECE_SIZE`] bytes then travel in
+//! an ordinary update, and a larger one in pieces. A stream stays open for further items, and ends
+//! with [`END`].
 
 use crate::codec::{self, END};
 use crate::item::{Item, KeyVersion};
 use crate::kv::Kv;
-use crate::message::Message;
+use crate::message::{MAX_ITEMS, Message};
 use crate::replicas::Replicas;
 use crate::table::Table;
 use bruit_antientropy::{IDLE_TIMEOUT, PIECE_SIZE};
@@ -39,9 +40,6 @@ pub(crate) struct PushStreams {
     links: BTreeMap<PeerId, Link>,
     /// The streams that have ended on this side only.
     closing: BTreeSet<StreamId>,
-    /// The child and the last item of each stream, if that item is sent in pieces. On a slow link,
-    /// its end arrives long after it was written.
-    in_flight: BTreeMap<StreamId, (PeerId, KeyVersion)>,
     queued: usize,
 }
 
@@ -82,16 +80,34 @@ impl Link {
         })
     }
 
-    fn start_item(&mut self, Push { root, segment, .. }: Push, item: Item) {
+    /// Starts sending `item`, and the next queued items that fit in the same update. Returns their
+    /// number.
+    fn start_update(&mut self, Push { root, segment, .. }: Push, item: Item, table: &Table) -> u64 {
         let last = PeerId(root.0.wrapping_add(segment.last()));
-        if item.size() <= PIECE_SIZE {
-            return self.ready.push_back(Message::Tell(root, last, vec![item]));
+        self.ready.push_back(codec::item_start(root, last));
+        let mut size = item.size();
+        if size > PIECE_SIZE {
+            let mut head = Vec::new();
+            item.encode_head(&mut head);
+            self.ready.push_back(piece(&item, size, head));
+            let remaining = item.value().len();
+            self.item = Some((item, remaining));
+            return 1;
         }
-        let mut head = Vec::new();
-        item.encode_head(&mut head);
-        self.ready.extend([codec::item_start(root, last), piece(&item, item.size(), head)]);
-        let remaining = item.value().len();
-        self.item = Some((item, remaining));
+        let mut items = vec![item];
+        while items.len() < MAX_ITEMS
+            && let Some(next) = self.queue.front()
+            && (next.root, next.segment) == (root, segment)
+            && let Some(item) = table.get(next.version)
+            && size + item.size() <= PIECE_SIZE
+        {
+            size += item.size();
+            items.push(item);
+            self.queue.pop_front();
+        }
+        let count = items.len() as u64;
+        self.ready.push_back(Message::Tell(root, last, items));
+        count
     }
 }
 
@@ -157,11 +173,6 @@ impl PushStreams {
         });
     }
 
-    /// Returns the large item that may still be on its way to `child`.
-    pub(crate) fn in_flight(&self, child: PeerId) -> Option<KeyVersion> {
-        self.in_flight.values().rfind(|(peer, _)| *peer == child).map(|(_, version)| *version)
-    }
-
     fn link_on(&mut self, stream: StreamId) -> Option<(PeerId, &mut Link)> {
         self.links
             .iter_mut()
@@ -179,7 +190,6 @@ impl PushStreams {
     /// Forgets a stream, and returns the versions that were still queued for it.
     pub(crate) fn on_closed(&mut self, stream: StreamId) -> Vec<(PeerId, Push)> {
         self.closing.remove(&stream);
-        self.in_flight.remove(&stream);
         let Some((peer, link)) = self.link_on(stream) else { return Vec::new() };
         let queue = std::mem::take(&mut link.queue);
         self.links.remove(&peer);
@@ -199,7 +209,6 @@ impl PushStreams {
         let Some((peer, link)) = self.link_on(stream) else { return 0 };
         let queued = link.queue.len();
         let mut started = 0;
-        let mut large_item = None;
         link.used_at = now;
         link.is_awake = loop {
             if let Some(message) = link.next_message() {
@@ -215,18 +224,11 @@ impl PushStreams {
             let Some(push) = link.queue.pop_front() else { break false };
             // A superseded version is skipped; the source of its successor sends that.
             if let Some(item) = table.get(push.version) {
-                link.start_item(push, item);
-                large_item = link.item.is_some().then_some(push.version);
-                started += 1;
+                started += link.start_update(push, item, table);
             }
         };
         let taken = queued - link.queue.len();
         self.queued -= taken;
-        if let Some(version) = large_item {
-            self.in_flight.insert(stream, (peer, version));
-        } else if started > 0 {
-            self.in_flight.remove(&stream);
-        }
         started
     }
 }

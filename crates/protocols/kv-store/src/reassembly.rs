@@ -1,4 +1,5 @@
-//! Reassembles the items that arrive in pieces on the streams of [`push`](crate::push).
+//! The updates that are arriving on the streams of [`push`](crate::push), and the reassembly of
+//! their pieces.
 
 use crate::item::Item;
 use crate::message::Message;
@@ -56,7 +57,13 @@ impl Reassembly {
         self.items.contains_key(&stream)
     }
 
-    pub(crate) fn on_closed(&mut self, stream: StreamId) {
+    /// Returns the `root` and `last` of each update that has begun to arrive, and when it began.
+    pub(crate) fn arriving(&self) -> impl Iterator<Item = (PeerId, PeerId, Time)> {
+        self.items.values().map(|item| (item.root, item.last, item.started))
+    }
+
+    /// Handles an update that has arrived in one message, or the end of its stream.
+    pub(crate) fn finish(&mut self, stream: StreamId) {
         self.items.remove(&stream);
     }
 
@@ -132,7 +139,7 @@ mod tests {
             )
         });
         assert_eq!(first_piece(&mut reassembly, 16, 1), Ok(Progress::Skipped));
-        reassembly.on_closed(StreamId(0));
+        reassembly.finish(StreamId(0));
         assert!(
             first_piece(&mut reassembly, 16, 1).is_err(),
             "the item is buffered, and fails to decode"

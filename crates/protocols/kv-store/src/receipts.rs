@@ -8,7 +8,7 @@
 use crate::codec::{self, Header, Piece};
 use crate::item::KeyVersion;
 use crate::message::Message;
-use bruit_proto::{Duration, PeerId, Reader, Time, Wire};
+use bruit_proto::{Duration, PeerId, Peers, Reader, Time, Wire};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The wire revision that adds receipts.
@@ -16,9 +16,10 @@ pub(crate) const REVISION: u8 = 3;
 /// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four
 /// times out of five.
 pub(crate) const MAX_PIECES: usize = 4;
-/// The maximum number of unconfirmed datagrams for one child: a third of what Linux's default
-/// socket buffer holds.
+/// The maximum number of unconfirmed updates for one child, and their total size. Anything more is
+/// bulk data, which needs the congestion control of a stream.
 const WINDOW: usize = 32;
+pub(crate) const WINDOW_BYTES: usize = 5_000;
 /// The maximum number of unconfirmed updates: a full window for each of 16 children.
 const MAX_UNCONFIRMED: usize = 16 * WINDOW;
 /// The number of transmissions. The last one uses a stream, in case the path drops datagrams of
@@ -29,8 +30,8 @@ const MAX_ATTEMPTS: u32 = 6;
 const BYPASS_AFTER: u32 = 3;
 /// The shortest wait for a receipt, which allows for scheduling delays on a LAN.
 const MIN_TIMEOUT: Duration = Duration::from_millis(10);
-/// A longer round trip is due to a pause rather than to distance.
-const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// A longer round trip is due to a pause rather than to a queue.
+const MAX_ROUND_TRIP: Duration = Duration::from_secs(10);
 /// The number of incomplete updates, of 4 kB each with default packets, and of complete ones that a
 /// receiver remembers.
 const MAX_PARTIAL: usize = 64;
@@ -61,7 +62,7 @@ pub(crate) struct Sent {
     pub(crate) root: PeerId,
     pub(crate) last: PeerId,
     pub(crate) versions: Vec<KeyVersion>,
-    pub(crate) pieces: usize,
+    pub(crate) size: usize,
 }
 
 /// An update that is due to be sent again.
@@ -105,24 +106,25 @@ impl Unconfirmed {
     }
 
     /// Returns how long to wait for the first reply from `peer`.
-    pub(crate) fn timeout(&self, peer: PeerId) -> Duration {
-        MIN_TIMEOUT.max(*self.round_trips.get(&peer).unwrap_or(&self.round_trip) * 2)
+    pub(crate) fn timeout(&self, peer: PeerId, peers: &dyn Peers) -> Duration {
+        let assumed = || self.round_trip.max(peers.round_trip(peer));
+        MIN_TIMEOUT.max(self.round_trips.get(&peer).copied().unwrap_or_else(assumed) * 2)
     }
 
-    pub(crate) fn has_room(&self, child: PeerId, pieces: usize) -> bool {
+    pub(crate) fn has_room(&self, child: PeerId, size: usize) -> bool {
         let updates = self.awaited.values().map(|awaited| &awaited.update);
-        let used: usize =
-            updates.filter(|update| update.child == child).map(|update| update.pieces).sum();
-        self.awaited.len() < MAX_UNCONFIRMED && used + pieces <= WINDOW
+        let sizes = updates.filter(|update| update.child == child).map(|update| update.size);
+        let (count, used) = sizes.fold((0, 0), |(count, used), size| (count + 1, used + size));
+        self.awaited.len() < MAX_UNCONFIRMED && count < WINDOW && used + size <= WINDOW_BYTES
     }
 
     /// Records the first transmission of an update, and returns its id.
-    pub(crate) fn add(&mut self, now: Time, update: Sent) -> u16 {
+    pub(crate) fn add(&mut self, now: Time, update: Sent, peers: &dyn Peers) -> u16 {
         let id = self.next_id;
         self.next_id = id.wrapping_add(1);
         self.awaited.insert(
             id,
-            Awaited { retry_at: now + self.timeout(update.child), attempts: 1, update },
+            Awaited { retry_at: now + self.timeout(update.child, peers), attempts: 1, update },
         );
         id
     }
@@ -139,7 +141,7 @@ impl Unconfirmed {
     }
 
     /// Returns the updates to send again now. The interval doubles with each attempt.
-    pub(crate) fn take_due(&mut self, now: Time) -> Vec<Retry> {
+    pub(crate) fn take_due(&mut self, now: Time, peers: &dyn Peers) -> Vec<Retry> {
         let mut due = Vec::new();
         let mut all = std::mem::take(&mut self.awaited);
         all.retain(|id, awaited| {
@@ -153,7 +155,7 @@ impl Unconfirmed {
                     needs_stream,
                 });
                 awaited.retry_at =
-                    now + self.timeout(awaited.update.child) * (1 << awaited.attempts);
+                    now + self.timeout(awaited.update.child, peers) * (1 << awaited.attempts);
                 awaited.attempts += 1;
             }
             awaited.attempts < MAX_ATTEMPTS
@@ -253,6 +255,7 @@ const MISFIT: &str = "a piece that does not fit";
 mod tests {
     use super::*;
     use crate::codec::{Channel, Incoming};
+    use bruit_proto::NoPeers;
 
     const CHILD: PeerId = PeerId(7);
 
@@ -260,8 +263,8 @@ mod tests {
         Time(ms * 1000)
     }
 
-    fn sent(pieces: usize) -> Sent {
-        Sent { child: CHILD, root: PeerId(1), last: PeerId(9), versions: Vec::new(), pieces }
+    fn sent(size: usize) -> Sent {
+        Sent { child: CHILD, root: PeerId(1), last: PeerId(9), versions: Vec::new(), size }
     }
 
     fn receive(arrivals: &mut Arrivals, message: &Message) -> Result<Arrival, &'static str> {
@@ -307,11 +310,14 @@ mod tests {
     #[test]
     fn silent_child_is_retried_with_backoff_and_bypassed_once() {
         let mut unconfirmed = Unconfirmed::default();
-        unconfirmed.add(at(0), sent(1));
+        unconfirmed.add(at(0), sent(1), &NoPeers);
         let mut retries = Vec::new();
         while let Some(due) = unconfirmed.next_timeout() {
             retries.extend(
-                unconfirmed.take_due(due).iter().map(|retry| (due.0 / 1000, retry.bypasses_child)),
+                unconfirmed
+                    .take_due(due, &NoPeers)
+                    .iter()
+                    .map(|retry| (due.0 / 1000, retry.bypasses_child)),
             );
         }
         assert_eq!(retries, [(10, false), (30, false), (70, true), (150, false), (310, false)]);
@@ -320,11 +326,14 @@ mod tests {
     #[test]
     fn receipt_frees_the_window_and_measures_the_round_trip() {
         let mut unconfirmed = Unconfirmed::default();
-        let id = unconfirmed.add(at(0), sent(WINDOW));
+        let id = unconfirmed.add(at(0), sent(WINDOW_BYTES), &NoPeers);
         assert!(!unconfirmed.has_room(CHILD, 1) && unconfirmed.has_room(PeerId(8), 1));
         unconfirmed.on_receipt(at(300), CHILD, Header { id, sent: 0 });
-        assert!(unconfirmed.has_room(CHILD, WINDOW));
+        assert!(unconfirmed.has_room(CHILD, WINDOW_BYTES));
         unconfirmed.set_round_trip(Duration::from_millis(40));
-        assert_eq!([CHILD, PeerId(8)].map(|peer| unconfirmed.timeout(peer).as_millis()), [600, 80]);
+        assert_eq!(
+            [CHILD, PeerId(8)].map(|peer| unconfirmed.timeout(peer, &NoPeers).as_millis()),
+            [600, 80]
+        );
     }
 }

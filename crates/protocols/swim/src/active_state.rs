@@ -9,22 +9,25 @@ use crate::missing::AbsentMembers;
 use crate::pacing::Pacing;
 use crate::pause_check::PauseChecks;
 use crate::persistence::Persistence;
-use crate::port_watch::PortWatch;
-use crate::probe::PingRelays;
+use crate::port_watch::{PortWatch, Visit};
 use crate::reachability::Reachability;
 use crate::record_check::RecordChecks;
+use crate::relay::PingRelays;
 use crate::survey::Survey;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use crate::tcp_fallback::TcpFallback;
 use bruit_kit::Lamport;
+use bruit_proto::Duration;
 
 /// State that is allocated on first write, so that idle nodes in a large simulation stay small.
 pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
+    pub(crate) outage_tolerance: Duration,
     pub(crate) survey: Option<Box<Survey>>,
     pub(crate) port_watch: PortWatch,
+    pub(crate) visit: Visit,
     pub(crate) pause_checks: PauseChecks,
     pub(crate) sync: SyncSessions,
     pub(crate) join: Join,
@@ -47,8 +50,10 @@ pub(crate) struct ActiveState {
 bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
+    outage_tolerance: Duration::ZERO,
     survey: None,
     port_watch: PortWatch::FRESH,
+    visit: Visit::Unexpected,
     pause_checks: PauseChecks::FRESH,
     sync: SyncSessions::FRESH,
     join: Join::FRESH,

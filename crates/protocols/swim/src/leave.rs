@@ -251,7 +251,9 @@ impl Swim {
         }
         // The outage began earlier, by up to one probe period at the worst health plus the longest
         // suspicion timeout.
-        let max_suspicion = self.paced(suspicion_timeout(&self.config, self.members.count(), 0));
+        let max_suspicion = self
+            .paced(suspicion_timeout(&self.config, self.members.count(), 0))
+            .max(self.suspicion_floor(peer));
         let since = dead_since
             - (self.config.probe_every * u32::from(self.config.health_limit) + max_suspicion);
         let mut left: Vec<_> = self

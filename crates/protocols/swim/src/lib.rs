@@ -67,6 +67,7 @@ mod members;
 mod message;
 mod missing;
 mod notation;
+mod outage;
 mod pacing;
 mod partial_view;
 mod pause_check;
@@ -75,6 +76,7 @@ mod port_watch;
 mod probe;
 mod reachability;
 mod record_check;
+mod relay;
 mod survey;
 mod suspicion;
 mod suspicion_log;
@@ -94,6 +96,7 @@ pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 pub use missing::{MAX_MISSING_LIST, MissingMember, call_index};
+pub use outage::MAX_OUTAGE_TOLERANCE;
 pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
@@ -413,6 +416,15 @@ impl Peers for Swim {
     }
     fn supports(&self, peer: PeerId, revision: u8) -> bool {
         revision <= self.revision(peer)
+    }
+    fn round_trip(&self, peer: PeerId) -> Duration {
+        let own = self.members.get(peer).and_then(Member::rtt);
+        // A member that has never answered may be behind the same queue as one that was late.
+        let assumed = || self.members.round_trip().max(self.late_round_trip());
+        own.map_or_else(assumed, |own| own.0).min(outage::MAX_ROUND_TRIP)
+    }
+    fn zone(&self, peer: PeerId) -> Option<&str> {
+        self.members.get(peer)?.record.tags().get("zone")
     }
 }
 

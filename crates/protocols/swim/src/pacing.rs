@@ -29,6 +29,8 @@ const MAX_SLOWDOWN: u32 = 16 * UNIT;
 const MAX_OVERDUE: usize = 8;
 /// An estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
+/// A late answer indicates congestion for this many periods.
+const LATE_LIFETIME: u32 = 15;
 /// The maximum number of last calls per period. Every node pings every suspect, so without a limit
 /// a partition would cause n^2 pings at once. The suspects of a survey do not count, because its
 /// own rate limits them.
@@ -51,6 +53,8 @@ pub(crate) struct Pacing {
     slowdown: u32,
     /// The smoothed round trip to far peers, or zero, and the time of its last sample.
     far: (Duration, Time),
+    /// The last sample that exceeded the probe timeout, or zero, and its time.
+    late: (Duration, Time),
     /// When the current window of last calls ends, and how many were made in it.
     last_calls: (Time, u32),
     /// The same for the pings that check verdicts.
@@ -67,6 +71,7 @@ bruit_kit::idle!(Pacing {
     sampled: (PeerId::NONE, Time::ZERO),
     slowdown: UNIT,
     far: (Duration::ZERO, Time::ZERO),
+    late: (Duration::ZERO, Time::ZERO),
     last_calls: (Time::ZERO, 0),
     verdict_checks: (Time::ZERO, 0),
     pause_checks: (Time::ZERO, 0),
@@ -89,6 +94,18 @@ impl Swim {
     /// Returns a recent round-trip time to some member, or zero if no ping has been acknowledged.
     pub fn round_trip(&self) -> Duration {
         self.members.round_trip()
+    }
+
+    /// Records how long an ack or a refutation took.
+    pub(crate) fn note_delay(&mut self, now: Time, delay: Duration) {
+        if delay > self.config.probe_timeout {
+            self.active.pacing.late = (delay, now);
+        }
+    }
+
+    /// Returns the last round trip that exceeded the probe timeout, or zero if none has lately.
+    pub(crate) fn late_round_trip(&self) -> Duration {
+        self.active.pacing.late.0
     }
 
     /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts
@@ -132,9 +149,13 @@ impl Swim {
     /// Returns the time left for indirect pings after a direct ping has timed out. If far peers
     /// have raised the probe timeout, the period is extended: an indirect ping takes two round
     /// trips, so it gets the increase twice.
-    pub(crate) fn reserve_indirect_phase(&self, cx: &mut Context<'_, Self>) -> Duration {
+    pub(crate) fn reserve_indirect_phase(
+        &self,
+        cx: &mut Context<'_, Self>,
+        target: PeerId,
+    ) -> Duration {
         let paced = self.paced(self.config.probe_timeout);
-        let increase = self.probe_timeout() - paced;
+        let increase = self.probe_timeout_for(target) - paced;
         let left = self.probe_period().saturating_sub(paced) + increase * 2;
         if !increase.is_zero() {
             cx.set(Timer::Probe, left);
@@ -195,6 +216,7 @@ impl Swim {
             let previous = self.active.pacing.far.0.max(self.config.probe_timeout * 2 / 3);
             self.active.pacing.far = (smooth(previous, sample), cx.now);
         }
+        self.note_delay(cx.now, sample);
         let pacing = &mut self.active.pacing;
         // A peer that was paused answers several pings at once. They count as one sample.
         if pacing.sampled.0 != peer || pacing.sampled.1 <= sent {
@@ -215,10 +237,13 @@ impl Swim {
 
     /// Drops the estimates that no peer has confirmed for a long time.
     pub(crate) fn expire_round_trips(&mut self, cx: &mut Context<'_, Self>) {
-        let Pacing { samples, sampled, far, .. } = self.active.pacing;
+        let Pacing { samples, sampled, far, late, .. } = self.active.pacing;
         let lifetime = self.config.probe_every * SAMPLE_LIFETIME;
         if !far.0.is_zero() && cx.now.since(far.1) > lifetime {
             self.active.pacing.far.0 = Duration::ZERO;
+        }
+        if !late.0.is_zero() && cx.now.since(late.1) > self.config.probe_every * LATE_LIFETIME {
+            self.active.pacing.late.0 = Duration::ZERO;
         }
         if samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > lifetime {
             self.active.pacing.samples = [Duration::ZERO; 2];
@@ -250,7 +275,9 @@ impl Swim {
             self.active.suspicions.rescale(cx.now, |elapsed| elapsed * new / old);
         }
         self.schedule_suspicion_timer(cx);
-        cx.set(Timer::Probe, self.probe_period());
+        let awaited =
+            self.probe.target().map(|target| self.probe_timeout_for(target) - self.probe_timeout());
+        cx.set(Timer::Probe, self.probe_period() + awaited.unwrap_or_default());
     }
 
     /// Counts a last call and returns whether it is within the limit for the current period.

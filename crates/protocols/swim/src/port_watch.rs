@@ -28,6 +28,23 @@ const MAX_CLUSTER_SIZE: u32 = 256;
 const VERIFY_PERIODS: u32 = 300;
 /// The number of periods after which a failed verification is repeated.
 const RETRY_PERIODS: u32 = 60;
+/// The number of periods in which a predecessor makes two attempts to connect.
+const VISIT_PERIODS: u32 = RETRY_PERIODS + 15;
+/// A wire revision whose releases all verify ports.
+const VERIFYING_REVISION: u8 = 5;
+
+/// Whether any member has connected to the local process.
+#[derive(Clone, Copy)]
+pub(crate) enum Visit {
+    /// None has, and none is known to try.
+    Unexpected,
+    /// None has, although this predecessor has had so many periods for it.
+    Awaited {
+        predecessor: PeerId,
+        periods: u32,
+    },
+    Received,
+}
 
 /// What the local node knows about the TCP port of its successor.
 pub(crate) struct PortWatch {
@@ -90,6 +107,35 @@ impl Swim {
         let state = State::Verifying(self.connect_to_port(cx, record.id()));
         let verify_at = cx.now + self.config.probe_every * RETRY_PERIODS;
         self.active.port_watch = PortWatch { target: Some(record), state, verify_at };
+    }
+
+    /// Counts a period in which the predecessor should have verified the local port.
+    pub(crate) fn await_visit(&mut self) {
+        if matches!(self.active.visit, Visit::Received) || self.members.has_base() {
+            return;
+        }
+        let verifies = |peer: &PeerId| {
+            self.uses_refusals()
+                && self.has_watchable_size()
+                && self.revision(*peer) >= VERIFYING_REVISION
+        };
+        self.active.visit =
+            match (self.members.previous(self.id()).filter(verifies), self.active.visit) {
+                (None, _) => Visit::Unexpected,
+                (Some(peer), Visit::Awaited { predecessor, periods }) if peer == predecessor => {
+                    Visit::Awaited { predecessor, periods: periods.saturating_add(1) }
+                }
+                (Some(predecessor), _) => Visit::Awaited { predecessor, periods: 0 },
+            };
+    }
+
+    /// Returns the member that has been trying to connect to this node, if none has ever succeeded,
+    /// as behind NAT.
+    pub fn failed_visitor(&self) -> Option<PeerId> {
+        match self.active.visit {
+            Visit::Awaited { predecessor, periods: VISIT_PERIODS.. } => Some(predecessor),
+            _ => None,
+        }
     }
 
     /// A cluster of two has no third member to confirm a refusal.

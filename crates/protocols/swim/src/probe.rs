@@ -1,16 +1,12 @@
+use crate::port_watch::Visit;
 use crate::reachability::Reachability;
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
-use crate::user_ping::UserPing;
-use crate::{Event, Message, Order, Swim, Timer, earlier};
+use crate::{Event, Message, Order, Swim, Timer};
 use bruit_kit::Permutation;
 use bruit_proto::{
-    Class, CloseReason, Context, Duration, Origin, Path, PeerId, StreamEvent, StreamId, Time, Wall,
-    mix, mutant,
+    Class, CloseReason, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time, Wall, mix,
+    mutant,
 };
-
-/// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3
-/// within one timeout.
-const MAX_RELAYS: usize = 256;
 
 /// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
 /// should not last long after an overload.
@@ -98,24 +94,6 @@ fn millis(now: Time) -> u16 {
     (now.0 / 1000) as u16
 }
 
-/// Pings in flight that are not part of the local node's probes.
-pub(crate) struct PingRelays {
-    /// Pings relayed for other members.
-    relays: Vec<Relay>,
-    /// Pings requested with [`Swim::ping`].
-    pub(crate) user_pings: Vec<UserPing>,
-}
-
-bruit_kit::idle!(PingRelays { relays: Vec::new(), user_pings: Vec::new() });
-
-/// A ping sent on behalf of another member (SWIM section 3.1).
-struct Relay {
-    seq: u32,
-    requester: Path,
-    requester_seq: u32,
-    deadline: Time,
-}
-
 impl Swim {
     /// Schedules the first probe at a random time in the first period, so that nodes started
     /// together do not probe in step.
@@ -183,6 +161,7 @@ impl Swim {
         self.expire_round_trips(cx);
         cx.set(Timer::Probe, self.probe_period());
         self.maintain(cx);
+        self.await_visit();
         self.start_probe(cx, false);
         self.ping_watched(cx);
     }
@@ -201,7 +180,11 @@ impl Swim {
             Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
         self.probes += 1;
         self.send_ping(cx, target, seq);
-        cx.set(Timer::Indirect, self.probe_timeout());
+        let timeout = self.probe_timeout_for(target);
+        cx.set(Timer::Indirect, timeout);
+        if timeout > self.probe_timeout() {
+            cx.set(Timer::Probe, timeout + self.probe_period());
+        }
     }
 
     /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the
@@ -285,9 +268,9 @@ impl Swim {
         self.expect_late_ack(target, first_seq, began);
         if repeats_ping {
             self.send_ping(cx, target, seq);
-            cx.set(Timer::Indirect, self.probe_timeout() / 2);
+            cx.set(Timer::Indirect, self.probe_timeout_for(target) / 2);
         }
-        let deadline = self.reserve_indirect_phase(cx).max(self.probe_timeout());
+        let deadline = self.reserve_indirect_phase(cx, target).max(self.probe_timeout());
         let helpers = self.pick_helpers(cx.rng, target);
         let Some(current) = &mut self.probe.current else { return };
         self.active.counters.probes_indirect += 1;
@@ -413,6 +396,9 @@ impl Swim {
         cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
         match from.path.stream() {
             Some(stream) => {
+                if let Some(active) = self.active.get_mut() {
+                    active.visit = Visit::Received;
+                }
                 self.write_leave_update(cx, stream);
                 cx.close(stream);
             }
@@ -462,11 +448,8 @@ impl Swim {
         if from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq)) {
             return;
         }
-        if let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) {
-            let relay = self.active.ping_relays.relays.swap_remove(i);
-            let answer =
-                Message::Ack { seq: relay.requester_seq, digest: self.advertised_digest() };
-            return cx.reply(relay.requester, answer);
+        if self.relay_ack(cx, seq) {
+            return;
         }
         if let Some(current) =
             self.probe.current.as_ref().filter(|current| current.is_answered_by(seq))
@@ -475,6 +458,10 @@ impl Swim {
             let is_catch_up = current.is_catch_up;
             let began = current.began(cx.now);
             let is_prompt = current.indirect.is_none();
+            if self.probe_timeout_for(target) > self.probe_timeout() {
+                // The period was lengthened for this member.
+                cx.set(Timer::Probe, self.probe_period());
+            }
             if is_prompt {
                 self.members.set_rtt(target, current.began_precisely(cx.now), cx.now);
             }
@@ -507,71 +494,6 @@ impl Swim {
             self.active.isolation.isolated = false;
             cx.notify(Event::Isolated(false));
         }
-    }
-
-    pub(crate) fn on_ping_req(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        seq: u32,
-        target: PeerId,
-    ) {
-        if target == self.id() {
-            return cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
-        }
-        // A prober that was away may list members that left before this node joined, or whose
-        // tombstones have expired. Without nacks it would take their silence for its own fault. A
-        // node whose view is incomplete cannot speak for an unknown target.
-        let is_known = self.members.status(target).is_some();
-        if !is_known && (!self.native() || self.is_partial() || self.is_new(cx.now)) {
-            return;
-        }
-        if self.active.ping_relays.relays.len() >= MAX_RELAYS {
-            self.active.counters.relays_refused += 1;
-            return;
-        }
-        let relay_seq = self.next_seq();
-        // Lifeguard section IV-A: nack at 80 % of the timeout, in both dialects. memberlist waits
-        // for the full timeout, so with its default settings the nack arrives after the period in
-        // which it would count.
-        let deadline = cx.now + self.probe_timeout() * 4 / 5;
-        self.active.ping_relays.relays.push(Relay {
-            seq: relay_seq,
-            requester: from.path,
-            requester_seq: seq,
-            deadline,
-        });
-        if is_known {
-            self.send_ping(cx, target, relay_seq);
-        }
-        self.schedule_relay_timer(cx);
-    }
-
-    pub(crate) fn schedule_relay_timer(&mut self, cx: &mut Context<'_, Self>) {
-        let next = self
-            .active
-            .ping_relays
-            .relays
-            .iter()
-            .fold(self.survey_deadline(), |next, r| earlier(next, Some(r.deadline)));
-        match next {
-            Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
-            None => cx.cancel(Timer::Relay),
-        }
-    }
-
-    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the
-    /// helper is reachable.
-    pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
-        let now = cx.now;
-        self.active.ping_relays.relays.retain(|relay| {
-            let is_pending = relay.deadline > now;
-            if !is_pending {
-                cx.reply(relay.requester, Message::Nack { seq: relay.requester_seq });
-            }
-            is_pending
-        });
-        self.schedule_relay_timer(cx);
     }
 
     pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {

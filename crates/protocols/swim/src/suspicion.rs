@@ -16,6 +16,7 @@ pub(crate) struct Suspicions {
 bruit_kit::idle!(Suspicions { by_peer: BTreeMap::new(), log: SuspicionLog::NONE });
 
 pub(crate) struct Suspicion {
+    pub(crate) peer: PeerId,
     pub(crate) incarnation: u64,
     /// The initiator, followed by each distinct confirming member.
     accusers: Vec<PeerId>,
@@ -239,6 +240,7 @@ impl Swim {
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
             let suspicion = Suspicion {
+                peer,
                 incarnation,
                 accusers: vec![],
                 since: cx.now,
@@ -276,9 +278,11 @@ impl Swim {
 
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
         let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
-        let end = suspicion.since
-            + self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
+        let timeout =
+            self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
+        let end = suspicion.since + timeout.max(self.suspicion_floor(suspicion.peer));
         let end = suspicion.verdict.map_or(end, |verdict| end.min(verdict.at));
+        let end = end.max(suspicion.since + self.congestion_floor());
         if let Host::Accepting(until) = suspicion.host { end.max(until) } else { end }
     }
 

@@ -112,6 +112,9 @@ impl Swim {
         }
         if self.active.suspicions.end(peer) {
             self.active.counters.refuted += 1;
+            if !replaced && self.has_suspects() {
+                self.note_delay(cx.now, cx.now.since(since));
+            }
             let end = SuspicionEnd { at: cx.now, how: SuspicionOutcome::Refuted, from: from.peer };
             self.active.suspicions.log.close(peer, incarnation, end, self.health.score());
             self.schedule_suspicion_timer(cx);

@@ -178,6 +178,14 @@ pub enum Act {
         #[serde(default, skip_serializing_if = "is_default")]
         link: Option<Bandwidth>,
     },
+    /// Puts a set of hosts behind a limited link, or removes that link.
+    SiteLink {
+        /// The hosts behind the link.
+        site: Vec<u32>,
+        /// The rate and queue size in each direction, or `None` to remove the link.
+        #[serde(default, skip_serializing_if = "is_default")]
+        link: Option<Bandwidth>,
+    },
     /// Partitions a set of hosts from all others, in both directions.
     Cut {
         /// The hosts on one side of the partition.
@@ -480,7 +488,7 @@ impl Act {
             // A stream of events can overload a slow host.
             Act::Stream { .. } => true,
             Act::Slow { service_us, .. } => *service_us > MAX_TIMELY_SERVICE_US,
-            Act::Bottleneck { link } => link.is_some(),
+            Act::Bottleneck { link } | Act::SiteLink { link, .. } => link.is_some(),
             Act::Mtu { bytes, .. } => PathMtu::new(*bytes).drops_datagram(MAX_PACKET_BYTES),
             Act::Links { links } => !is_reliable(links),
             _ => false,
@@ -513,7 +521,7 @@ impl Act {
             | Act::Query { node, .. }
             | Act::Tag { node, .. } => vec![*node],
             Act::Claim { node, of } => vec![*node, *of],
-            Act::Cut { side } => side.clone(),
+            Act::Cut { side } | Act::SiteLink { site: side, .. } => side.clone(),
             Act::OneWay { from, to } => [from.as_slice(), to].concat(),
             Act::Heal | Act::Links { .. } | Act::Bottleneck { .. } => vec![],
         }

@@ -101,6 +101,10 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
     if generator.rng.below(4) == 0 {
         generator.bottlenecks();
     }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "site link");
+    if generator.rng.below(4) == 0 {
+        generator.site_link();
+    }
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "kv");
     let kv = generator.coin();
     if kv {
@@ -335,6 +339,17 @@ impl Generator {
             self.push(at, Act::Bottleneck { link: Some(Bandwidth { kbit, queue }) });
             self.push(at + span, Act::Bottleneck { link: None });
         }
+    }
+
+    /// Puts some nodes behind a link of 64 kbit/s to 2 Mbit/s, with a queue of up to three seconds.
+    fn site_link(&mut self) {
+        let at = self.between(0, FAULT_PHASE_MS - 1_000);
+        let span = self.log_uniform(20_000, 240_000);
+        let site = (self.rng.below(self.nodes)..self.nodes).collect();
+        let kbit = 64 << self.rng.below(6);
+        let queue = (kbit * self.between(300, 3_000) as u32 / 8).max(4_096);
+        self.push(at, Act::SiteLink { site, link: Some(Bandwidth { kbit, queue }) });
+        self.push(at + span, Act::SiteLink { site: Vec::new(), link: None });
     }
 
     fn starts(&mut self) {

@@ -20,7 +20,7 @@ mod traffic;
 use crate::links::{GROUP, HostStatus, LinkModel, Links, Network, PORT};
 use crate::sort_by_key;
 use crate::wheel::{Entry, Wheel};
-use bottleneck::Bottleneck;
+use bottleneck::Bottlenecks;
 use bruit_node::{Node, Now, Output};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Time, Wire, mix};
 use host::Host;
@@ -80,7 +80,7 @@ pub struct NodeEvent<E> {
 pub(crate) struct Shared<E> {
     wheel: Wheel<Input>,
     network: Network,
-    bottleneck: Bottleneck,
+    bottlenecks: Bottlenecks,
     events: Vec<NodeEvent<E>>,
     log: Option<Vec<(u64, String)>>,
     /// Whether the log includes packets.
@@ -150,7 +150,7 @@ where
         let shared = Shared {
             wheel,
             network,
-            bottleneck: Bottleneck::default(),
+            bottlenecks: Bottlenecks::default(),
             events: Vec::new(),
             log: None,
             packets: false,
@@ -512,7 +512,7 @@ where
 
     /// Runs the next non-empty bucket that starts before `end`. Returns `false` if there is none.
     fn bucket(&mut self, end: u64) -> bool {
-        self.shared.bottleneck.commit(self.shared.now);
+        self.shared.bottlenecks.commit(self.shared.now);
         let mut bucket = std::mem::take(&mut self.bucket);
         let start = self.shared.wheel.take(end, &mut bucket);
         self.shared.now = start.map_or(end, |start| start + self.shared.wheel.width());
@@ -526,7 +526,7 @@ where
                 let of_node = std::iter::from_fn(|| entries.next_if(|e| e.to == to));
                 self.hosts[to as usize].run_bucket(start, of_node, &mut self.shared);
             }
-            self.shared.bottleneck.commit(start);
+            self.shared.bottlenecks.commit(start);
         }
         self.bucket = bucket;
         start.is_some()

@@ -108,6 +108,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             .unwrap_or_default()
         {
             self.query_state(cx, peer);
+            let answered_at = cx.now + Peers::round_trip(self.core.swim(), peer) * 2;
+            self.with_arrivals(|arrivals, _| arrivals.postpone_round(answered_at));
         }
         if let Some(arrivals) = self.arrivals.as_ref().filter(|_| self.aggregate.peers.includes_all)
         {

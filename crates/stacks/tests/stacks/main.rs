@@ -24,6 +24,7 @@ mod queries;
 mod removal;
 mod service_world;
 mod shared_keys;
+mod slow_links;
 mod state;
 mod state_churn;
 mod state_cost;

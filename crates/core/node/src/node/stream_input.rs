@@ -34,7 +34,7 @@ where
         let Some(s) = self.effects.streams.get(stream).filter(|s| !s.open) else { return };
         s.open = true;
         s.wants_write = true;
-        s.extend_deadline(now.mono);
+        s.update_timeout(|timeout| timeout.on_delay(now.mono));
         if let Some(diagnostics) = &mut self.effects.diagnostics {
             diagnostics.blocked_tcp = BlockedTcp::default();
         }
@@ -68,7 +68,7 @@ where
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream) else { return };
         s.on_sent(bytes);
-        s.extend_deadline(now.mono);
+        s.update_timeout(|timeout| timeout.on_output(now.mono, bytes));
         self.effects.touch(stream);
         self.settle();
     }
@@ -97,7 +97,7 @@ where
                 Ok(None) => return,
                 Ok(Some(StreamItem::Hello(hello))) => self.on_hello(stream, hello),
                 Ok(Some(StreamItem::Body(body))) => {
-                    s.extend_deadline(self.effects.now);
+                    s.update_timeout(|timeout| timeout.on_frame(self.effects.now));
                     s.known = true;
                     let origin =
                         Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };

@@ -7,7 +7,8 @@
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
-use crate::message::{Message, REVISION};
+use crate::message::Message;
+use crate::receipts::REVISION;
 use crate::replicas::choose;
 use crate::table::Table;
 use crate::tunnels::Tunnels;
@@ -20,10 +21,13 @@ const MAX_PENDING_WRITES: usize = 1024;
 /// The maximum number of unanswered requests from peers, of up to 1,000 versions each. Excess
 /// requests are dropped, and their senders retry.
 const MAX_REQUESTS: usize = 1024;
-/// The interval at which unanswered requests are sent again.
+/// The first and the longest interval at which unanswered requests are sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of requests, of one packet each, that are sent again to one peer at a time.
+const MAX_REPEATED_REQUESTS: usize = 4;
 /// A request whose data has not arrived is dropped this long after it was last received.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns how many versions fit in a request. Each takes 33 bytes, after a tag, an id of up to 5
 /// bytes and a count of up to 2.
@@ -52,16 +56,6 @@ impl Durability {
     }
 }
 
-/// The reason why the tree may not deliver a write promptly to a peer that is asked to acknowledge
-/// it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bulk {
-    /// Some items exceed a packet, and the tree does not carry those to peers of wire revision 1.
-    LargeItems,
-    /// The write takes too many datagrams to arrive reliably.
-    Burst,
-}
-
 /// A write whose caller is waiting.
 #[derive(Debug)]
 pub(super) struct PendingWrite {
@@ -79,7 +73,11 @@ pub(super) struct PendingWrite {
     answered: BTreeMap<PeerId, BTreeSet<usize>>,
     /// Whether requests have been sent.
     has_asked: bool,
-    bulk: Option<Bulk>,
+    /// Whether the write exceeds a few packets. The tree does not carry that reliably to peers that
+    /// send no receipts.
+    is_bulk: bool,
+    /// When the write was made, or a request was last answered.
+    active_at: Time,
     /// The peers to stream the write to as soon as a stream is free.
     stream_to: Vec<PeerId>,
     deadline: Time,
@@ -103,15 +101,16 @@ impl PendingWrite {
             requests,
             answered: BTreeMap::new(),
             has_asked: false,
-            bulk: None,
+            is_bulk: false,
+            active_at: now,
             stream_to: Vec::new(),
             deadline: now + ack.within,
             retry_at: now,
         }
     }
 
-    pub(super) fn with_bulk(self, bulk: Option<Bulk>) -> PendingWrite {
-        PendingWrite { bulk, ..self }
+    pub(super) fn with_bulk(self, is_bulk: bool) -> PendingWrite {
+        PendingWrite { is_bulk, ..self }
     }
 
     fn is_done(&self) -> bool {
@@ -127,11 +126,15 @@ impl PendingWrite {
         if self.missing() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
+    fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
         let index = id.wrapping_sub(self.id) as usize;
         if index < self.requests.len() {
             let answered = self.answered.entry(peer).or_default();
-            if answered.insert(index) && answered.len() == self.requests.len() {
+            if !answered.insert(index) {
+                return;
+            }
+            self.active_at = now;
+            if answered.len() == self.requests.len() {
                 self.durability.add(disk);
             }
         }
@@ -243,9 +246,9 @@ impl Acks {
         self.writes.iter().map(PendingWrite::next_timeout).min()
     }
 
-    pub(super) fn on_ack(&mut self, peer: PeerId, id: u32, disk: bool) {
+    pub(super) fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
         for write in self.writes.iter_mut() {
-            write.on_ack(peer, id, disk);
+            write.on_ack(now, peer, id, disk);
         }
     }
 
@@ -369,31 +372,30 @@ impl Kv {
     }
 
     fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
-        write.retry_at = cx.now + RETRY_INTERVAL;
         // This node's children in the tree receive the write first.
         let children = if write.has_asked {
             Vec::new()
         } else {
-            self.children(self.me, Segment::ALL, self.me)
+            self.tree(cx.peers, self.me).children(Segment::ALL, self.me)
         };
         let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
         let mut peers = write.choose_peers(
             cx,
             if children.len() > write.missing() as usize { &children } else { self.replicas() },
         );
+        let round_trip = peers.iter().map(|peer| cx.peers.round_trip(*peer)).min();
+        let backoff = (cx.now.since(write.active_at) / 4).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
+        write.retry_at = cx.now + backoff.max(round_trip.unwrap_or_default());
+        let limit = if write.has_asked { MAX_REPEATED_REQUESTS } else { usize::MAX };
         for peer in &peers {
-            for request in write.unanswered(*peer) {
+            for request in write.unanswered(*peer).take(limit) {
                 self.send_to_replica(cx, *peer, request);
             }
         }
         if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {
             return;
         }
-        peers.retain(|peer| {
-            write
-                .bulk
-                .is_some_and(|bulk| bulk == Bulk::Burst || !cx.peers.supports(*peer, REVISION))
-        });
+        peers.retain(|peer| write.is_bulk && !cx.peers.supports(*peer, REVISION));
         if !peers.is_empty() {
             self.postpone_sync(cx.now);
         }

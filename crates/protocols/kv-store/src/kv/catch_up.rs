@@ -77,13 +77,18 @@ impl Kv {
             return None;
         }
         if cx.now >= self.catch_up.next_probe {
-            self.catch_up.next_probe = cx.now + PROBE_INTERVAL;
+            let round_trips = witnesses.iter().map(|(peer, _)| cx.peers.round_trip(*peer));
+            self.catch_up.next_probe = cx.now + round_trips.fold(PROBE_INTERVAL, Duration::max);
             for (peer, _) in witnesses.iter().filter(|(_, ranges)| !ranges.is_all()) {
                 self.tunnels.send(cx, *peer, compare::probe(self.repair.ledger()));
             }
             // At random, because a node that is fetching cannot donate, and replicas that restart
             // together time out together.
-            if elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && cx.rng.below(16) == 0 {
+            if elapsed >= PROBE_TIMEOUT
+                && !self.repair.is_fetching()
+                && self.repair.source().is_none()
+                && cx.rng.below(16) == 0
+            {
                 let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
                 if self.shares_generation(donor) {
                     self.start_transfer(cx, donor);

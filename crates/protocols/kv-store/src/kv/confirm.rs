@@ -8,6 +8,7 @@ use crate::message::{Message, UPDATE_OVERHEAD};
 use crate::push::Push;
 use crate::receipts::{Arrival, MAX_PIECES, REVISION, Retry, Sent, pieces};
 use bruit_kit::{Segment, Set};
+use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
 
 /// The maximum number of messages that may wait for a child's handshake when an update of several
@@ -20,23 +21,25 @@ impl Kv {
         self.dissemination.unconfirmed.set_round_trip(estimate);
     }
 
-    fn piece_count(&self, update_size: usize) -> usize {
-        update_size.div_ceil(self.max_update_size())
+    /// Returns `true` if `child` confirms datagrams.
+    pub(super) fn sends_receipts(&self, cx: Cx<'_, '_>, child: PeerId) -> bool {
+        cx.peers.supports(child, REVISION) && !self.tunnels.has_stream_to(child)
     }
 
-    fn can_confirm(&self, cx: Cx<'_, '_>, child: PeerId, pieces: usize) -> bool {
-        cx.peers.supports(child, REVISION)
-            && pieces <= MAX_PIECES
-            && !self.tunnels.has_stream_to(child)
-            && self.dissemination.unconfirmed.has_room(child, pieces)
+    /// Returns `true` if an update of this size may be sent in datagrams. A zoned one is part of a
+    /// large write.
+    fn can_confirm(&self, cx: Cx<'_, '_>, child: PeerId, root: PeerId, size: usize) -> bool {
+        self.sends_receipts(cx, child)
+            && root != KV_ZONED_ROOT
+            && size <= MAX_PIECES * self.max_update_size()
+            && self.dissemination.unconfirmed.has_room(child, size)
     }
 
     /// Sends an item that exceeds a packet in several datagrams, which is quicker than a stream,
     /// above all under packet loss. Returns `false` if it needs a stream.
     pub(super) fn send_in_pieces(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) -> bool {
         let Some(item) = self.table().get(push.version) else { return true };
-        let pieces = self.piece_count(item.size() + UPDATE_OVERHEAD);
-        let is_possible = self.can_confirm(cx, child, pieces)
+        let is_possible = self.can_confirm(cx, child, push.root, item.size() + UPDATE_OVERHEAD)
             && self.contacts.deferred_count(child) < MAX_DEFERRED;
         if is_possible {
             self.counters.told += 1;
@@ -46,32 +49,24 @@ impl Kv {
         is_possible
     }
 
-    /// Sends a message to an active replica. An update is repeated until it is confirmed, unless
-    /// the window is full.
+    /// Sends a message to an active replica. An update is repeated until it is confirmed. If the
+    /// window is full, it takes a stream.
     pub(super) fn send_to_active(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
         let Message::Tell(root, last, items) = &message else {
             return self.tunnels.send(cx, peer, message);
         };
         let size = message.size();
         let versions = items.iter().map(Item::version).collect();
-        let sent = Sent {
-            child: peer,
-            root: *root,
-            last: *last,
-            versions,
-            pieces: self.piece_count(size),
-        };
-        if self.can_confirm(cx, peer, sent.pieces) {
-            let id = self.dissemination.unconfirmed.add(cx.now, sent);
-            self.transmit(cx, peer, id, &message);
-        } else if size <= self.config.repair.packet {
+        let sent = Sent { child: peer, root: *root, last: *last, versions, size };
+        if items.is_empty() {
             self.tunnels.send(cx, peer, message);
-        } else if let Some(segment) =
-            Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
-        {
-            for version in sent.versions {
-                self.push_on_stream(cx, peer, Push { root: sent.root, segment, version });
-            }
+        } else if self.can_confirm(cx, peer, sent.root, size) {
+            let id = self.dissemination.unconfirmed.add(cx.now, sent, cx.peers);
+            self.transmit(cx, peer, id, &message);
+        } else if size <= self.config.repair.packet && !self.sends_receipts(cx, peer) {
+            self.tunnels.send(cx, peer, message);
+        } else {
+            self.stream_update(cx, peer, &message);
         }
     }
 
@@ -88,7 +83,7 @@ impl Kv {
             return;
         }
         for Retry { id, update, bypasses_child, needs_stream } in
-            self.dissemination.unconfirmed.take_due(cx.now)
+            self.dissemination.unconfirmed.take_due(cx.now, cx.peers)
         {
             let Sent { child, root, last, versions, .. } = update;
             let items: Vec<Item> =

@@ -19,6 +19,7 @@ use super::{Cx, Kv};
 use crate::compare;
 use crate::deferred::{Deferred, Pending};
 use crate::message::{Message, REVISION};
+use crate::push::Push;
 use crate::replicas::Role;
 use crate::sync::SyncState;
 use bruit_kit::Segment;
@@ -108,7 +109,7 @@ impl Kv {
     }
 
     /// Returns how long the node has had contacts in its current sync state.
-    fn time_in_state(&self, now: Time) -> Duration {
+    pub(super) fn time_in_state(&self, now: Time) -> Duration {
         self.contacts
             .reviewed
             .map_or(Duration::ZERO, |(first, _)| now.since(first.max(self.sync.since())))
@@ -217,7 +218,7 @@ impl Kv {
                         Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
                     {
                         for item in items.iter() {
-                            _ = self.publish(cx, root, segment, item.version());
+                            self.bypass(cx, peer, Push { root, segment, version: item.version() });
                         }
                     }
                 }
@@ -236,7 +237,7 @@ impl Kv {
         for peer in self
             .contacts
             .deferred
-            .take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer))
+            .take_due(cx.now, |peer| self.dissemination.unconfirmed.timeout(peer, cx.peers))
         {
             self.send_handshake(cx, peer);
         }

@@ -35,7 +35,12 @@ impl Kv {
         }
         self.note_transfer(cx.now, from, &message);
         match codec::decode(message, self.channel(cx, from)) {
-            Incoming::Plain(message) => self.dispatch(cx, from, message),
+            Incoming::Plain(message) => {
+                if let Some(stream) = from.path.stream() {
+                    self.dissemination.reassembly.finish(stream);
+                }
+                self.dispatch(cx, from, message)
+            }
             Incoming::UpdatePiece(piece) => self.on_update_piece(cx, from, piece),
             Incoming::Receipt { peer, header } => self.on_receipt(cx.now, peer, header),
             Incoming::ItemStart { stream, root, last } => {
@@ -76,6 +81,9 @@ impl Kv {
             (Message::Meet(origin, is_request), ..) => {
                 self.dispatch_handshake(cx, from, Handshake { origin, is_request, progress: None })
             }
+            (Message::Tell(root, last, items), _, Some(parent)) if items.is_empty() => {
+                self.on_notice(cx, parent, root, last)
+            }
             (Message::Tell(root, last, items), _, Some(_)) => {
                 self.on_updates(cx, root, last, items)
             }
@@ -83,7 +91,7 @@ impl Kv {
                 self.on_ack_request(cx.now, peer, id, versions)
             }
             (Message::Kept(id, disk), _, Some(peer)) => {
-                self.acks.on_ack(peer, id, disk);
+                self.acks.on_ack(cx.now, peer, id, disk);
                 self.on_handover_ack(cx, peer, id);
             }
             // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime

@@ -245,9 +245,10 @@ impl Kv {
     /// Keeps the transfer running from a peer that offers its generation, or gives up if none does.
     fn review_donors(&mut self, cx: Cx<'_, '_>) {
         let donors = self.donors();
-        let Some(donor) = Sorted(&donors).one(cx.rng, &|_| false) else {
+        if donors.is_empty() && !self.is_copy_interrupted() {
             return self.abandon_following(cx);
-        };
+        }
+        let Some(donor) = self.choose_donor(cx) else { return };
         match self.repair.donor() {
             Some(current) if !donors.contains(&current) => self.in_repair(cx, |repair, cx| {
                 repair.end_sessions(cx);
@@ -260,6 +261,14 @@ impl Kv {
             }
             _ => {}
         }
+    }
+
+    /// Returns `true` if an outage has interrupted the copy that this node needs to become readable.
+    pub(super) fn is_copy_interrupted(&self) -> bool {
+        self.follower.is_copying()
+            && !self.state().is_readable()
+            && self.replicas.len() == 0
+            && self.replicas.outlook().failed_members
     }
 
     pub(super) fn abandon_following(&mut self, cx: Cx<'_, '_>) {

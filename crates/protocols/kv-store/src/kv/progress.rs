@@ -129,8 +129,10 @@ impl Kv {
         if message.size() < BULK_SIZE {
             return;
         }
-        if self.repair.is_fetching() {
-            // A full transfer also brings what the other peers have.
+        if self.repair.is_fetching()
+            || self.repair.source().is_some_and(|(source, _)| source == peer)
+        {
+            // The differences from the other peers wait for this transfer.
             progress.stalls.retain_peers(|other| other == peer);
         }
         progress.stalls.on_progress(now, peer);
@@ -147,6 +149,10 @@ impl Kv {
     /// Closes the differences that have ended, and asks a peer to confirm the oldest other one. The
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
+        if self.is_receiving_slowly(cx.now) && !self.is_over_capacity() {
+            self.progress = Progress::default();
+            return;
+        }
         let is_copying = self.follower.is_copying();
         let counterparts =
             if is_copying { Vec::from_iter(self.repair.donor()) } else { self.awaited_followers() };

@@ -82,7 +82,8 @@ impl Kv {
     /// Returns the sync state with its cause and progress.
     pub fn sync_status(&self, now: Time) -> SyncStatus {
         let has_donor = self.replicas.active().iter().any(|peer| self.replicas.is_readable(*peer));
-        let is_transferring = (self.repair.is_fetching() && has_donor) || self.is_following();
+        let is_transferring = (self.repair.is_fetching() && has_donor)
+            || (self.is_following() && !self.is_copy_interrupted());
         let awaiting = match self.state() {
             SyncState::Synced => None,
             SyncState::Discovering => self.obstacle().or(Some(Awaiting::Members)),

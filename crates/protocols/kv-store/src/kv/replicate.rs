@@ -11,13 +11,15 @@ use crate::message::{Message, REVISION, UPDATE_OVERHEAD};
 use crate::outbox::Outbox;
 use crate::push::{Push, PushStreams};
 use crate::reassembly::{Progress, Reassembly};
-use crate::receipts::{Arrivals, Unconfirmed};
+use crate::receipts::{Arrivals, Unconfirmed, WINDOW_BYTES};
+use crate::tree::Tree;
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
+use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{
     Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of replicas that a node with a new large entry compares with.
 const SYNC_FAN_OUT: u32 = 3;
@@ -73,21 +75,29 @@ impl Kv {
         item.size() + UPDATE_OVERHEAD <= self.max_update_size()
     }
 
-    /// Returns the children of `holder` in a segment of the tree of `root`, each with its own
-    /// segment.
-    pub(super) fn children(
-        &self,
-        root: PeerId,
-        segment: Segment,
-        holder: PeerId,
-    ) -> Vec<(PeerId, Segment)> {
-        SpanningTree {
+    pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: PeerId) -> Tree<'a> {
+        Tree { replicas: self.replicas(), members, me: self.me, root, fan_out: self.config.fan_out }
+    }
+
+    /// Returns the segment from this node up to `last`, if it has other replicas.
+    pub(super) fn subtree(&self, root: PeerId, last: PeerId) -> Option<Segment> {
+        let ring = SpanningTree {
             peers: &Sorted(self.replicas()),
             me: self.me,
             root,
             fan_out: self.config.fan_out,
+        };
+        Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0))
+            .filter(|segment| ring.descendants(*segment, self.me).next().is_some())
+    }
+
+    /// Queues a version for the subtree of a `child` that does not relay it.
+    pub(super) fn bypass(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
+        if push.root == KV_ZONED_ROOT {
+            self.push_below(cx, child, push);
+        } else {
+            self.publish(cx, push.root, push.segment, push.version);
         }
-        .children(segment, holder)
     }
 
     /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if
@@ -112,12 +122,12 @@ impl Kv {
     /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
     /// relay it.
     fn push_below(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
-        let mut children = self.children(push.root, push.segment, holder);
+        let mut children = self.tree(cx.peers, push.root).children(push.segment, holder);
         while let Some((child, segment)) = children.pop() {
             let push = Push { segment, ..push };
             if !cx.peers.supports(child, REVISION) {
                 self.dissemination.early_sync.skipped.insert(child);
-                children.extend(self.children(push.root, segment, child));
+                children.extend(self.tree(cx.peers, push.root).children(segment, child));
             } else if !self.send_in_pieces(cx, child, push) {
                 self.push_on_stream(cx, child, push);
             }
@@ -137,14 +147,7 @@ impl Kv {
         last: PeerId,
         items: Vec<Item>,
     ) {
-        let ring = SpanningTree {
-            peers: &Sorted(self.replicas()),
-            me: self.me,
-            root,
-            fan_out: self.config.fan_out,
-        };
-        let below = Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0));
-        let below = below.filter(|segment| ring.descendants(*segment, self.me).next().is_some());
+        let below = self.subtree(root, last);
         for item in items {
             let version = item.version();
             let expires = (1..u64::MAX).contains(&item.remaining());
@@ -186,7 +189,7 @@ impl Kv {
         if event == StreamEvent::Opened {
             return self.dissemination.streams.on_opened(stream, cx.now);
         }
-        self.dissemination.reassembly.on_closed(stream);
+        self.dissemination.reassembly.finish(stream);
         for (child, push) in self.dissemination.streams.on_closed(stream) {
             self.push_below(cx, child, push);
         }
@@ -215,22 +218,56 @@ impl Kv {
 
     pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
         self.repeat_updates(cx);
+        self.flush_outbox(cx);
         for (child, push) in self.dissemination.streams.take_undeliverable(&self.replicas) {
             self.push_below(cx, child, push);
         }
         self.dissemination.streams.advance(cx, &self.replicas);
+    }
+
+    fn flush_outbox(&mut self, cx: Cx<'_, '_>) {
         if self.dissemination.outbox.next_send().is_none_or(|at| cx.now < at) {
             return;
         }
-        let peers = Sorted(self.replicas.all(self.id()));
+        let tree = Tree {
+            replicas: self.replicas.all(self.id()),
+            members: cx.peers,
+            me: self.me,
+            root: self.me,
+            fan_out: self.config.fan_out,
+        };
         let packet = self.max_update_size();
-        for (peer, message) in
-            self.dissemination.outbox.take(cx.now, self.me, &peers, self.config.fan_out, packet)
-        {
-            if let Message::Tell(_, _, items) = &message {
+        let updates = self.dissemination.outbox.take(cx.now, tree, packet);
+        let mut sizes = BTreeMap::<PeerId, usize>::new();
+        for (peer, update) in &updates {
+            *sizes.entry(*peer).or_default() += update.size();
+        }
+        for (peer, update) in updates {
+            // Datagrams would fill a slow link's queue before the stream for the rest is open.
+            if sizes[&peer] > WINDOW_BYTES && self.sends_receipts(cx, peer) {
+                self.stream_update(cx, peer, &update);
+                continue;
+            }
+            if let Message::Tell(_, _, items) = &update {
                 self.counters.told += items.len() as u64;
             }
-            self.send_to_replica(cx, peer, message);
+            self.send_to_replica(cx, peer, update);
+        }
+    }
+
+    /// Queues the items of an update on the stream to `child`.
+    pub(super) fn stream_update(&mut self, cx: Cx<'_, '_>, child: PeerId, update: &Message) {
+        if let Message::Tell(root, last, items) = update
+            && let Some(segment) =
+                Segment::between(child.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
+        {
+            for item in items {
+                self.push_on_stream(
+                    cx,
+                    child,
+                    Push { root: *root, segment, version: item.version() },
+                );
+            }
         }
     }
 

@@ -15,6 +15,11 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const ROOM_RETRY: Duration = Duration::from_secs(30);
 const ROOM_RETRY_DOUBLINGS: u32 = 6;
 
+/// How long a joiner waits for the handshake of a replica in its own zone.
+const NEAR_DONOR_WAIT: Duration = Duration::from_secs(1);
+/// Round trips that differ by less than this and a factor of two count as equal.
+const ROUND_TRIP_NOISE: Duration = Duration::from_millis(5);
+
 /// The progress of the current transfer.
 #[derive(Debug, Default)]
 pub(super) struct Transfer {
@@ -78,10 +83,35 @@ impl Kv {
             && self.may_start_transfer(cx.now)
             && !self.generation().is_purged()
             && !self.is_behind()
-            && let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false)
+            && let Some(donor) = self.choose_donor(cx)
         {
             self.start_transfer(cx, donor);
         }
+    }
+
+    /// Returns a donor in the local zone, or else one of those with the shortest round trips.
+    pub(super) fn choose_donor(&mut self, cx: Cx<'_, '_>) -> Option<PeerId> {
+        let peers = cx.peers;
+        let zone = peers.zone(self.me);
+        let is_local = |peer: &PeerId| zone.is_some() && peers.zone(*peer) == zone;
+        let mut donors = self.donors();
+        if donors.iter().any(is_local) {
+            donors.retain(is_local);
+        } else if zone.is_some() && self.time_in_state(cx.now) < NEAR_DONOR_WAIT {
+            let mut unknown = (0..peers.len())
+                .map(|i| peers.get(i))
+                .filter(|peer| self.replicas.role(*peer).is_none());
+            if let Some(peer) = unknown.find(is_local) {
+                self.request_handshake(cx.now, peer);
+                return None;
+            }
+            if self.replicas.outlook().unknown_members {
+                return None;
+            }
+        }
+        let shortest = donors.iter().map(|peer| peers.round_trip(*peer)).min()?;
+        donors.retain(|peer| peers.round_trip(*peer) <= shortest * 2 + ROUND_TRIP_NOISE);
+        Sorted(&donors).one(cx.rng, &|_| false)
     }
 
     /// Completes a transfer after anti-entropy has received and verified the donor's entire copy.
@@ -120,7 +150,9 @@ impl Kv {
         // A follower cannot donate in any case, so it keeps its position however slow the link is.
         if !self.repair.is_fetching() || self.follower.is_copying() {
             self.transfer.active_at = now;
-        } else if self.state().is_readable() && now.since(self.transfer.active_at) >= STALL_TIMEOUT
+        } else if self.state().is_readable()
+            && self.repair.source().is_none()
+            && now.since(self.transfer.active_at) >= STALL_TIMEOUT
         {
             self.abort_transfer();
         }

@@ -34,6 +34,7 @@ impl Kv {
         self.announce(cx);
         self.save(cx);
         self.send_updates(cx);
+        let notice = self.advance_inflow(cx);
         self.advance_writes(cx);
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
@@ -53,6 +54,7 @@ impl Kv {
             sync,
             handover,
             audit,
+            notice,
             contacts,
             requested_sync,
             self.dissemination.next_send(),

@@ -1,6 +1,6 @@
 //! Validating and applying local writes.
 
-use super::acks::{Bulk, PendingWrite, versions_per_request};
+use super::acks::{PendingWrite, versions_per_request};
 use super::{Cx, Kv};
 use crate::item::is_valid_key;
 use crate::key_hash::KeyHash;
@@ -13,10 +13,8 @@ use std::collections::BTreeSet;
 
 /// The number of changes waiting for the disk at which writes are refused as [`Refused::Busy`].
 const MAX_UNSAVED: usize = 50_000;
-/// A write that waits for acknowledgements is also sent by stream if it is larger than this. A
-/// burst of datagrams can overflow the receiver's socket buffer, and anti-entropy would take a
-/// second to repair that.
-const MAX_DATAGRAM_BURST: usize = 32 << 10;
+/// A larger write crosses into each zone only once. A smaller one takes the fewest hops.
+const MAX_SMALL_WRITE: usize = 8 << 10;
 /// How long a write that needs no other node waits for the local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum TTL: 100 years.
@@ -129,8 +127,10 @@ impl Kv {
         let is_undated = self.may_lack_clock();
         let mut versions = Vec::new();
         let mut position = 0;
-        let mut burst = 0;
-        let mut bulk = None;
+        let size: usize =
+            mutations.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
+        let mut is_bulk = size > MAX_SMALL_WRITE;
+        let root = if is_bulk { self.tree(cx.peers, self.me).root_for_bulk() } else { self.me };
         for mutation in mutations {
             let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
             let (key_version, at) = match &mutation.value {
@@ -142,10 +142,7 @@ impl Kv {
             }
             position = position.max(at);
             versions.push(key_version);
-            match self.publish(cx, self.me, Segment::ALL, key_version) {
-                Some(size) => burst += size,
-                None => bulk = Some(Bulk::LargeItems),
-            }
+            is_bulk |= self.publish(cx, root, Segment::ALL, key_version).is_none();
         }
         self.table_mut().unsaved.tie(versions.iter().map(|version| version.key));
         self.counters.written += mutations.len() as u64;
@@ -156,8 +153,7 @@ impl Kv {
             .collect();
         let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
-        let bulk = if burst > MAX_DATAGRAM_BURST { Some(Bulk::Burst) } else { bulk };
-        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).with_bulk(bulk));
+        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).with_bulk(is_bulk));
         Ok(Accepted { id, stamp: version })
     }
 

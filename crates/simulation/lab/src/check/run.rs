@@ -283,6 +283,7 @@ impl<'a> Run<'a> {
         self.progress.end_faults();
         self.heal();
         self.world.set_bottleneck(None);
+        self.world.set_site_link(&[], None);
         self.world.set_links(Links { floor_us: self.case.links.floor_us, ..Links::default() });
         for i in 0..self.world.len() {
             self.world.resume(i);
@@ -347,6 +348,7 @@ impl<'a> Run<'a> {
             }
             Act::Heal => self.heal(),
             Act::Bottleneck { link } => self.world.set_bottleneck(*link),
+            Act::SiteLink { site, link } => self.world.set_site_link(site, *link),
             Act::Links { links } => self.world.set_links(links.clone()),
             Act::Clock { node, ppm, jump_ms } => {
                 self.world.drift(*node, *ppm);

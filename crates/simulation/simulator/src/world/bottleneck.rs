@@ -1,4 +1,4 @@
-//! A link that all hosts share, with a drop-tail queue in front of it.
+//! Links that several hosts share, each with a drop-tail queue in front of it.
 //!
 //! The order of hosts within a bucket must not matter. Each host therefore sees the queue as it was
 //! when the bucket began, plus its own packets. What all hosts added is committed when the next
@@ -12,7 +12,34 @@ pub(crate) const UDP_OVERHEAD: usize = 14 + 20 + 8;
 /// acknowledgement.
 pub(crate) const TCP_OVERHEAD: usize = 2 * (14 + 20 + 32);
 
-/// The shared link. Times are in microseconds.
+/// The limited links of a network.
+#[derive(Debug, Default)]
+pub(crate) struct Bottlenecks {
+    /// Carries all traffic that does not use the site's link.
+    pub(crate) common: Bottleneck,
+    /// The hosts behind the site's link.
+    pub(crate) site: Vec<u32>,
+    pub(crate) to_site: Bottleneck,
+    pub(crate) from_site: Bottleneck,
+}
+
+impl Bottlenecks {
+    pub(crate) fn between(&mut self, from: u32, to: u32) -> &mut Bottleneck {
+        match (self.site.contains(&from), self.site.contains(&to)) {
+            (false, true) => &mut self.to_site,
+            (true, false) => &mut self.from_site,
+            _ => &mut self.common,
+        }
+    }
+
+    pub(crate) fn commit(&mut self, at: u64) {
+        for link in [&mut self.common, &mut self.to_site, &mut self.from_site] {
+            link.commit(at);
+        }
+    }
+}
+
+/// One shared link. Times are in microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Bottleneck {
     /// `None` while the link is unlimited.
@@ -25,6 +52,8 @@ pub(crate) struct Bottleneck {
     sender: (u32, u64),
     /// Bytes offered to the link so far, including headers and dropped packets.
     pub(crate) offered: u64,
+    /// The part of those bytes that the link has dropped.
+    pub(crate) dropped: u64,
 }
 
 impl Bottleneck {
@@ -36,6 +65,7 @@ impl Bottleneck {
         });
         if is_full {
             self.offered += bytes as u64;
+            self.dropped += bytes as u64;
             return None;
         }
         Some(self.force(host, at, bytes))

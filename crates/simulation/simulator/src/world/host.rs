@@ -563,7 +563,7 @@ where
             me: self.me,
             at,
             network: &shared.network,
-            bottleneck: &mut shared.bottleneck,
+            bottlenecks: &mut shared.bottlenecks,
             wheel: &mut shared.wheel,
             rng: &mut self.rng,
             uplink: &mut self.uplink,

@@ -1,5 +1,5 @@
 use super::SendTap;
-use super::bottleneck::{Bottleneck, TCP_OVERHEAD, UDP_OVERHEAD};
+use super::bottleneck::{Bottlenecks, TCP_OVERHEAD, UDP_OVERHEAD};
 use super::traffic::Traffic;
 use crate::links::{Network, Uplink};
 use crate::wheel::{Entry, Wheel};
@@ -51,7 +51,7 @@ pub(crate) struct NetContext<'a> {
     pub(crate) me: u32,
     pub(crate) at: u64,
     pub(crate) network: &'a Network,
-    pub(crate) bottleneck: &'a mut Bottleneck,
+    pub(crate) bottlenecks: &'a mut Bottlenecks,
     pub(crate) wheel: &'a mut Wheel<Input>,
     pub(crate) rng: &'a mut Rng,
     pub(crate) uplink: &'a mut Uplink,
@@ -75,13 +75,13 @@ impl NetContext<'_> {
 
     /// Queues a segment with this much payload at the bottleneck. Returns its delay there, or
     /// `None` if it was dropped.
-    pub(crate) fn enqueue(&mut self, payload: usize) -> Option<u64> {
-        self.bottleneck.send(self.me, self.at, payload + TCP_OVERHEAD)
+    pub(crate) fn enqueue(&mut self, to: u32, payload: usize) -> Option<u64> {
+        self.bottlenecks.between(self.me, to).send(self.me, self.at, payload + TCP_OVERHEAD)
     }
 
     /// Queues a segment without payload that the bottleneck does not drop. Returns its delay there.
-    pub(crate) fn enqueue_reliably(&mut self) -> u64 {
-        self.bottleneck.force(self.me, self.at, TCP_OVERHEAD / 2)
+    pub(crate) fn enqueue_reliably(&mut self, to: u32) -> u64 {
+        self.bottlenecks.between(self.me, to).force(self.me, self.at, TCP_OVERHEAD / 2)
     }
 
     /// Returns the arrival time of a segment that is sent now and waits for `queued` microseconds
@@ -107,7 +107,11 @@ impl NetContext<'_> {
             return self.traffic.cut += 1;
         }
         let carried = links.depart(self.at, bytes.len(), self.uplink).and_then(|left| {
-            let queued = self.bottleneck.send(self.me, self.at, bytes.len() + UDP_OVERHEAD)?;
+            let queued = self.bottlenecks.between(self.me, to).send(
+                self.me,
+                self.at,
+                bytes.len() + UDP_OVERHEAD,
+            )?;
             links.propagate((self.me, to), left + queued, self.uplink, self.rng)
         });
         self.arrive(to, carried, Input::Packet(bytes));

@@ -88,12 +88,35 @@ where
     /// Sends all unicast traffic, streams included, through one shared link from now on. `None`
     /// removes the limit.
     pub fn set_bottleneck(&mut self, bandwidth: Option<Bandwidth>) {
-        self.shared.bottleneck.bandwidth = bandwidth;
+        self.shared.bottlenecks.common.bandwidth = bandwidth;
+    }
+
+    /// Puts the hosts of `site` behind a link with this bandwidth in each direction, which streams
+    /// and datagrams share. It replaces the previous site. With `None`, the link only counts bytes.
+    pub fn set_site_link(&mut self, site: &[u32], bandwidth: Option<Bandwidth>) {
+        let links = &mut self.shared.bottlenecks;
+        links.site = site.to_vec();
+        links.to_site.bandwidth = bandwidth;
+        links.from_site.bandwidth = bandwidth;
+    }
+
+    /// Queues a packet of another program on the link to the site, if there is room for it.
+    pub fn load_site_link(&mut self, bytes: usize) {
+        let now = self.shared.now;
+        _ = self.shared.bottlenecks.to_site.send(u32::MAX, now, bytes);
+    }
+
+    /// The bytes that the [site's link](World::set_site_link) has carried in both directions,
+    /// including headers and acknowledgements.
+    pub fn site_link_bytes(&self) -> u64 {
+        let links = &self.shared.bottlenecks;
+        [&links.to_site, &links.from_site].iter().map(|link| link.offered - link.dropped).sum()
     }
 
     /// The bytes of unicast traffic that all hosts have offered to the network, including headers,
     /// acknowledgements and packets that the [bottleneck](World::set_bottleneck) dropped.
     pub fn offered_bytes(&self) -> u64 {
-        self.shared.bottleneck.offered
+        let links = &self.shared.bottlenecks;
+        links.common.offered + links.to_site.offered + links.from_site.offered
     }
 }

@@ -1,8 +1,8 @@
 //! A TCP model over the simulated links. Delivery is ordered, and loss causes delay.
 //!
 //! Each host owns its half of a connection and learns about the other half only through segments.
-//! The two never share state, so the order of nodes within a bucket is irrelevant. Only the shared
-//! bottleneck limits bandwidth; there is no congestion window.
+//! The two never share state, so the order of nodes within a bucket is irrelevant. A connection
+//! that crosses a limited link has a congestion window, which it sends once per round trip.
 
 use super::net::{End, Input, NetContext, Segment};
 use bruit_proto::{CloseReason, StreamId};
@@ -21,6 +21,35 @@ const MAX_RETRANSMITS: u32 = 7;
 /// The maximum payload of a segment: Ethernet's 1,500 bytes less headers and options.
 const MAX_SEGMENT_PAYLOAD: usize = 1_400;
 
+/// Reno's congestion window, in segments.
+struct Window {
+    size: usize,
+    /// The size at which slow start ends.
+    threshold: usize,
+    /// The segments sent in this round trip.
+    used: usize,
+}
+
+impl Window {
+    const INITIAL: Window = Window { size: 10, threshold: usize::MAX, used: 0 };
+
+    /// Counts a segment, and returns whether it ends the round trip.
+    fn on_sent(&mut self) -> bool {
+        self.used += 1;
+        let is_full = self.used >= self.size;
+        if is_full {
+            self.size += if self.size < self.threshold { self.size } else { 1 };
+            self.used = 0;
+        }
+        is_full
+    }
+
+    fn on_loss(&mut self) {
+        let size = (self.size / 2).max(1);
+        *self = Window { size, threshold: size, used: 0 };
+    }
+}
+
 /// An item in a connection's send queue.
 enum Out {
     Bytes(Vec<u8>),
@@ -34,6 +63,7 @@ struct Half {
     open: bool,
     out: VecDeque<Out>,
     tries: u32,
+    window: Window,
     /// The time of the pending retransmission. A retry event for any other time is stale.
     retry: Option<u64>,
     /// The arrival time of the last segment sent, which later segments must not overtake.
@@ -52,6 +82,7 @@ impl Half {
             open,
             out: VecDeque::new(),
             tries: 0,
+            window: Window::INITIAL,
             retry: None,
             arrives: 0,
             shut: false,
@@ -242,7 +273,7 @@ impl Streams {
         } else if let Some(peer) = half.peer.filter(|p| net.network.connects(net.me, *p))
             && !links.loses_segment(net.rng)
             && !links.loses_segment(net.rng)
-            && let Some(queued) = net.enqueue(0)
+            && let Some(queued) = net.enqueue(peer, 0)
         {
             let at = half.arrival(net, peer, queued);
             net.at(at, peer, Input::Segment(end.other(), Segment::Syn));
@@ -271,7 +302,14 @@ impl Streams {
             return None;
         }
         let mut sent = 0;
-        while let Some(first) = half.out.pop_front() {
+        let is_limited = net.bottlenecks.between(net.me, peer).bandwidth.is_some();
+        while let Some(mut first) = half.out.pop_front() {
+            if is_limited
+                && let Out::Bytes(bytes) = &mut first
+                && bytes.len() > MAX_SEGMENT_PAYLOAD
+            {
+                half.out.push_front(Out::Bytes(bytes.split_off(MAX_SEGMENT_PAYLOAD)));
+            }
             let (segment, rest) = transmit(net, peer, first);
             if let Some((segment, queued)) = segment {
                 half.tries = 0;
@@ -284,7 +322,18 @@ impl Streams {
             }
             if let Some(rest) = rest {
                 half.out.push_front(rest);
-                schedule_retransmit(net, end, half, RETRANSMIT_TIMEOUT);
+                if is_limited {
+                    half.window.on_loss();
+                }
+                if is_limited && half.arrives > net.at {
+                    await_acks(net, end, half, peer);
+                } else {
+                    schedule_retransmit(net, end, half, RETRANSMIT_TIMEOUT);
+                }
+                break;
+            }
+            if is_limited && half.window.on_sent() {
+                await_acks(net, end, half, peer);
                 break;
             }
         }
@@ -315,7 +364,7 @@ impl Streams {
 /// answered.
 pub(crate) fn refuse(net: &mut NetContext<'_>, from: u32, end: End, segment: &Segment) {
     if *segment != Segment::Rst && net.network.connects(net.me, from) {
-        let queued = net.enqueue_reliably();
+        let queued = net.enqueue_reliably(from);
         let at = net.arrival(from, queued);
         net.at(at, from, Input::Segment(end.other(), Segment::Rst));
     }
@@ -324,7 +373,7 @@ pub(crate) fn refuse(net: &mut NetContext<'_>, from: u32, end: End, segment: &Se
 /// Answers a SYN, as a kernel does even while the process is paused. The loss of the SYN-ACK was
 /// drawn along with the SYN's.
 pub(crate) fn send_syn_ack(net: &mut NetContext<'_>, from: u32, end: End) {
-    let queued = net.enqueue_reliably();
+    let queued = net.enqueue_reliably(from);
     let at = net.arrival(from, queued);
     net.at(at, from, Input::Segment(end.other(), Segment::SynAck));
 }
@@ -332,10 +381,18 @@ pub(crate) fn send_syn_ack(net: &mut NetContext<'_>, from: u32, end: End) {
 /// Sends a reset to the remote end, if the connection is established and the peer is reachable.
 fn reset(net: &mut NetContext<'_>, end: End, half: &mut Half) {
     if let Some(peer) = half.peer.filter(|p| half.open && net.network.connects(net.me, *p)) {
-        let queued = net.enqueue_reliably();
+        let queued = net.enqueue_reliably(peer);
         let at = half.arrival(net, peer, queued);
         net.at(at, peer, Input::Segment(end.other(), Segment::Rst));
     }
+}
+
+/// Pauses sending until the last segment has been acknowledged.
+fn await_acks(net: &mut NetContext<'_>, end: End, half: &mut Half, peer: u32) {
+    let back = net.network.links.latency(peer, net.me, net.rng);
+    let after = (half.arrives.saturating_sub(net.at) + back).max(net.wheel.width());
+    half.retry = Some(net.at + after);
+    net.later(after, Input::Retry(end));
 }
 
 fn schedule_retransmit(net: &mut NetContext<'_>, end: End, half: &mut Half, first: u64) {
@@ -361,7 +418,7 @@ fn transmit(
         return (None, Some(item));
     }
     let mut send = |payload| {
-        if net.network.links.loses_segment(net.rng) { None } else { net.enqueue(payload) }
+        if net.network.links.loses_segment(net.rng) { None } else { net.enqueue(peer, payload) }
     };
     match item {
         Out::Fin => {

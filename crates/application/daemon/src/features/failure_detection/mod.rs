@@ -10,7 +10,7 @@ pub(super) use findings::stall_problem;
 use super::{Builder, Feature, Launch, Paths, Prepared, Routes, Setting};
 use crate::api::Rule::ReadsLiveView;
 use axum::routing;
-use settings::PauseTolerance;
+use settings::Tolerances;
 
 pub(super) struct FailureDetectionFeature;
 
@@ -32,6 +32,11 @@ impl Feature for FailureDetectionFeature {
     }
 
     fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
-        node.pause_tolerance(launch.settings.get::<PauseTolerance>().0)
+        let tolerances = launch.settings.get::<Tolerances>();
+        let node = node.pause_tolerance(tolerances.pause);
+        match tolerances.outage {
+            Some(outage) => node.outage_tolerance(outage),
+            None => node,
+        }
     }
 }

@@ -57,6 +57,9 @@ impl Kv {
                 }
             }
             MergeEffect::AcceptCopy | MergeEffect::CreateDatabase => {
+                if self.is_copy_interrupted() {
+                    self.abandon_following(cx);
+                }
                 self.create_if_missing(cx);
                 self.table_mut().set_partial(false);
                 self.apply(cx, Input::OperatorAccepted);

@@ -24,6 +24,7 @@ pub(super) struct Progress {
     /// Whether a partition or a wrong MTU drops datagrams.
     is_cut: bool,
     has_bottleneck: bool,
+    has_site_link: bool,
     pub(super) full_disks: BTreeSet<u32>,
     /// The end of the last pause, slowdown or clog.
     delayed_until: Duration,
@@ -45,6 +46,7 @@ impl Progress {
                 self.is_cut = false;
             }
             Act::Bottleneck { link } => self.has_bottleneck = link.is_some(),
+            Act::SiteLink { link, .. } => self.has_site_link = link.is_some(),
             Act::Disk { node, full: true } => _ = self.full_disks.insert(*node),
             Act::Disk { node, full: false } => _ = self.full_disks.remove(node),
             // A host that is slow, but keeps up, is merely busy.
@@ -82,6 +84,7 @@ impl Run<'_> {
         let links = self.world.links();
         self.progress.is_cut
             || self.progress.has_bottleneck
+            || self.progress.has_site_link
             || !self.progress.full_disks.is_empty()
             || self.world.now() < self.progress.delayed_until
             || !is_reliable(links)

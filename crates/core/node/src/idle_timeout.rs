@@ -1,0 +1,116 @@
+//! Decides when a bulk stream is idle, so that a transfer finishes however slow its link is.
+
+use bruit_proto::Time;
+use std::time::Duration;
+
+/// The part of a frame that counts as activity: most of a TCP segment. A trickle of single bytes
+/// must not keep a stream open.
+const MIN_INPUT: usize = 1 << 10;
+/// The output that the slowest link delivers within one timeout.
+const MIN_OUTPUT: usize = 4 << 10;
+/// The most output that is assumed to be in transit.
+const MAX_IN_TRANSIT: usize = 16 * MIN_OUTPUT;
+/// The timeout grows by this multiple of the longest delay, in which TCP can retransmit twice.
+const DELAYS: u32 = 4;
+const MAX_DELAY: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct IdleTimeout {
+    base: Duration,
+    /// The longest wait that only the network can have caused: for the connection, or within a
+    /// frame.
+    delay: Duration,
+    active_at: Time,
+    /// The bytes that have arrived since then.
+    arrived: usize,
+    /// The output that the connection has accepted since the peer last sent a frame.
+    in_transit: usize,
+}
+
+impl IdleTimeout {
+    pub(crate) fn new(base: Duration, now: Time) -> IdleTimeout {
+        IdleTimeout { base, delay: Duration::ZERO, active_at: now, arrived: 0, in_transit: 0 }
+    }
+
+    pub(crate) fn deadline(&self) -> Time {
+        self.active_at + self.base + self.delay * DELAYS
+    }
+
+    /// Restarts the timeout after a wait for the network.
+    pub(crate) fn on_delay(&mut self, now: Time) {
+        self.delay = self.delay.max(now.since(self.active_at)).min(MAX_DELAY);
+        self.restart(now);
+    }
+
+    pub(crate) fn on_input(&mut self, now: Time, bytes: usize, continues_frame: bool) {
+        self.arrived = self.arrived.saturating_add(bytes);
+        match self.arrived {
+            ..MIN_INPUT => {}
+            _ if continues_frame => self.on_delay(now),
+            _ => self.restart(now),
+        }
+    }
+
+    pub(crate) fn on_frame(&mut self, now: Time) {
+        self.in_transit = 0;
+        self.restart(now);
+    }
+
+    /// Handles the peer's half-close, which is also how a receiver gives up.
+    pub(crate) fn on_half_close(&mut self) {
+        self.in_transit = 0;
+    }
+
+    pub(crate) fn on_output(&mut self, now: Time, bytes: usize) {
+        self.in_transit = self.in_transit.saturating_add(bytes).min(MAX_IN_TRANSIT);
+        self.restart(now);
+    }
+
+    /// Grants another timeout if the kernel may still be sending, which the node cannot see. The
+    /// driver fails a connection whose data is not acknowledged.
+    pub(crate) fn on_expiry(&mut self, now: Time) {
+        if let Some(rest) = self.in_transit.checked_sub(MIN_OUTPUT) {
+            self.in_transit = rest;
+            self.restart(now);
+        }
+    }
+
+    pub(crate) fn restart(&mut self, now: Time) {
+        self.active_at = now;
+        self.arrived = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at(seconds: u32) -> Time {
+        Time::ZERO + seconds * SECOND
+    }
+
+    #[test]
+    fn only_a_wait_within_a_frame_lengthens_the_timeout() {
+        let mut timeout = IdleTimeout::new(10 * SECOND, at(0));
+        timeout.on_input(at(5), 1_400, false);
+        assert_eq!(timeout.deadline(), at(15));
+        timeout.on_input(at(8), 1_400, true);
+        assert_eq!(timeout.deadline(), at(30));
+        timeout.on_input(at(29), 10, true);
+        assert_eq!(timeout.deadline(), at(30));
+    }
+
+    #[test]
+    fn unanswered_output_is_awaited_for_a_bounded_time() {
+        for (bytes, seconds) in [(100, 10), (10_000, 30), (1 << 30, 170)] {
+            let mut timeout = IdleTimeout::new(10 * SECOND, at(0));
+            timeout.on_output(at(0), bytes);
+            for _ in 0..100 {
+                timeout.on_expiry(timeout.deadline());
+            }
+            assert_eq!(timeout.deadline(), at(seconds));
+        }
+    }
+}

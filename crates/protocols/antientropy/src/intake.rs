@@ -1,0 +1,103 @@
+//! Takes bulk data from one peer at a time, so that what is on its way is not sent again.
+//!
+//! Every peer finds the same difference until the data has arrived, and only the receiver knows that
+//! it is arriving. So the receiver decides:
+//!
+//! * A sender that has found a difference by datagram first *offers* a sample of the items on its
+//!   stream. It sends them only if the receiver requests any of the sample.
+//! * A node is *busy* while it awaits items on one stream. It then requests none on the others, and
+//!   takes part only in comparisons that a single packet resolves.
+//!
+//! An offer is an ordinary list of versions, so earlier releases answer it.
+
+use crate::antientropy::AntiEntropy;
+use crate::message::{Flow, Message, NextStep};
+use crate::session::Session;
+use crate::turn::Turn;
+use bruit_kit::{Ledger, Order, Span, Version};
+use bruit_proto::{PeerId, StreamId, Time, Wire};
+
+/// The number of versions in an offer.
+const SAMPLE_SIZE: usize = 8;
+
+/// The items of a session that wait for the peer's consent.
+pub(crate) struct Offer<K> {
+    /// The items that have not been listed.
+    pub(crate) versions: Vec<Version<K>>,
+    is_sent: bool,
+}
+
+impl<K> Offer<K> {
+    pub(crate) fn new() -> Offer<K> {
+        Offer { versions: Vec::new(), is_sent: false }
+    }
+
+    /// Takes an evenly spaced sample out of the items, and returns the message that lists it.
+    pub(crate) fn next_message<Item>(&mut self) -> Option<Message<K, Item>> {
+        if self.versions.is_empty() || std::mem::replace(&mut self.is_sent, true) {
+            return None;
+        }
+        let count = self.versions.len();
+        let sample = (0..count).rev().step_by(count.div_ceil(SAMPLE_SIZE));
+        Some(Message::List {
+            flow: Flow { gives: true, takes: false },
+            order: Order::Place,
+            span: Span::ALL,
+            versions: sample.map(|at| self.versions.swap_remove(at)).collect(),
+            then: NextStep::Stop,
+        })
+    }
+}
+
+impl<K, Item> Message<K, Item> {
+    /// Returns `true` if the receiver may answer this step of a comparison with items.
+    pub(crate) fn invites_items(&self) -> bool {
+        match self {
+            Message::Want(_) => true,
+            Message::Places(key_hashes) => !key_hashes.is_empty(),
+            Message::List { flow, .. }
+            | Message::More { flow, .. }
+            | Message::Sums { flow, .. }
+            | Message::Sketch { flow, .. }
+            | Message::Cells { flow, .. } => flow.takes,
+            _ => false,
+        }
+    }
+}
+
+impl<L: Ledger> AntiEntropy<L>
+where
+    L::Key: Wire,
+    L::Item: Wire,
+{
+    /// Sets whether bulk data is arriving by other means, which anti-entropy would fetch again.
+    pub fn set_busy(&mut self, is_busy: bool) {
+        self.is_busy_elsewhere = is_busy;
+    }
+
+    /// Returns the peer from which bulk data is arriving, and when its stream began.
+    pub fn source(&self) -> Option<(PeerId, Time)> {
+        self.sources().find_map(|session| Some((session.peer?, session.started)))
+    }
+
+    fn sources(&self) -> impl Iterator<Item = &Session<L>> {
+        self.sessions
+            .iter()
+            .filter(|session| session.awaits_items || self.is_fetching_on(session.stream))
+    }
+
+    /// Returns `true` if bulk data is arriving in any other way than on `stream`.
+    pub(crate) fn is_busy_beside(&self, stream: Option<StreamId>) -> bool {
+        self.is_busy_elsewhere || self.sources().any(|session| Some(session.stream) != stream)
+    }
+
+    /// Ends a comparison if this node is busy, and returns whether it has. The peer gets an empty
+    /// request, so that it does not take the silence for a fault.
+    pub(crate) fn decline_if_busy(&self, turn: &mut Turn<'_, '_, L>) -> bool {
+        let is_busy = self.is_busy_beside(turn.stream());
+        if is_busy {
+            turn.send(Message::Places(Vec::new()));
+        }
+        is_busy
+    }
+}

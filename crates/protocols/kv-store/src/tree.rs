@@ -1,0 +1,69 @@
+//! The shape of the broadcast tree.
+//!
+//! An update names the `root` from which the ring of ids is divided among the children. That is
+//! normally the writer. For a large write in a cluster with zones it is [`KV_ZONED_ROOT`]: the writer
+//! sends one copy to each other zone, and every receiver relays only within its own.
+
+use bruit_kit::{Segment, SpanningTree};
+use bruit_proto::reserved::KV_ZONED_ROOT;
+use bruit_proto::{PeerId, Peers, Sorted};
+use std::collections::BTreeMap;
+
+/// The wire revision that adds zones. Earlier releases would relay to all of them.
+const REVISION: u8 = 6;
+/// The maximum number of zones, since the writer has a stream to each.
+const MAX_ZONES: usize = 32;
+
+/// The tree of `root`, as the local node sees it.
+#[derive(Clone, Copy)]
+pub(crate) struct Tree<'a> {
+    /// The other replicas, sorted by id.
+    pub(crate) replicas: &'a [PeerId],
+    pub(crate) members: &'a dyn Peers,
+    pub(crate) me: PeerId,
+    pub(crate) root: PeerId,
+    pub(crate) fan_out: u32,
+}
+
+impl Tree<'_> {
+    /// Returns the root for a large local write.
+    pub(crate) fn root_for_bulk(&self) -> PeerId {
+        let has_zones = (1..MAX_ZONES).contains(&self.gateways().len())
+            && self.replicas.iter().all(|peer| self.members.supports(*peer, REVISION));
+        if has_zones { KV_ZONED_ROOT } else { self.me }
+    }
+
+    /// Returns the children of `holder` in its segment, each with its own segment.
+    pub(crate) fn children(&self, segment: Segment, holder: PeerId) -> Vec<(PeerId, Segment)> {
+        let Tree { me, root, fan_out, .. } = *self;
+        if root != KV_ZONED_ROOT {
+            return SpanningTree { peers: &Sorted(self.replicas), me, root, fan_out }
+                .children(segment, holder);
+        }
+        let zone = self.members.zone(holder);
+        let in_zone: Vec<PeerId> =
+            self.replicas.iter().copied().filter(|peer| self.members.zone(*peer) == zone).collect();
+        let tree = SpanningTree { peers: &Sorted(&in_zone), me: holder, root, fan_out };
+        if segment != Segment::ALL {
+            return tree.children(segment, holder);
+        }
+        // The writer holds the whole ring, although it is not the first node on it.
+        let mut children = SpanningTree { me: root, ..tree }.children(segment, root);
+        for gateway in self.gateways().into_values() {
+            children.extend(
+                Segment::between(tree.offset(gateway), u64::MAX).map(|rest| (gateway, rest)),
+            );
+        }
+        children
+    }
+
+    /// Returns the first replica of each other zone. Replicas without a zone count as one zone.
+    fn gateways(&self) -> BTreeMap<Option<&str>, PeerId> {
+        let mut gateways = BTreeMap::new();
+        for peer in self.replicas {
+            gateways.entry(self.members.zone(*peer)).or_insert(*peer);
+        }
+        gateways.remove(&self.members.zone(self.me));
+        gateways
+    }
+}

@@ -1,0 +1,65 @@
+//! Keeps a member suspect through a short outage of its network, or a full queue on its link.
+//!
+//! Confirmations show that no member reaches the suspect, but not for how long that will last. A
+//! suspicion therefore has a floor, which does not grow with the cluster. The evidence of a
+//! [closed port](crate::port_watch) skips it.
+
+use crate::{Config, Profile, Swim};
+use bruit_proto::{Duration, PeerId, Peers};
+
+/// The outage tolerance of an agent on a LAN. It equals memberlist's shortest suspicion.
+const LAN_OUTAGE_TOLERANCE: Duration = Duration::from_secs(4);
+/// The maximum outage tolerance.
+pub const MAX_OUTAGE_TOLERANCE: Duration = Duration::from_secs(3_600);
+/// A suspicion lasts this many of the suspect's round trips, so that two refutations may be lost.
+const ROUND_TRIPS: u32 = 3;
+/// Longer round trips count as this. They are more likely due to a pause than to a queue.
+pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
+
+impl Swim {
+    /// Sets the shortest time for which a silent member stays suspect, up to
+    /// [`MAX_OUTAGE_TOLERANCE`]. Slow round trips to that member lengthen it. With zero, which is the
+    /// initial value, only [`Config`] times a suspicion.
+    pub fn set_outage_tolerance(&mut self, tolerance: Duration) {
+        self.active.outage_tolerance = tolerance.min(MAX_OUTAGE_TOLERANCE);
+    }
+
+    /// Returns the outage tolerance of an agent: 4 s with the timeouts of [`Profile::Lan`], and
+    /// zero with any others.
+    pub fn default_outage_tolerance(&self) -> Duration {
+        let timeouts = |it: &Config| (it.probe_every, it.probe_timeout, it.suspicion_tenths);
+        if timeouts(&self.config) == timeouts(&Config::of(Profile::Lan)) {
+            LAN_OUTAGE_TOLERANCE
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns how long a probe waits for `peer`. Suspecting a member that is known to be slow would
+    /// only add to the queue that delays it.
+    pub(crate) fn probe_timeout_for(&self, peer: PeerId) -> Duration {
+        match self.active.outage_tolerance {
+            Duration::ZERO => self.probe_timeout(),
+            _ => self.probe_timeout().max(Peers::round_trip(self, peer) * 3 / 2),
+        }
+    }
+
+    pub(crate) fn suspicion_floor(&self, peer: PeerId) -> Duration {
+        match self.active.outage_tolerance {
+            Duration::ZERO => Duration::ZERO,
+            tolerance => tolerance
+                .max(Peers::round_trip(self, peer) * ROUND_TRIPS)
+                .max(self.congestion_floor()),
+        }
+    }
+
+    /// Returns the floor while several members are suspect and acks have been late. Their
+    /// refutations then compete for one queue, so another member's verdict does not shorten it.
+    pub(crate) fn congestion_floor(&self) -> Duration {
+        let others = self.active.suspicions.count().saturating_sub(1) as u32;
+        match self.active.outage_tolerance {
+            Duration::ZERO => Duration::ZERO,
+            _ => (self.late_round_trip() * others).min(MAX_ROUND_TRIP) * ROUND_TRIPS,
+        }
+    }
+}

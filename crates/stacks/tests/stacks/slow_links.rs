@@ -1,0 +1,296 @@
+//! Agents in two sites that share a slow link with a deep queue.
+#![cfg(feature = "state")]
+
+use crate::cluster::world::{Hosts, until};
+use crate::cluster::{MS, Process, SECOND};
+use crate::service_world::{lists, services, start};
+use bruit_proto::{Change, Duration, Tags};
+use bruit_sim::{Bandwidth, World};
+use bruit_stacks::events::Filter;
+use bruit_stacks::kv::{Kv, Mutation};
+use bruit_stacks::parts::ServicesPart;
+use bruit_stacks::{Event, Full, composite, lifecycle};
+use std::ops::Range;
+
+const SEEDS: Range<u64> = 1..4;
+
+#[derive(Clone, Copy)]
+struct Setup {
+    /// The first hosts, which include the seed.
+    near: u32,
+    /// The hosts behind the link.
+    far: u32,
+    has_zones: bool,
+    /// The instances of each near host.
+    instances: usize,
+}
+
+const DEVICE: Setup = Setup { near: 3, far: 1, has_zones: false, instances: 0 };
+const TWO_SITES: Setup = Setup { near: 10, far: 10, ..DEVICE };
+
+struct Sites {
+    world: World<Full>,
+    far: Vec<u32>,
+}
+
+/// What it took until a condition held, and the link was quiet again.
+#[derive(Debug)]
+struct Cost {
+    seconds: u64,
+    kilobytes: u64,
+}
+
+impl Setup {
+    /// Starts all hosts but the last `absent` ones, on a fast network.
+    fn start(self, seed: u64, absent: u32) -> Sites {
+        let n = self.near + self.far;
+        let mut world = Hosts::encrypted(n, seed).build(move |process| {
+            let is_near = process.index < self.near;
+            let zone = if is_near { "near" } else { "far" };
+            let tags = Tags::from_iter(self.has_zones.then_some(("zone", zone)));
+            let mut config = lifecycle::Config::default();
+            config.has_seeds = process.index != 0;
+            Process { tags, ..process }.agent(config, |parts| {
+                if is_near && self.instances > 0 {
+                    parts.services = Some(ServicesPart::new(services(self.instances)));
+                }
+            })
+        });
+        for i in 0..n - absent {
+            start(&mut world, i);
+        }
+        world.run(15 * SECOND);
+        Sites { world, far: (self.near..n).collect() }
+    }
+}
+
+impl Sites {
+    fn limit(&mut self, kbit: u32, queue: Duration) {
+        let queue = kbit * queue.as_millis() as u32 / 8;
+        self.world.set_site_link(&self.far, Some(Bandwidth { kbit, queue }));
+    }
+
+    fn write(&mut self, count: usize, size: usize) {
+        let put = |i| Mutation {
+            key: format!("k{i}"),
+            value: Some(vec![7; size]),
+            ttl: None,
+            only_if: None,
+        };
+        let batch: Vec<_> = (0..count).map(put).collect();
+        self.world.command(0, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
+    }
+
+    fn deaths(&mut self) -> usize {
+        let events = self.world.take_events().into_iter().map(|emitted| emitted.event);
+        events
+            .filter(|it| {
+                matches!(it, composite::Event::Core(Event::Member { change: Change::Down, .. }))
+            })
+            .count()
+    }
+
+    /// Runs until `is_done` holds for all hosts. No member may die or report a stall meanwhile.
+    fn finish(&mut self, is_done: impl Fn(&World<Full>, u32) -> bool) -> Cost {
+        let before = self.world.site_link_bytes();
+        self.deaths();
+        let time = until(&mut self.world, SECOND, 600 * SECOND, |world| {
+            for i in 0..world.len() {
+                assert_eq!(world.protocol(i).stalled_repairs(world.monotonic(i)), []);
+            }
+            (0..world.len()).all(|i| is_done(world, i))
+        });
+        self.world.run(10 * SECOND);
+        let kilobytes = (self.world.site_link_bytes() - before) / 1_000;
+        let cost = Cost { seconds: time.expect("it finishes").as_secs(), kilobytes };
+        assert_eq!(self.deaths(), 0, "{cost:?}");
+        cost
+    }
+}
+
+impl Cost {
+    #[track_caller]
+    fn assert_within(&self, seconds: u64, kilobytes: u64) {
+        assert!(self.seconds <= seconds && self.kilobytes <= kilobytes, "{self:?}");
+    }
+}
+
+fn kv(world: &World<Full>, i: u32) -> &Kv {
+    world.protocol(i).kv().unwrap()
+}
+
+fn has_all_keys(world: &World<Full>, i: u32) -> bool {
+    kv(world, i).is_ready() && kv(world, i).table().checksum() == kv(world, 0).table().checksum()
+}
+
+#[test]
+fn largest_value_crosses_once_per_agent_or_per_zone() {
+    for seed in SEEDS {
+        for (has_zones, seconds, kilobytes) in [(false, 60, 14_000), (true, 15, 1_500)] {
+            let mut sites = Setup { has_zones, ..TWO_SITES }.start(seed, 0);
+            sites.limit(2_000, 300 * MS);
+            sites.write(1, 1 << 20);
+            sites.finish(has_all_keys).assert_within(seconds, kilobytes);
+        }
+    }
+}
+
+#[test]
+fn import_crosses_once_per_agent_or_per_zone() {
+    for seed in SEEDS {
+        for (has_zones, seconds, kilobytes) in [(false, 130, 4_000), (true, 30, 800)] {
+            let mut sites = Setup { near: 5, far: 5, has_zones, ..DEVICE }.start(seed, 0);
+            sites.limit(256, SECOND);
+            sites.write(1_000, 500);
+            sites.finish(has_all_keys).assert_within(seconds, kilobytes);
+        }
+    }
+}
+
+#[test]
+fn joiner_copies_the_store_once() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 1);
+        sites.write(400, 500);
+        sites.world.run(2 * SECOND);
+        sites.limit(64, 3 * SECOND);
+        start(&mut sites.world, 3);
+        sites.finish(has_all_keys).assert_within(60, 320);
+    }
+}
+
+#[test]
+fn joiner_copies_the_store_from_its_own_zone() {
+    for seed in SEEDS {
+        let mut sites = Setup { far: 2, has_zones: true, ..TWO_SITES }.start(seed, 1);
+        sites.write(1, 1 << 20);
+        sites.world.run(2 * SECOND);
+        sites.limit(100_000, SECOND);
+        start(&mut sites.world, 11);
+        sites.finish(has_all_keys).assert_within(5, 100);
+    }
+}
+
+#[test]
+fn copy_resumes_after_an_outage() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 1);
+        sites.write(1_000, 1_000);
+        sites.world.run(2 * SECOND);
+        sites.limit(256, SECOND);
+        start(&mut sites.world, 3);
+        sites.world.run(30 * SECOND);
+        sites.world.partition(&[3]);
+        sites.world.run(90 * SECOND);
+        sites.world.heal();
+        sites.finish(has_all_keys).assert_within(40, 550);
+    }
+}
+
+#[test]
+fn missed_writes_are_repaired_by_one_peer() {
+    for seed in SEEDS {
+        for (count, size) in [(400, 500), (2, 100_000)] {
+            let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 0);
+            sites.write(1_000, 1);
+            sites.world.run(2 * SECOND);
+            sites.world.partition(&[6]);
+            sites.world.run(60 * SECOND);
+            sites.write(count, size);
+            sites.limit(64, 2 * SECOND);
+            sites.world.heal();
+            sites.finish(has_all_keys).assert_within(75, 450);
+        }
+    }
+}
+
+#[test]
+fn joiner_fetches_the_catalog_once() {
+    for seed in SEEDS {
+        for (near, kilobytes) in [(3, 270), (18, 380)] {
+            let mut sites = Setup { near, instances: 450 / near as usize, ..DEVICE }.start(seed, 1);
+            sites.limit(128, 2 * SECOND);
+            start(&mut sites.world, near);
+            sites
+                .finish(|world, i| i < near || (0..near).all(|of| lists(world, i, of)))
+                .assert_within(30, kilobytes);
+        }
+    }
+}
+
+#[test]
+fn backlog_of_events_is_repaired_by_one_peer() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 0);
+        sites.world.partition(&[3]);
+        sites.world.run(30 * SECOND);
+        for _ in 0..400 {
+            sites
+                .world
+                .command(0, |full, cx| full.event(cx, "e", &[7; 500], Filter::all()))
+                .unwrap();
+            sites.world.run(20 * MS);
+        }
+        sites.limit(64, 2 * SECOND);
+        sites.world.heal();
+        let digest = |world: &World<Full>, i| world.protocol(i).events().store().digest();
+        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(75, 700);
+    }
+}
+
+#[test]
+fn cold_start_settles_within_a_minute() {
+    for seed in SEEDS {
+        let mut sites = TWO_SITES.start(seed, 20);
+        sites.limit(64, SECOND);
+        for i in 0..20 {
+            start(&mut sites.world, i);
+        }
+        // A node may declare a death before it has measured any delay.
+        sites.world.run(60 * SECOND);
+        assert!(sites.deaths() < 20, "seed {seed}");
+        sites.finish(has_all_keys).assert_within(0, 40);
+    }
+}
+
+#[test]
+fn download_causes_no_death() {
+    for seed in SEEDS {
+        let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
+        sites.limit(1_000, 2 * SECOND);
+        for _ in 0..6_000 {
+            sites.world.load_site_link(1_500);
+            sites.world.run(10 * MS);
+        }
+        assert_eq!(sites.deaths(), 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn member_survives_an_outage_of_four_seconds_but_not_of_seven() {
+    for seed in SEEDS {
+        let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
+        for seconds in [4, 4, 4, 4, 7] {
+            sites.world.partition(&[10]);
+            sites.world.run(seconds * SECOND);
+            sites.world.heal();
+            sites.world.run(20_250 * MS);
+            assert_eq!(sites.deaths() > 0, seconds == 7, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn agent_that_no_peer_can_connect_to_notices_it() {
+    let mut sites = DEVICE.start(1, 1);
+    for i in 0..3 {
+        sites.world.reject(i, 3);
+    }
+    start(&mut sites.world, 3);
+    for expected in [vec![3], vec![]] {
+        sites.world.run(90 * SECOND);
+        let has_noticed = |i: &u32| sites.world.protocol(*i).swim().failed_visitor().is_some();
+        assert_eq!(Vec::from_iter((0..4).filter(has_noticed)), expected);
+        sites.world.heal();
+    }
+}
