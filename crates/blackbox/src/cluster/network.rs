@@ -81,9 +81,10 @@ impl Network {
         Ok(())
     }
 
+    /// Limits the rate of a link, whose queue holds four seconds at 100 kbit/s.
     pub(crate) fn throttle(&mut self, node: Node, kbit: u32) -> Result<()> {
         self.throttled = self.throttled.with(node);
-        configure_link(node, "replace", &format!("tbf rate {kbit}kbit burst 16kb latency 50ms"))
+        configure_link(node, "replace", &format!("tbf rate {kbit}kbit burst 16kb limit 48kb"))
     }
 
     pub(crate) fn heal(&mut self) -> Result<()> {

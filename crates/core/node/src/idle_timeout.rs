@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The part of a frame that counts as activity: most of a TCP segment. A trickle of single bytes
 /// must not keep a stream open.
-const MIN_INPUT: usize = 1 << 10;
+const MIN_INPUT: usize = 1_200;
 /// The output that the slowest link delivers within one timeout.
 const MIN_OUTPUT: usize = 4 << 10;
 /// The most output that is assumed to be in transit.
@@ -69,9 +69,9 @@ impl IdleTimeout {
     /// Grants another timeout if the kernel may still be sending, which the node cannot see. The
     /// driver fails a connection whose data is not acknowledged.
     pub(crate) fn on_expiry(&mut self, now: Time) {
-        if let Some(rest) = self.in_transit.checked_sub(MIN_OUTPUT) {
-            self.in_transit = rest;
-            self.restart(now);
+        while self.deadline() <= now && self.in_transit >= MIN_OUTPUT {
+            self.in_transit -= MIN_OUTPUT;
+            self.active_at = self.active_at + self.base;
         }
     }
 

@@ -263,36 +263,42 @@ where
     ) {
         let to =
             from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
-        self.turn(cx, to, |this, turn| match message {
-            Message::Want(version) => {
-                if let Some(item) = this.ledger.get(version) {
-                    this.send_item(turn, item);
+        self.turn(cx, to, |this, turn| {
+            turn.output.is_requested = turn.stream().is_some() && message.is_request();
+            match message {
+                Message::Want(version) => {
+                    if let Some(item) = this.ledger.get(version) {
+                        this.send_item(turn, item);
+                    }
                 }
+                Message::List { flow, order, span, versions, then } => {
+                    this.on_list(turn, flow, order, span, versions);
+                    this.on_next_step(turn, flow, order, span, then);
+                }
+                Message::More { flow, order, span } => {
+                    this.list_span(turn, flow.reversed(), order, span)
+                }
+                Message::Check { flow, how, upto, sum } => {
+                    this.on_check(turn, flow, how, upto, sum)
+                }
+                Message::Heard { flow, since } => this.list_recent(turn, flow.reversed(), since),
+                Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
+                Message::Sketch { flow, sum, counts, cells } => {
+                    this.on_sketch(turn, flow, sum, &counts, &cells)
+                }
+                Message::Cells { flow, sum, first, upto, cells } => {
+                    this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
+                }
+                Message::Further { flow, sum, first, upto } => {
+                    this.on_further(turn, flow, sum, (first, upto))
+                }
+                Message::Places(key_hashes) => this.on_key_hashes(turn, &key_hashes),
+                Message::Give(_)
+                | Message::Items(_)
+                | Message::Piece { .. }
+                | Message::Fetch(_) => turn.cx.reject(from, STREAM_ONLY),
+                Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
             }
-            Message::List { flow, order, span, versions, then } => {
-                this.on_list(turn, flow, order, span, versions);
-                this.on_next_step(turn, flow, order, span, then);
-            }
-            Message::More { flow, order, span } => {
-                this.list_span(turn, flow.reversed(), order, span)
-            }
-            Message::Check { flow, how, upto, sum } => this.on_check(turn, flow, how, upto, sum),
-            Message::Heard { flow, since } => this.list_recent(turn, flow.reversed(), since),
-            Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
-            Message::Sketch { flow, sum, counts, cells } => {
-                this.on_sketch(turn, flow, sum, &counts, &cells)
-            }
-            Message::Cells { flow, sum, first, upto, cells } => {
-                this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
-            }
-            Message::Further { flow, sum, first, upto } => {
-                this.on_further(turn, flow, sum, (first, upto))
-            }
-            Message::Places(key_hashes) => this.on_key_hashes(turn, &key_hashes),
-            Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Fetch(_) => {
-                turn.cx.reject(from, STREAM_ONLY)
-            }
-            Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
         });
     }
 }

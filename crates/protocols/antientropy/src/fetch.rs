@@ -63,7 +63,10 @@ where
         if let Some(at) = self.open(cx, donor) {
             cx.label(self.sessions[at].stream, "bootstrap");
             let session = &mut self.sessions[at];
-            session.add(StreamOutput { messages: vec![fetching.request()], items: Vec::new() });
+            session.add(StreamOutput {
+                messages: vec![fetching.request()],
+                ..StreamOutput::default()
+            });
             fetching.stream = Some(session.stream);
         } else {
             cx.set(Timer::Fetch, RETRY_INTERVAL);
@@ -136,7 +139,7 @@ where
             self.queue_on_stream(
                 cx,
                 crate::turn::Destination::Stream(stream),
-                StreamOutput { messages, items: Vec::new() },
+                StreamOutput { messages, ..StreamOutput::default() },
             );
         }
     }

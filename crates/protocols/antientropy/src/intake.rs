@@ -3,8 +3,8 @@
 //! Every peer finds the same difference until the data has arrived, and only the receiver knows that
 //! it is arriving. So the receiver decides:
 //!
-//! * A sender that has found a difference by datagram first *offers* a sample of the items on its
-//!   stream. It sends them only if the receiver requests any of the sample.
+//! * Items travel on a stream only once they are requested there. A sender that has found a
+//!   difference *offers* a sample of it, and a request for any of the sample accepts all.
 //! * A node is *busy* while it awaits items on one stream. It then requests none on the others, and
 //!   takes part only in comparisons that a single packet resolves.
 //!
@@ -24,10 +24,10 @@ const SAMPLE_SIZE: usize = 8;
 pub(crate) struct Offer<K> {
     /// The items that have not been listed.
     pub(crate) versions: Vec<Version<K>>,
-    is_sent: bool,
+    pub(crate) is_sent: bool,
 }
 
-impl<K> Offer<K> {
+impl<K: Copy + Ord> Offer<K> {
     pub(crate) fn new() -> Offer<K> {
         Offer { versions: Vec::new(), is_sent: false }
     }
@@ -37,6 +37,9 @@ impl<K> Offer<K> {
         if self.versions.is_empty() || std::mem::replace(&mut self.is_sent, true) {
             return None;
         }
+        // Several exchanges may have found the same difference.
+        self.versions.sort_unstable_by_key(|version| version.key);
+        self.versions.dedup();
         let count = self.versions.len();
         let sample = (0..count).rev().step_by(count.div_ceil(SAMPLE_SIZE));
         Some(Message::List {
@@ -50,16 +53,11 @@ impl<K> Offer<K> {
 }
 
 impl<K, Item> Message<K, Item> {
-    /// Returns `true` if the receiver may answer this step of a comparison with items.
-    pub(crate) fn invites_items(&self) -> bool {
+    /// Returns `true` if the message asks for items that its sender is known to lack.
+    pub(crate) fn is_request(&self) -> bool {
         match self {
             Message::Want(_) => true,
             Message::Places(key_hashes) => !key_hashes.is_empty(),
-            Message::List { flow, .. }
-            | Message::More { flow, .. }
-            | Message::Sums { flow, .. }
-            | Message::Sketch { flow, .. }
-            | Message::Cells { flow, .. } => flow.takes,
             _ => false,
         }
     }
@@ -89,6 +87,14 @@ where
     /// Returns `true` if bulk data is arriving in any other way than on `stream`.
     pub(crate) fn is_busy_beside(&self, stream: Option<StreamId>) -> bool {
         self.is_busy_elsewhere || self.sources().any(|session| Some(session.stream) != stream)
+    }
+
+    /// Returns `true` if a large comparison runs on a stream that is older than that of `turn`, if
+    /// any. Its sketch is bulk data too.
+    pub(crate) fn has_earlier_comparison(&self, turn: &Turn<'_, '_, L>) -> bool {
+        let mut earlier =
+            self.sessions.iter().take_while(|session| Some(session.stream) != turn.stream());
+        earlier.any(|session| session.is_comparing && session.has_connected())
     }
 
     /// Ends a comparison if this node is busy, and returns whether it has. The peer gets an empty

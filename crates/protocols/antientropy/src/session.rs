@@ -62,6 +62,8 @@ pub(crate) struct Session<L: Ledger> {
     offer: Offer<L::Key>,
     /// Whether the peer may send items in its next or current turn.
     pub(crate) awaits_items: bool,
+    /// Whether the session has carried a sketch, and its comparison has not reached the items yet.
+    pub(crate) is_comparing: bool,
     donation: Option<Donation>,
     /// The reassembly buffer for the large item being received.
     reassembly: Vec<u8>,
@@ -133,6 +135,7 @@ where
             piece: None,
             offer: Offer::new(),
             awaits_items: false,
+            is_comparing: false,
             donation: None,
             reassembly: Vec::new(),
             sent: 0,
@@ -165,6 +168,7 @@ where
                 dropped += 1;
                 continue;
             }
+            self.is_comparing |= matches!(message, Message::Cells { .. });
             self.queued_bytes += size;
             self.messages.push_back(message);
         }
@@ -189,7 +193,9 @@ where
                 self.peer_finished = !has_sent;
                 self.has_sent = false;
                 self.awaits_items = false;
-                self.offer = Offer::new();
+                if self.offer.is_sent {
+                    self.offer = Offer::new();
+                }
             }
             Stage::Connecting | Stage::Sending if !has_sent => {
                 *self = Session {
@@ -229,10 +235,7 @@ where
 
     /// Queues items that are sent only if the peer wants them. Returns how many were dropped.
     pub(crate) fn offer(&mut self, versions: Vec<Version<L::Key>>) -> u64 {
-        // Another exchange has found the same difference again.
         self.offer.versions.extend(versions);
-        self.offer.versions.sort_by_key(|version| version.key);
-        self.offer.versions.dedup();
         let room = MAX_QUEUED_ITEMS.saturating_sub(self.items.len() + self.large_items.len());
         let dropped = self.offer.versions.len().saturating_sub(room);
         self.offer.versions.truncate(room);
@@ -241,12 +244,14 @@ where
 
     /// Handles the peer's request for an item, which accepts the whole offer.
     pub(crate) fn on_request(&mut self) {
-        self.items.extend(std::mem::take(&mut self.offer.versions));
+        if self.offer.is_sent {
+            self.items.extend(std::mem::replace(&mut self.offer, Offer::new()).versions);
+        }
     }
 
-    /// Drops the queued messages that the peer would answer with items.
-    pub(crate) fn withdraw_invitations(&mut self) {
-        self.messages.retain(|message| !message.invites_items());
+    /// Drops the queued requests for items.
+    pub(crate) fn withdraw_requests(&mut self) {
+        self.messages.retain(|message| !message.is_request());
         self.queued_bytes = self.messages.iter().map(Wire::size).sum();
     }
 
@@ -314,13 +319,14 @@ where
         }
         let message = self.messages.pop_front();
         self.queued_bytes -= message.as_ref().map_or(0, Wire::size);
-        self.awaits_items |= message.as_ref().is_some_and(Message::invites_items);
+        self.awaits_items |= message.as_ref().is_some_and(Message::is_request);
         let next = message
             .or_else(|| self.offer.next_message())
             .or_else(|| self.next_items(ledger, config, stats))
             .or_else(|| self.next_piece(ledger));
         let next = next.or_else(|| self.next_transfer_message(ledger, config, stats));
         if let Some(Message::Items(items)) = &next {
+            self.is_comparing = false;
             self.sent = items.iter().map(checksum::<L>).fold(self.sent, u64::wrapping_add);
         }
         if next.is_some() {
@@ -363,6 +369,7 @@ where
     fn next_piece(&mut self, ledger: &L) -> Option<Message<L::Key, L::Item>> {
         while self.piece.is_none() {
             let version = self.large_items.pop_front()?;
+            self.is_comparing = false;
             self.piece = ledger.get(version).map(|item| {
                 let mut bytes = Vec::with_capacity(item.size());
                 item.encode(&mut bytes);

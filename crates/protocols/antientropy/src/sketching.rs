@@ -19,8 +19,8 @@ const INITIAL_CELLS: usize = 24;
 /// fewer exchanges than this in the time that one takes.
 const MAX_PARTIAL_SKETCHES: usize = 4;
 
-/// The packets of items that one step sends as datagrams, which have no congestion control.
-const MAX_ITEM_PACKETS: usize = 4;
+/// The datagrams of items or cells that one step sends. They have no congestion control.
+const MAX_DATAGRAMS: usize = 4;
 /// The conflicting keys that one step lists in datagrams. Each may cause a packet.
 const MAX_DATAGRAM_CONFLICTS: usize = 8;
 
@@ -104,14 +104,17 @@ where
         }
     }
 
-    /// Sends a range of sketch cells. Up to a quarter of a burst goes in datagrams, few enough that
+    /// Sends a range of sketch cells. Up to a few packets go in datagrams, few enough that
     /// loss is rare. More goes by stream with 25% extra cells, because another round trip costs
     /// more there than the extra bytes.
     fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.iblt() else { return };
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
-        if turn.is_by_stream() || 16 * (upto - first) > self.config.burst / 4 {
+        if turn.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
+            if self.has_earlier_comparison(turn) {
+                return;
+            }
             turn.by_stream();
             upto = (upto + upto / 4).min(RatelessIblt::CELLS);
             per_message = PIECE_SIZE / 16;
@@ -180,6 +183,9 @@ where
             known.tried = cells;
             if let Some(difference) = self.decode_difference(sum, &known.cells) {
                 self.counters.told += 1;
+                if turn.stream().is_some() && self.has_earlier_comparison(turn) {
+                    return;
+                }
                 return self.reconcile_difference(turn, flow, difference);
             }
             self.counters.untold += 1;
@@ -301,7 +307,7 @@ where
 
     /// Sends an item, switching to a stream after a few packets.
     fn send_version(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
-        if turn.bytes >= (MAX_ITEM_PACKETS * self.config.packet) as u64
+        if turn.bytes >= (MAX_DATAGRAMS * self.config.packet) as u64
             || !turn.fits(self.config.packet)
         {
             turn.by_stream();

@@ -33,7 +33,11 @@ where
         self.queue_on_stream(
             cx,
             Destination::Stream(stream),
-            StreamOutput { messages: Vec::new(), items: versions.into_iter().collect() },
+            StreamOutput {
+                messages: Vec::new(),
+                items: versions.into_iter().collect(),
+                is_requested: true,
+            },
         );
         true
     }
@@ -53,7 +57,7 @@ where
     }
 
     /// Queues a turn's remaining output on the stream that the input came from, or on a stream to
-    /// the peer, where its items are only [offered](crate::intake).
+    /// the peer.
     pub(crate) fn queue_on_stream(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -76,7 +80,7 @@ where
         };
         let stream = session.stream;
         let mut lost = 0;
-        if !matches!(to, Destination::Stream(_)) {
+        if !output.is_requested {
             lost += session.offer(std::mem::take(&mut output.items));
         }
         lost += session.add(output);
@@ -151,6 +155,7 @@ where
         match message {
             // Earlier releases send items without an offer.
             Message::Items(_) | Message::Piece { .. } => session.awaits_items = true,
+            Message::Cells { .. } => session.is_comparing = true,
             Message::Want(_) => session.on_request(),
             _ => {}
         }
@@ -211,7 +216,7 @@ where
             return;
         };
         if is_busy && !session.awaits_items {
-            session.withdraw_invitations();
+            session.withdraw_requests();
         }
         let stats = session.fill(&self.ledger, &self.config, room);
         self.counters.given += stats.items;

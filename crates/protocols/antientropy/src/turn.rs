@@ -28,11 +28,13 @@ pub(crate) struct StreamOutput<L: Ledger> {
     pub(crate) messages: Vec<Message<L::Key, L::Item>>,
     /// The versions of the items to send. Each item is looked up when the stream has room for it.
     pub(crate) items: Vec<Version<L::Key>>,
+    /// Whether the items are sent without an [offer](crate::intake).
+    pub(crate) is_requested: bool,
 }
 
 impl<L: Ledger> Default for StreamOutput<L> {
     fn default() -> Self {
-        StreamOutput { messages: Vec::new(), items: Vec::new() }
+        StreamOutput { messages: Vec::new(), items: Vec::new(), is_requested: false }
     }
 }
 

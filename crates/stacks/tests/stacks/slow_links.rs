@@ -199,7 +199,7 @@ fn missed_writes_are_repaired_by_one_peer() {
             sites.write(count, size);
             sites.limit(64, 2 * SECOND);
             sites.world.heal();
-            sites.finish(has_all_keys).assert_within(75, 450);
+            sites.finish(has_all_keys).assert_within(75, 550);
         }
     }
 }

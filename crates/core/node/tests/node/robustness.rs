@@ -433,7 +433,8 @@ proptest! {
     ) {
         let mut checker = Checker::new();
         actions.iter().for_each(|action| checker.act(action));
-        checker.act(&Action::Wait(20_000_000));
+        // The longest idle timeout, with output in transit.
+        checker.act(&Action::Wait(210_000_000));
         prop_assert_eq!(checker.node.streams(), 0);
         for seen in checker.seen.values() {
             prop_assert!(seen.dropped == seen.connected, "a connection is dropped once");

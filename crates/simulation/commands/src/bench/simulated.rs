@@ -6,9 +6,9 @@ use crate::output::{self, progress};
 use crate::text::{Align, Table};
 use bruit::service::MAX_INSTANCES;
 use bruit_daemon::process;
-use bruit_lab::Links;
 use bruit_lab::bench::scale::{Cluster, Phase};
 use bruit_lab::bench::{stack, turnover};
+use bruit_lab::{Bandwidth, Links};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
@@ -48,10 +48,11 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     let &StackOptions { nodes, trials, seed, events, .. } = options;
     let links = links(&options.network);
     let values = options.values.clone();
+    let site_link = options.site_link.map(|kbit| Bandwidth { kbit, queue: kbit * 125 });
     let threads = output::threads().min(clusters_that_fit(nodes));
     let bar = progress(stack::STEPS * u64::from(trials), "steps");
     let summary = stack::measure(
-        &stack::Options { nodes, trials, seed, links, values, events, threads },
+        &stack::Options { nodes, trials, seed, links, values, site_link, events, threads },
         &|name| super::step(&bar, name),
     );
     bar.finish_and_clear();

@@ -255,6 +255,10 @@ pub(crate) struct StackOptions {
     #[arg(long, value_name = "SIZE,..", value_delimiter = ',', default_value = "100,1100,2000")]
     #[arg(value_parser = clap::value_parser!(u32).range(..=1 << 20))]
     pub(crate) values: Vec<u32>,
+    /// While the values are written, put half of the agents behind a link of this many kbit/s, with
+    /// a queue of one second.
+    #[arg(long, value_name = "KBIT", value_parser = clap::value_parser!(u32).range(16..=10_000_000))]
+    pub(crate) site_link: Option<u32>,
     /// The number of events that random agents send at 1,000 per second. 0 skips this step, the
     /// slowest in a large cluster.
     #[arg(long, default_value_t = 2_000)]

@@ -9,7 +9,7 @@ use super::{Sample, Spread, Summary, run_trials};
 use bruit_events::Filter;
 use bruit_kv::Mutation;
 use bruit_proto::Rng;
-use bruit_sim::{Links, World};
+use bruit_sim::{Bandwidth, Links, World};
 use bruit_stacks::Full;
 use bruit_stacks::service::{Service, Status};
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub struct Options {
     pub links: Links,
     /// The sizes of the values that are written to the key-value store, in bytes.
     pub values: Vec<u32>,
+    /// The link behind which half of the nodes are while the values are written.
+    pub site_link: Option<Bandwidth>,
     /// The number of events that random nodes send at 1,000 per second. Zero skips that step.
     pub events: u32,
     /// The number of trials to run in parallel.
@@ -63,9 +65,17 @@ fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sampl
         trial.load(options.events, idle);
     }
     progress("values");
+    let site: Vec<u32> = (options.nodes / 2..options.nodes).collect();
+    trial.agents.world.set_site_link(&site, options.site_link);
     for size in &options.values {
+        let before = trial.agents.world.site_link_bytes();
         trial.repeat(&format!("value_{size}"), &|trial| trial.value(*size, idle));
+        if options.site_link.is_some() {
+            let crossed = (trial.agents.world.site_link_bytes() - before) / REPETITIONS as u64;
+            trial.sample.record(&format!("value_{size}_link_bytes"), crossed as f64);
+        }
     }
+    trial.agents.world.set_site_link(&[], None);
     trial.repeat("service_health", &|trial| trial.service_health(idle));
     progress("failures");
     trial.fail("killed_process_ms", World::kill);

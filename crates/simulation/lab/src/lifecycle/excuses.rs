@@ -166,8 +166,11 @@ impl Truth {
     /// Excuses a node whose answer about the cluster lacks `member`, which is in service.
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         if self.contact_since(node, member).is_some() {
+            // The node that brought the removal may have stopped since.
+            let is_reunion = self.reunited_at.is_some_and(|at| now < at + REUNION_TIME);
             if self.removed.contains(&member)
-                && self.has_new_contact(node, now, |other| self.is_in_service(other))
+                && (is_reunion
+                    || self.has_new_contact(node, now, |other| self.is_in_service(other)))
             {
                 return Some(Excuse::Override);
             }
