@@ -4,7 +4,7 @@
 //! it is arriving. So the receiver decides:
 //!
 //! * Items travel on a stream only once they are requested there. A sender that has found a
-//!   difference *offers* a sample of it, and a request for any of the sample accepts all.
+//!   difference *offers* a sample of it, and a request for half of the sample accepts all.
 //! * A node is *busy* while it awaits items on one stream. It then requests none on the others, and
 //!   takes part only in comparisons that a single packet resolves.
 //!
@@ -25,11 +25,23 @@ pub(crate) struct Offer<K> {
     /// The items that have not been listed.
     pub(crate) versions: Vec<Version<K>>,
     pub(crate) is_sent: bool,
+    /// How many items of the sample the peer has requested.
+    requests: usize,
 }
 
 impl<K: Copy + Ord> Offer<K> {
     pub(crate) fn new() -> Offer<K> {
-        Offer { versions: Vec::new(), is_sent: false }
+        Offer { versions: Vec::new(), is_sent: false, requests: 0 }
+    }
+
+    /// Counts a request, and returns the remaining items once the peer probably lacks most.
+    pub(crate) fn on_request(&mut self) -> Vec<Version<K>> {
+        self.requests += usize::from(self.is_sent);
+        if self.requests >= SAMPLE_SIZE / 2 {
+            std::mem::replace(self, Offer::new()).versions
+        } else {
+            Vec::new()
+        }
     }
 
     /// Takes an evenly spaced sample out of the items, and returns the message that lists it.

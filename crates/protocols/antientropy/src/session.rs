@@ -242,11 +242,9 @@ where
         dropped as u64
     }
 
-    /// Handles the peer's request for an item, which accepts the whole offer.
+    /// Handles the peer's request for an item, which may accept the whole offer.
     pub(crate) fn on_request(&mut self) {
-        if self.offer.is_sent {
-            self.items.extend(std::mem::replace(&mut self.offer, Offer::new()).versions);
-        }
+        self.items.extend(self.offer.on_request());
     }
 
     /// Drops the queued requests for items.
@@ -321,10 +319,11 @@ where
         self.queued_bytes -= message.as_ref().map_or(0, Wire::size);
         self.awaits_items |= message.as_ref().is_some_and(Message::is_request);
         let next = message
-            .or_else(|| self.offer.next_message())
             .or_else(|| self.next_items(ledger, config, stats))
             .or_else(|| self.next_piece(ledger));
         let next = next.or_else(|| self.next_transfer_message(ledger, config, stats));
+        // An offer comes last, or the peer would request what is still ahead of it on this stream.
+        let next = next.or_else(|| self.offer.next_message());
         if let Some(Message::Items(items)) = &next {
             self.is_comparing = false;
             self.sent = items.iter().map(checksum::<L>).fold(self.sent, u64::wrapping_add);
