@@ -16,7 +16,7 @@
 //! lengthens the probe timeout, and the period of a probe that has timed out, but no other
 //! interval.
 
-use crate::{Swim, Timer};
+use crate::{Member, Status, Swim, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
 
 /// A slowdown of one, in thousandths.
@@ -176,6 +176,18 @@ impl Swim {
             overdue.remove(0);
         }
         overdue.push(Overdue { peer, seq, sent });
+    }
+
+    /// Returns the target of each recent ping that was lost, although that member stayed alive.
+    pub fn lost_pings(&self, now: Time) -> impl Iterator<Item = PeerId> {
+        let ages = crate::outage::MAX_ROUND_TRIP..self.config.probe_every * SAMPLE_LIFETIME;
+        let is_lost = move |ping: &&Overdue| {
+            let was_alive =
+                |member: &Member| member.status == Status::Alive && member.since < ping.sent;
+            ages.contains(&now.since(ping.sent))
+                && self.members.get(ping.peer).is_some_and(was_alive)
+        };
+        self.active.pacing.overdue.iter().filter(is_lost).map(|ping| ping.peer)
     }
 
     /// Returns whether the ping `seq` is unanswered and has not timed out yet.

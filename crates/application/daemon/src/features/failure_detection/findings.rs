@@ -1,5 +1,6 @@
 //! The likely causes of a member's problems, from the evidence that this agent has.
 
+use super::cause;
 use crate::agent::Agent;
 use crate::features::clock;
 use crate::health::{Freshness, Health};
@@ -38,6 +39,9 @@ async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped
             let mismatch = node.mismatch_with(host).await?;
             findings.extend(mismatch.map(|why| format!("a node on its host {host} {why}")));
         }
+    }
+    if findings.is_empty() {
+        findings.extend(cause::of(node, member).await?);
     }
     let recoveries = node.handle().inspect(move |full| describe_recoveries(full.swim(), id, now));
     let flapping = recoveries.await?;

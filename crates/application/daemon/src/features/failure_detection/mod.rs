@@ -1,10 +1,12 @@
 //! Failure detection: direct pings, the explanation of a suspicion, and the counters of SWIM.
 
+mod cause;
 mod findings;
 mod ping;
 mod settings;
 mod why;
 
+pub(super) use cause::packet_loss;
 pub(super) use findings::stall_problem;
 
 use super::{Builder, Feature, Launch, Paths, Prepared, Routes, Setting};
