@@ -50,6 +50,14 @@ spec:
     spec:
       # On SIGTERM the agent hands off its data and leaves within `leave_within` (10 s), so no `preStop` hook is needed.
       terminationGracePeriodSeconds: 30
+      # Keep the replicas on different machines where possible.
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app: bruit
       # Kubernetes would otherwise set variables such as BRUIT_PORT for each Service, which look like settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -133,3 +141,14 @@ spec:
           requests:
             # During compaction, the log takes up to three times `kv.max` (256 MiB).
             storage: 1Gi
+---
+# Draining machines stops one agent at a time.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: bruit
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app: bruit
