@@ -16,11 +16,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The maximum number of parts of a body, or of an event in a stream.
-const PARTS: usize = 5;
+/// The maximum number of shares of a body, or of an event in a stream.
+const SHARES: usize = 5;
 /// Smaller parts would only add system calls.
-const MIN_PART: usize = 128 << 10;
-/// The time in which a client must read a part if others wait for memory.
+const PART_SIZE: usize = 128 << 10;
+/// The time in which a client must read a share if others wait for memory. The oldest transfer only
+/// has to advance, or slow clients that retry would evict each other for ever.
 pub(super) const PART_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts that are being written. Clones share them.
@@ -30,26 +31,61 @@ pub(super) struct Transfers(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     next: u64,
-    /// The deadline and request of each part, oldest first.
-    parts: BTreeMap<u64, (Instant, Arc<RequestGuard>)>,
+    /// Oldest first.
+    parts: BTreeMap<u64, Pending>,
     evicted: u64,
+}
+
+#[derive(Clone)]
+struct Pending {
+    request: Arc<RequestGuard>,
+    /// When the frame, the part's share of it and the part itself began.
+    frame_at: Instant,
+    share_at: Instant,
+    part_at: Instant,
+}
+
+impl State {
+    /// Returns the request that is the next to miss its deadline.
+    fn next_due(&self) -> Option<(Instant, Arc<RequestGuard>)> {
+        let oldest = self.parts.values().rev().min_by_key(|part| part.frame_at)?;
+        let deadline = |part: &Pending| {
+            if Arc::ptr_eq(&part.request, &oldest.request) {
+                // Socket buffers drain in steps, so the patience grows with the time of progress.
+                oldest.part_at + PART_TIMEOUT + (oldest.part_at - oldest.frame_at)
+            } else {
+                part.share_at + PART_TIMEOUT
+            }
+        };
+        let next = self.parts.values().min_by_key(|part| deadline(part))?;
+        Some((deadline(next), Arc::clone(&next.request)))
+    }
 }
 
 impl Transfers {
     pub(super) fn follow(&self, body: Body, request: Arc<RequestGuard>) -> Body {
-        Body::new(Parted { transfers: self.clone(), request, body, rest: Bytes::new(), part: 0 })
+        let now = Instant::now();
+        let last = Pending { request, frame_at: now, share_at: now, part_at: now };
+        Body::new(Parted {
+            transfers: self.clone(),
+            last,
+            body,
+            rest: Bytes::new(),
+            share: 1,
+            taken: 0,
+        })
     }
 
     /// Closes the connections that have missed a deadline, and returns when the next one may.
     pub(super) fn evict_overdue(&self) -> Instant {
         let now = Instant::now();
         let mut state = lock(&self.0);
-        while let Some((deadline, request)) = state.parts.values().next().cloned() {
+        while let Some((deadline, request)) = state.next_due() {
             if deadline > now {
-                return deadline;
+                return deadline.min(now + PART_TIMEOUT);
             }
             request.evict();
-            state.parts.retain(|_, (_, other)| !Arc::ptr_eq(other, &request));
+            state.parts.retain(|_, part| !Arc::ptr_eq(&part.request, &request));
             state.evicted += 1;
         }
         now + PART_TIMEOUT
@@ -59,11 +95,11 @@ impl Transfers {
         lock(&self.0).evicted
     }
 
-    fn begin(&self, request: &Arc<RequestGuard>) -> Part {
+    fn begin(&self, part: Pending) -> Part {
         let mut state = lock(&self.0);
         let id = state.next;
         state.next += 1;
-        state.parts.insert(id, (Instant::now() + PART_TIMEOUT, Arc::clone(request)));
+        state.parts.insert(id, part);
         Part { transfers: self.clone(), id }
     }
 }
@@ -82,12 +118,13 @@ impl Drop for Part {
 /// A body whose large frames are split into parts.
 struct Parted {
     transfers: Transfers,
-    request: Arc<RequestGuard>,
+    last: Pending,
     body: Body,
     /// What is left of the current frame.
     rest: Bytes,
-    /// The size of its parts.
-    part: usize,
+    /// The number of parts in each of its shares, and of those taken so far.
+    share: usize,
+    taken: usize,
 }
 
 impl HttpBody for Parted {
@@ -105,14 +142,21 @@ impl HttpBody for Parted {
                 Some(data) if data.len() > SMALL_BODY => this.rest = data.clone(),
                 _ => return Poll::Ready(frame.map(Ok)),
             }
-            this.part = this.rest.len().div_ceil(PARTS).max(MIN_PART);
+            this.share = this.rest.len().div_ceil(SHARES * PART_SIZE);
+            this.taken = 0;
+            this.last.frame_at = Instant::now();
         }
-        let part = if this.part < this.rest.len() {
-            this.rest.split_to(this.part)
+        this.last.part_at = Instant::now();
+        if this.taken.is_multiple_of(this.share) {
+            this.last.share_at = this.last.part_at;
+        }
+        this.taken += 1;
+        let part = if PART_SIZE < this.rest.len() {
+            this.rest.split_to(PART_SIZE)
         } else {
             std::mem::take(&mut this.rest)
         };
-        Poll::Ready(Some(Ok(Frame::data(attach(this.transfers.begin(&this.request), part)))))
+        Poll::Ready(Some(Ok(Frame::data(attach(this.transfers.begin(this.last.clone()), part)))))
     }
 
     fn is_end_stream(&self) -> bool {
