@@ -67,7 +67,9 @@ pub(super) fn answer<D: Directory>(
     };
     let status = (code, directory.is_stale().then_some(if_stale));
     let targets = Targets::new(zone, directory);
-    let records = Records { wanted: question.query_type(), zone, directory, targets };
+    // A resolver that has cached an alias would never ask this name for its SRV records.
+    let allows_alias = !question.name().iter().take(2).all(|label| label.starts_with(b"_"));
+    let records = Records { wanted: question.query_type(), allows_alias, zone, directory, targets };
     let summary = respond(status, &mut |response| {
         if let Some(entry) = &entry {
             records.add(response, entry, rng);
@@ -113,6 +115,7 @@ fn refusal(header: &Header, request: &Request, zone: &Zone) -> Option<Status> {
 /// The source of the records of one type.
 struct Records<'a, D> {
     wanted: RecordType,
+    allows_alias: bool,
     zone: &'a Zone,
     directory: &'a D,
     targets: Targets<'a, D>,
@@ -152,7 +155,8 @@ impl<'a, D: Directory> Records<'a, D> {
         }) else {
             return;
         };
-        if first.host_name.is_some()
+        if self.allows_alias
+            && first.host_name.is_some()
             && let Some(endpoint) = self.choose_alias(selector, rng)
         {
             return self.add_alias(response, endpoint, rng);
@@ -177,7 +181,7 @@ impl<'a, D: Directory> Records<'a, D> {
             .instances(selector.service())
             .iter()
             .filter(move |instance| is_selected(instance))
-            .filter_map(D::endpoint)
+            .filter_map(|instance| self.directory.endpoint(instance))
     }
 
     fn any(&self, selector: &'a Selector) -> bool {
@@ -191,7 +195,9 @@ impl<'a, D: Directory> Records<'a, D> {
     ) -> impl Iterator<Item = Endpoint<'a>> {
         let is_selected = self.directory.predicate(selector);
         let instances = shuffled(self.directory.instances(selector.service()), rng);
-        instances.filter(move |instance| is_selected(instance)).filter_map(D::endpoint)
+        instances
+            .filter(move |instance| is_selected(instance))
+            .filter_map(|instance| self.directory.endpoint(instance))
     }
 
     /// The order differs between agents, and a change of one instance does not move the others.

@@ -7,7 +7,7 @@ use nix::sys::socket::{
     sockopt,
 };
 use std::io::{self, IoSlice, IoSliceMut};
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -26,6 +26,13 @@ pub(super) struct Route {
     client: SockaddrStorage,
     /// `None` if the socket is bound to one address.
     local: Option<Local>,
+}
+
+impl Route {
+    pub(super) fn client_ip(&self) -> Option<IpAddr> {
+        let v4 = self.client.as_sockaddr_in().map(|address| address.ip().into());
+        v4.or_else(|| Some(self.client.as_sockaddr_in6()?.ip().into()))
+    }
 }
 
 enum Local {

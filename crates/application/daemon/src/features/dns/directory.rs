@@ -33,7 +33,9 @@ pub(super) trait Directory {
     /// Returns all instances of a service, healthy or not.
     fn instances(&self, service: &str) -> &[Self::Instance];
     /// Returns `None` if the instance is not healthy, or has an address that DNS cannot carry.
-    fn endpoint(instance: &Self::Instance) -> Option<Endpoint<'_>>;
+    fn endpoint<'a>(&self, instance: &'a Self::Instance) -> Option<Endpoint<'a>>;
+    /// Returns whether the query comes from a loopback address.
+    fn is_client_local(&self) -> bool;
     fn tags(instance: &Self::Instance) -> Vec<String>;
     /// Returns the test of whether an instance is selected.
     fn predicate<'a>(&'a self, selector: &'a Selector) -> impl Fn(&Self::Instance) -> bool;
@@ -48,6 +50,8 @@ pub(super) trait Directory {
 /// The agent's directory, for one response.
 pub(super) struct Snapshot<'a> {
     pub(super) catalog: Catalog,
+    pub(super) is_passing_only: bool,
+    pub(super) is_client_local: bool,
     pub(super) hosts: &'a Arc<Hosts>,
     /// The latest of the lookups for which the response should wait.
     pub(super) lookup: Cell<Option<Lookup>>,
@@ -64,13 +68,18 @@ impl Directory for Snapshot<'_> {
         self.catalog.instances(service)
     }
 
-    fn endpoint(instance: &Instance) -> Option<Endpoint<'_>> {
+    fn is_client_local(&self) -> bool {
+        self.is_client_local
+    }
+
+    fn endpoint<'a>(&self, instance: &'a Instance) -> Option<Endpoint<'a>> {
         let host_name = match instance.definition().address() {
             None | Some(Address::Ip(_)) => None,
             Some(Address::Name(name)) => Some(name.as_str()),
             Some(_) => return None,
         };
-        instance.is_healthy().then(|| Endpoint {
+        let is_omitted = self.is_passing_only && instance.definition().has_warning();
+        (instance.is_healthy() && !is_omitted).then(|| Endpoint {
             node: instance.node(),
             addresses: collect(instance.addresses()),
             host_name,

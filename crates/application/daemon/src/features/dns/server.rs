@@ -22,7 +22,7 @@ use socket2::SockRef;
 use std::cell::Cell;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, RandomState};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -65,6 +65,19 @@ impl Sockets {
     }
 }
 
+/// Where a query comes from.
+#[derive(Clone, Copy)]
+struct Client {
+    transport: Transport,
+    is_local: bool,
+}
+
+impl Client {
+    fn new(transport: Transport, address: Option<IpAddr>) -> Client {
+        Client { transport, is_local: address.is_some_and(|ip| ip.to_canonical().is_loopback()) }
+    }
+}
+
 /// A response that has been encoded, but not yet counted.
 struct Draft {
     outcome: Result<Summary, Ignored>,
@@ -99,6 +112,7 @@ impl DnsServer {
             server: first.ip().to_canonical(),
             datacenter: consul::datacenter(&launch.settings),
             prefers_zone: settings.prefers_zone,
+            is_passing_only: settings.is_passing_only,
             seed: 0,
         };
         let zone = Mutex::new(Arc::new(zone));
@@ -163,6 +177,7 @@ impl DnsServer {
         zone.domain = settings.domain.clone();
         zone.ttl = settings.ttl;
         zone.prefers_zone = settings.prefers_zone;
+        zone.is_passing_only = settings.is_passing_only;
     }
 
     fn zone(&self) -> MutexGuard<'_, Arc<Zone>> {
@@ -170,41 +185,32 @@ impl DnsServer {
     }
 
     /// Writes the response to `request` into `buffer`, from what is known now.
-    fn draft(
-        &self,
-        request: &[u8],
-        transport: Transport,
-        rng: &mut Rng,
-        buffer: &mut Vec<u8>,
-    ) -> Draft {
+    fn draft(&self, request: &[u8], client: Client, rng: &mut Rng, buffer: &mut Vec<u8>) -> Draft {
         let zone = Arc::clone(&self.zone());
         let catalog = self.services.get().and_then(|services| services.catalog().ok());
         let snapshot = catalog.map(|catalog| Snapshot {
             catalog,
+            is_passing_only: zone.is_passing_only,
+            is_client_local: client.is_local,
             hosts: &self.hosts,
             lookup: Cell::new(None),
         });
-        let outcome = answer(request, transport, &zone, snapshot.as_ref(), rng, buffer);
+        let outcome = answer(request, client.transport, &zone, snapshot.as_ref(), rng, buffer);
         Draft { outcome, lookup: snapshot.and_then(|snapshot| snapshot.lookup.take()) }
     }
 
     /// Returns the response to `request`, if there is one, after the lookups that it needs.
-    async fn respond(
-        &self,
-        request: &[u8],
-        transport: Transport,
-        rng: &mut Rng,
-    ) -> Option<Vec<u8>> {
+    async fn respond(&self, request: &[u8], client: Client, rng: &mut Rng) -> Option<Vec<u8>> {
         let deadline = Instant::now() + MAX_WAIT;
         let mut response = Vec::new();
         loop {
-            let draft = self.draft(request, transport, rng, &mut response);
+            let draft = self.draft(request, client, rng, &mut response);
             match draft.lookup {
                 Some(lookup) if Instant::now() < deadline => {
                     _ = timeout_at(deadline, lookup.wait()).await
                 }
                 _ => {
-                    self.counters.count(transport, draft.outcome);
+                    self.counters.count(client.transport, draft.outcome);
                     return draft.outcome.is_ok().then_some(response);
                 }
             }
@@ -222,7 +228,12 @@ impl DnsServer {
                 continue;
             };
             let request = &request[..length];
-            let draft = self.draft(request, Transport::Udp, &mut rng, &mut response);
+            let draft = self.draft(
+                request,
+                Client::new(Transport::Udp, route.client_ip()),
+                &mut rng,
+                &mut response,
+            );
             if draft.lookup.is_some() {
                 if let Ok(permit) = Arc::clone(&waiting).try_acquire_owned() {
                     let server = Arc::clone(&self);
@@ -250,7 +261,9 @@ impl DnsServer {
         route: Route,
         _permit: OwnedSemaphorePermit,
     ) {
-        if let Some(response) = self.respond(&request, Transport::Udp, &mut new_rng()).await
+        if let Some(response) = self
+            .respond(&request, Client::new(Transport::Udp, route.client_ip()), &mut new_rng())
+            .await
             && socket.reply(&response, &route).await.is_err()
         {
             self.counters.socket_errors.increment();
@@ -301,8 +314,9 @@ impl DnsServer {
     async fn exchange(&self, stream: &mut TcpStream, rng: &mut Rng) -> io::Result<()> {
         let mut request = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut request).await?;
+        let client = Client::new(Transport::Tcp, Some(stream.peer_addr()?.ip()));
         let response =
-            self.respond(&request, Transport::Tcp, rng).await.ok_or(io::ErrorKind::InvalidData)?;
+            self.respond(&request, client, rng).await.ok_or(io::ErrorKind::InvalidData)?;
         // Some clients expect the length and the message in one segment (RFC 7766, section 8).
         let response = [&(response.len() as u16).to_be_bytes()[..], &response].concat();
         stream.write_all(&response).await

@@ -43,6 +43,15 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Answer with only the instances whose node has this agent's tag `zone`, as long as one of \
          them is passing",
     ),
+    Setting::new("dns.only_passing", Word, |s, v| {
+        choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().is_passing_only = x)
+    })
+    .default("false")
+    .takes("`true`, `false`")
+    .reloads(|s, new| {
+        s.edit::<DnsSettings>().is_passing_only = new.get::<DnsSettings>().is_passing_only
+    })
+    .help("Leave the instances that have a warning out of DNS answers"),
 ];
 
 const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
@@ -57,6 +66,7 @@ pub(crate) struct DnsSettings {
     /// The addresses to listen on. Without one, the server does not run.
     pub(crate) addresses: Vec<String>,
     pub(super) prefers_zone: bool,
+    pub(super) is_passing_only: bool,
     /// The domain, fully qualified and in lower case.
     pub(super) domain: Name,
     /// The TTL of all records, in seconds.

@@ -28,7 +28,14 @@ impl<'a, D: Directory> Targets<'a, D> {
     pub(super) fn addresses(&self, endpoint: Endpoint<'a>) -> impl Iterator<Item = IpAddr> {
         let resolved = endpoint.host_name.map(|name| {
             let mut known = self.known.borrow_mut();
-            let all = Rc::clone(known.entry(name).or_insert_with(|| self.follow(name)));
+            let mut all = Rc::clone(known.entry(name).or_insert_with(|| self.follow(name)));
+            // Debian maps a machine's own name to a loopback address.
+            if !self.directory.is_client_local() && all.iter().any(IpAddr::is_loopback) {
+                let of_node = self.directory.node_addresses(endpoint.node).into_iter().flatten();
+                let usable =
+                    all.iter().copied().chain(of_node).filter(|address| !address.is_loopback());
+                all = BTreeSet::from_iter(usable).into_iter().collect();
+            }
             (0..all.len()).map(move |index| all[index])
         });
         endpoint.addresses.into_iter().flatten().chain(resolved.into_iter().flatten())
@@ -67,7 +74,10 @@ impl<'a, D: Directory> Targets<'a, D> {
                     self.services_read.set(self.services_read.get() + 1);
                     let is_selected = self.directory.predicate(&selector);
                     let instances = self.directory.instances(selector.service()).iter();
-                    for endpoint in instances.filter(|x| is_selected(x)).filter_map(D::endpoint) {
+                    for endpoint in instances
+                        .filter(|x| is_selected(x))
+                        .filter_map(|instance| self.directory.endpoint(instance))
+                    {
                         addresses.extend(endpoint.addresses.into_iter().flatten());
                         remaining.extend(endpoint.host_name.filter(|name| seen.insert(*name)));
                     }

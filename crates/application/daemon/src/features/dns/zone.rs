@@ -20,6 +20,7 @@ pub(super) struct Zone {
     /// The label that may precede the domain, as in Consul's names. It is in lower case.
     pub(super) datacenter: String,
     pub(super) prefers_zone: bool,
+    pub(super) is_passing_only: bool,
     /// Decides which instances this agent keeps in an answer that has no room for all.
     pub(super) seed: u64,
 }

@@ -44,7 +44,11 @@ impl Directory for TestDirectory {
         self.services.get(service).map_or(&[], Vec::as_slice)
     }
 
-    fn endpoint(instance: &TestInstance) -> Option<Endpoint<'_>> {
+    fn is_client_local(&self) -> bool {
+        true
+    }
+
+    fn endpoint<'a>(&self, instance: &'a TestInstance) -> Option<Endpoint<'a>> {
         instance.reads.set(instance.reads.get() + 1);
         instance.is_healthy.then_some(Endpoint {
             node: &instance.node,
@@ -142,6 +146,7 @@ fn zone(domain: &str) -> Zone {
         server: Ipv4Addr::LOCALHOST.into(),
         datacenter: "dc1".into(),
         prefers_zone: false,
+        is_passing_only: false,
         seed: 1,
     }
 }
