@@ -305,3 +305,23 @@ tests:
             exp_annotations:
               summary: "a cannot repair its keys, which may be stale"
               description: "Its log and `bruit health` name the peers, the likely cause and the remedy."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_services_vanished{job="bruit", instance="a"}', values: 0 1x5 }
+      - { series: 'bruit_reload_failed{job="bruit", instance="a"}', values: 0 1x5 }
+    alert_rule_test:
+      - alertname: BruitServiceVanished
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: warning }
+            exp_annotations:
+              summary: "A service has lost its last instance in bruit"
+              description: "`bruit health` names it. To retire a service without this alert, drain it first."
+      - alertname: BruitReloadFailed
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, severity: warning }
+            exp_annotations:
+              summary: "a has refused its new settings"
+              description: "`bruit reload` shows the error. Correct it before the agent restarts."

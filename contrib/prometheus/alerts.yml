@@ -1,10 +1,11 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
+# In Kubernetes, the pod label `app="bruit"` also identifies an agent.
 # docs/operations.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
     rules:
       - alert: BruitAgentDown
-        expr: up{job=~"bruit.*"} == 0
+        expr: up{job=~"bruit.*"} == 0 or up{app="bruit"} == 0
         for: 2m
         labels:
           severity: critical
@@ -150,6 +151,24 @@ groups:
         annotations:
           summary: "The service {{ $labels.service }} has no passing instance in {{ $labels.job }}"
           description: "`bruit service ls` on its nodes shows why their checks fail."
+
+      - alert: BruitServiceVanished
+        expr: max by (job) (bruit_services_vanished) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A service has lost its last instance in {{ $labels.job }}"
+          description: "`bruit health` names it. To retire a service without this alert, drain it first."
+
+      - alert: BruitReloadFailed
+        expr: bruit_reload_failed == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has refused its new settings"
+          description: "`bruit reload` shows the error. Correct it before the agent restarts."
 
       - alert: BruitDnsFailing
         expr: |

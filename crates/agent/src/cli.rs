@@ -335,9 +335,10 @@ pub(crate) enum Client {
         #[arg(long, value_name = "FILE")]
         cursor: Option<PathBuf>,
     },
-    /// Show the agent's health checks.
+    /// Show what is wrong with the agent and its cluster.
     ///
     /// Exits 1 if the agent is unhealthy.
+    #[command(alias = "status")]
     Health,
     /// Ping a member directly.
     ///

@@ -7,6 +7,7 @@ mod find;
 mod follow;
 mod force_leave;
 mod handle;
+mod health;
 mod http;
 mod instances;
 mod keys;
@@ -146,13 +147,9 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 .await
             }
             Client::Health if matches!(format, Output::Text) => {
-                let reply = socket.request(&request).await?;
-                let has_services = reply.value["checks"]["services"] == true;
-                let code = print_reply(command, reply, format)?;
-                if has_services && instances::has_failing_check(agent).await {
-                    println!("a service on this node is failing: `bruit service ls` shows why");
-                }
-                Ok(code)
+                let report: Health = socket.request(&request).await?.decode()?;
+                health::print(&report, &health::overview(agent).await);
+                Ok(output::exit_code(report.ok))
             }
             Client::Init { .. } => {
                 let spinner = wait::spinner().with_message("the seeds to confirm a first start");
@@ -243,9 +240,28 @@ fn with_agent(
     runtime.spawn(crate::reaper::run());
     let result =
         credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
+    let result =
+        result.map_err(|failure| runtime.block_on(verify_blame(failure, agent.as_deref())));
     // Dropping the runtime would wait for a DNS lookup that has already timed out.
     runtime.shutdown_background();
     Ok(result.unwrap_or_else(report_failure))
+}
+
+/// Corrects an error that blames the agent's age, unless the agent is older or does not say.
+async fn verify_blame(mut failure: Failure, agent: Option<&str>) -> Failure {
+    let numbers = |version: &str| -> Vec<Option<u32>> {
+        version.split('.').map(|part| part.parse().ok()).collect()
+    };
+    let info = async { find::agent(agent).await?.request(&Request::get("/v1/info")).await };
+    if failure.text.contains(AGENT_TOO_OLD)
+        && let Ok(reply) = info.await
+        && let Some(version) = reply.value["version"].as_str()
+        && numbers(version) >= numbers(env!("CARGO_PKG_VERSION"))
+    {
+        failure.text =
+            failure.text.replace(AGENT_TOO_OLD, "the agent does not accept this request");
+    }
+    failure
 }
 
 fn report_failure(Failure { code, text, .. }: Failure) -> ExitCode {
@@ -392,6 +408,9 @@ fn state_request(command: &StateCommand) -> Request {
         StateCommand::Set { key, value } => {
             Request::with_body("PUT", path(key), &NewValue { value: value.clone() })
         }
+        StateCommand::Get { key, node: Some(_) } if key.contains('/') => output::usage_error(
+            "a key with a slash is shared by all nodes, so `--node` does not apply to it",
+        ),
         StateCommand::Get { key, node } => get(path(key) + &by(node)),
         StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
         StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),

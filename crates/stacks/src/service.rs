@@ -13,6 +13,7 @@ mod definition;
 mod difference;
 pub(crate) mod encoding;
 mod error;
+mod node_checks;
 mod publication;
 mod registration;
 mod selection;
@@ -29,6 +30,7 @@ pub use definition::{
     MAX_TAG_BYTES, MAX_TAGS, Service, Status,
 };
 pub use error::{InvalidService, ServiceError};
+pub use node_checks::NodeCheck;
 pub use selection::Selector;
 
 use crate::composite::{KV_KEY, REVISION_KEY, TurnHook};

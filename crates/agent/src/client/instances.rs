@@ -2,18 +2,13 @@
 
 use super::http::{Socket, decode};
 use super::service::require_support;
-use super::{Failure, Reply, Request, find};
+use super::{Failure, Reply, Request};
 use crate::cli::ServiceListOptions;
 use bruit::Tags;
 use bruit_api::check::{CheckStatus, LocalChecks};
 use bruit_api::process::Info;
 use bruit_api::service::{Instance, InstanceStatus, Instances};
 use serde_json::{Value, json};
-use std::time::Duration;
-use tokio::time::timeout;
-
-/// How long `bruit health` waits for the checks, which do not affect its result.
-const HINT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the agent's listing, with the field `checks` if there are any to show. The status and
 /// the node are selected here, so that this works with agents of every version.
@@ -46,16 +41,6 @@ pub(super) async fn list(
         fields.insert("checks".into(), json!(checks));
     }
     Ok(Reply { status: 200, value })
-}
-
-/// Returns whether one of the agent's checks is known to fail. Older agents do not list them.
-pub(super) async fn has_failing_check(agent: Option<&str>) -> bool {
-    let fetch = async {
-        let socket = find::agent(agent).await?;
-        socket.request(&Request::get("/v1/checks")).await?.decode::<LocalChecks>()
-    };
-    let Ok(Ok(LocalChecks { checks })) = timeout(HINT_TIMEOUT, fetch).await else { return false };
-    checks.iter().any(|check| check.status == CheckStatus::Failing)
 }
 
 /// Returns the status that the table shows. The last one that a dead node published may be

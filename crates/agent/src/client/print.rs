@@ -16,9 +16,9 @@ pub(super) use crate::text::sanitize;
 use crate::text::table;
 pub(super) use aggregate::line as aggregate_line;
 use bruit_api::activity::{Activity, ActivityKind as Kind};
+use bruit_api::dashboard::Overview;
 use bruit_api::encryption::{Keys, MemberKeys};
 use bruit_api::failure_detection::{Pong, Reachability, RoundTrips};
-use bruit_api::health::Health;
 use bruit_api::history::HistoryEntry;
 use bruit_api::membership::{ForcedLeave, Joined, Left, Member, NewCluster, Peer, Peers, Rtt};
 use bruit_api::process::{Info, LogFilter, Reloaded};
@@ -50,7 +50,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
             }
         }
         Client::Info => info(&decode(body)?),
-        Client::Health => health(&decode(body)?),
+        Client::Health => super::health::print(&decode(body)?, &Overview::default()),
         Client::Init { .. } => {
             println!("created cluster {}", sanitize(&decode::<NewCluster>(body)?.cluster))
         }
@@ -213,34 +213,6 @@ fn info(info: &Info) {
         ("members", info.members.by_status().map(|(status, n)| format!("{n} {status}")).join(", ")),
     ] {
         println!("{name:<12} {value}");
-    }
-}
-
-fn health(health: &Health) {
-    println!("{}", if health.ok { "healthy" } else { "unhealthy" });
-    for (check, passes) in &health.checks {
-        let result = match (check.as_str(), *passes) {
-            ("services", true) => "yes (their status is published, whether they pass or fail)",
-            (_, true) => "yes",
-            (_, false) => "NO",
-        };
-        println!("{check:<12} {result}");
-    }
-    let other = health
-        .problems
-        .iter()
-        .filter(|(check, _)| !["space", "united", "whole"].contains(&check.as_str()));
-    for (_, problem) in other {
-        println!("{}", sanitize(problem));
-    }
-    // Agents of earlier releases have no `problems`, only these two fields.
-    if let Some(why) = &health.disk
-        && !health.problems.contains_key("stored")
-    {
-        println!("the data directory cannot be written: {}", sanitize(why));
-    }
-    if let Some(why) = &health.database {
-        println!("{}", sanitize(why));
     }
 }
 

@@ -18,6 +18,20 @@ pub struct Overview {
     pub services: Option<Vec<ServiceOverview>>,
     /// Whether the agent has lost all its peers, and answers from its last list.
     pub stale: bool,
+    /// Further problems, in words.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notices: Vec<Notice>,
+}
+
+/// A problem that fails no health check.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Notice {
+    /// What it concerns: `reload`, `vanished` or `network`. More may be added.
+    pub subject: String,
+    /// The problem, for display.
+    pub text: String,
 }
 
 /// The number of instances with each status.

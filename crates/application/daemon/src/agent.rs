@@ -44,6 +44,8 @@ pub struct Agent {
     pub(super) state: State,
     /// Held during a reload, and until the reload's thread has finished reading files.
     pub(super) reloading: Arc<tokio::sync::Mutex<()>>,
+    /// Why the last reload was refused, if it was.
+    pub(super) reload_error: watch::Sender<Option<String>>,
     /// The TCP listener for the HTTP API.
     pub(super) http: Http,
 }
@@ -77,6 +79,7 @@ impl Agent {
             started_at: SystemTime::now(),
             state,
             reloading: Arc::default(),
+            reload_error: watch::Sender::default(),
             http,
         }
     }

@@ -26,6 +26,24 @@ pub(super) enum Refused {
     Node(CallError),
 }
 
+impl Refused {
+    /// Returns the place of the first error. Its message may quote the settings, which not every
+    /// reader may see.
+    fn summary(&self) -> String {
+        let place = match self {
+            Refused::Settings(faults) => {
+                faults.iter().next().map(|fault| format!(" at {}", fault.at))
+            }
+            Refused::Node(_) => None,
+        };
+        format!(
+            "the last reload failed{}, so the agent keeps its earlier settings and may not start \
+             again; `bruit reload` shows the error",
+            place.unwrap_or_default()
+        )
+    }
+}
+
 pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
     supervisor::notify_reloading();
     let done = match read(agent).await {
@@ -35,6 +53,7 @@ pub(super) async fn reload(agent: &Agent) -> Result<Reloaded, Refused> {
     if *agent.phase.borrow() == Phase::Running {
         supervisor::notify(&[NotifyState::Ready]);
     }
+    agent.reload_error.send_replace(done.as_ref().err().map(Refused::summary));
     match &done {
         Ok(Reloaded { changed, restart, .. }) => {
             info!(

@@ -48,7 +48,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing_subscriber::filter::Targets;
@@ -293,6 +293,28 @@ fn load_with(
     } else {
         Err(faults)
     }
+}
+
+/// Applies a further TOML file, which may have only the settings `names`.
+pub(crate) fn apply_tables(
+    path: &Path,
+    names: &[&str],
+    settings: &mut Settings,
+) -> Result<(), Fault> {
+    let mut faults = Faults::default();
+    let layer = file::read(path, false, &mut faults);
+    if let Some(fault) = faults.iter().next() {
+        return Err(fault.clone());
+    }
+    for (key, mut value) in layer {
+        let outcome = if names.contains(&key.name) {
+            (key.apply)(settings, &mut value.texts)
+        } else {
+            Err(invalid(format!("`{}` belongs in the agent's own settings file", key.name)))
+        };
+        outcome.map_err(|why| why.at(value.at))?;
+    }
+    Ok(())
 }
 
 /// Returns the path of the configuration file, from `--config` or `BRUIT_CONFIG`.

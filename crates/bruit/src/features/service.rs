@@ -51,8 +51,8 @@ mod watch;
 pub use bruit_stacks::service::{
     Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_DRAIN_REASON_LEN,
     MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN,
-    MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, Selector, Service, ServiceError, Status,
-    check_capacity,
+    MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, NodeCheck, Selector, Service, ServiceError,
+    Status, check_capacity,
 };
 pub use watch::ServiceWatch;
 
@@ -146,6 +146,18 @@ impl Services {
     pub async fn deregister(&self, id: &str) -> Result<bool, ServiceError> {
         let id = id.to_owned();
         self.command(move |full, cx| full.deregister_service(cx, &id)).await
+    }
+
+    /// Publishes the results of the checks that concern this whole node, for
+    /// [`Catalog::node_checks`]. They do not change the status of its instances.
+    ///
+    /// # Errors
+    /// Returns [`ServiceError`] if services are unavailable on this node, or it has stopped.
+    ///
+    /// # Cancel safety
+    /// The call may or may not have taken effect.
+    pub async fn publish_node_checks(&self, checks: Vec<NodeCheck>) -> Result<(), ServiceError> {
+        self.command(move |full, cx| full.publish_node_checks(cx, &checks)).await
     }
 
     /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now,

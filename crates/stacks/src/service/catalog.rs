@@ -3,6 +3,7 @@
 use super::address::member_addresses;
 use super::definition::split_tag;
 use super::difference::difference;
+use super::node_checks::{NodeCheck, NodeChecks};
 use super::shards::{Named, Shards};
 use super::{Address, Service, Status};
 use bruit_proto::{Record, Tags};
@@ -201,6 +202,7 @@ pub struct Catalog {
     services: Shards<Instances>,
     nodes: Shards<Arc<Record>>,
     dead_nodes: Shards<Arc<Record>>,
+    node_checks: Shards<NodeChecks>,
     len: usize,
     pub(super) is_stale: bool,
     pub(super) version: u64,
@@ -213,6 +215,7 @@ impl Catalog {
             services: Shards::default(),
             nodes: Shards::default(),
             dead_nodes: Shards::default(),
+            node_checks: Shards::default(),
             len: 0,
             is_stale: false,
             version: 0,
@@ -327,6 +330,20 @@ impl Catalog {
 
     pub(super) fn set_dead_node(&mut self, name: &str, record: Option<Arc<Record>>) {
         self.dead_nodes.update(name, |_| record);
+    }
+
+    /// Returns the checks that concern a whole node. The status of its instances includes them.
+    pub fn node_checks(&self, node: &str) -> &[NodeCheck] {
+        self.node_checks
+            .find(node)
+            .filter(|found| &*found.node == node)
+            .map_or(&[], |found| &found.checks)
+    }
+
+    pub(super) fn set_node_checks(&mut self, node: &str, checks: Vec<NodeCheck>) {
+        let entry =
+            (!checks.is_empty()).then(|| NodeChecks { node: node.into(), checks: checks.into() });
+        self.node_checks.update(node, |_| entry);
     }
 
     /// Adds or replaces an instance, or removes it if it is not to be listed.

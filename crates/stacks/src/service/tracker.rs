@@ -7,7 +7,7 @@
 
 use super::availability::{Availability, Phase};
 use super::encoding::{self, Content, Header};
-use super::{Catalog, Instance, Service};
+use super::{Catalog, Instance, Service, node_checks};
 use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
@@ -175,7 +175,9 @@ impl Tracker {
             self.update_member(sources, peer);
         }
         for (peer, key) in std::mem::take(&mut self.changed_keys) {
-            if let Some(id) = self.id_in(sources, peer, &key) {
+            if &*key == node_checks::KEY {
+                self.update_node_checks(sources, peer, None);
+            } else if let Some(id) = self.id_in(sources, peer, &key) {
                 self.update_instance(sources, peer, &id);
             }
         }
@@ -230,7 +232,9 @@ impl Tracker {
             self.catalog.set_node(named.name(), record.cloned());
             self.has_changed = true;
         }
+        let listed_before = old.or_else(|| self.dead.get(&peer).cloned());
         self.update_dead(sources, peer);
+        self.update_node_checks(sources, peer, listed_before);
         let published = encoding::all(sources.state, peer)
             .filter_map(|published| Some(Arc::clone(&published.service()?.id)));
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
@@ -242,6 +246,29 @@ impl Tracker {
         match self.restarts.get_mut(&peer) {
             Some(restart) if is_pending => restart.heartbeat = sources.heartbeat(peer),
             _ => _ = self.restarts.remove(&peer),
+        }
+    }
+
+    /// Updates the checks of a member, or removes those of one that was only `listed_before`.
+    fn update_node_checks(
+        &mut self,
+        sources: Sources<'_>,
+        peer: PeerId,
+        listed_before: Option<Arc<Record>>,
+    ) {
+        let listed = self.members.get(&peer).or(self.dead.get(&peer));
+        let checks =
+            listed.map(|record| node_checks::read(sources.state, record)).unwrap_or_default();
+        let Some(name) = listed.or(listed_before.as_ref()).map(|record| record.name()) else {
+            return;
+        };
+        if self.catalog.node_checks(name) != checks {
+            self.catalog.set_node_checks(name, checks);
+            // Listings of these services show the checks, so their versions change.
+            for instance in self.instances.get(&peer).into_iter().flat_map(BTreeMap::values) {
+                self.catalog.set_instance(instance, true);
+            }
+            self.has_changed = true;
         }
     }
 

@@ -109,7 +109,7 @@ impl fmt::Display for Fault {
         if let Location::Span { line, column, width, text, .. } = &self.at {
             writeln!(f, "{:margin$} |", "")?;
             writeln!(f, "{line} | {text}")?;
-            writeln!(f, "{:margin$} | {:skip$}{}", "", "", "^".repeat(*width), skip = column - 1)?;
+            writeln!(f, "{:margin$} | {}{}", "", " ".repeat(column - 1), "^".repeat(*width))?;
         }
         match &self.help {
             Some(help) => writeln!(f, "{:margin$} = help: {help}", ""),

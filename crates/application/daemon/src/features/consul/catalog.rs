@@ -3,6 +3,7 @@
 use super::Consul;
 use super::answer::Answer;
 use super::blocking::{Source, respond};
+use super::interest::Interest;
 use super::parameters::Parameters;
 use super::views::{Part, Query, Selection, View};
 use crate::features::service::problem;
@@ -140,10 +141,35 @@ impl Source for CatalogSource<'_> {
     }
 
     async fn changed(&mut self) {
-        // After an error, the next read fails too.
-        while self.services.changed().await.is_ok()
-            && self.services.catalog().is_ok_and(|new| self.query.version(&new) == self.version)
-        {
+        let queries = &self.consul.service_queries;
+        let mut subscription =
+            self.query.service().map(|name| queries.subscribe(Interest::name(name)));
+        loop {
+            let watched = subscription.as_mut().map(|it| it.index(|_| self.version));
+            // After an error, the next read fails too.
+            if !self.services.catalog().is_ok_and(|new| self.query.version(&new) == self.version) {
+                return;
+            }
+            match &mut subscription {
+                Some(subscription) if watched == Some(self.version) => subscription.changed().await,
+                _ => {
+                    if self.services.changed().await.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Wakes the queries of the services that change, so that the others need not look.
+pub(super) async fn wake_queries(consul: &Consul) {
+    let mut services = consul.agent.node.services();
+    loop {
+        let catalog = services.catalog().ok();
+        consul.service_queries.wake_outdated(|name| Some(catalog.as_ref()?.service_version(name)));
+        if services.changed().await.is_err() {
+            return consul.service_queries.wake_all();
         }
     }
 }

@@ -2,7 +2,8 @@
 
 use super::answer::Fingerprint;
 use super::model::{self, Indexes};
-use bruit::service::{Instance, Service, Status};
+use crate::features::service::is_due_to;
+use bruit::service::{Catalog, Instance, Service, Status};
 use bruit_api::check::{CheckStatus, LocalCheck};
 use bruit_api::service::Registration;
 use bruit_http::{Problem, abridge};
@@ -140,8 +141,9 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Returns a node's maintenance, if there is a reason for one, and its liveness.
+    /// Returns a node's maintenance, if there is a reason for one, its own checks and its liveness.
     pub(super) fn of_node(
+        catalog: &'a Catalog,
         node: &'a str,
         is_up: bool,
         drain_reason: Option<&'a str>,
@@ -163,7 +165,22 @@ impl<'a> Check<'a> {
             indexes: Fingerprint::of(&(node, reason)).into(),
             ..Check::of_maintenance(node, None, reason)
         });
-        maintenance.into_iter().chain([liveness])
+        let own = catalog.node_checks(node).iter().map(move |check| {
+            let status = match check.status {
+                Status::Passing => PASSING,
+                Status::Warning => WARNING,
+                _ => CRITICAL,
+            };
+            Check {
+                id: check.id.clone(),
+                name: check.id.clone(),
+                status,
+                output: &check.reason,
+                indexes: Fingerprint::of(&(node, &check.id, status, &check.reason)).into(),
+                ..Check::on(node, None)
+            }
+        });
+        maintenance.into_iter().chain(own).chain([liveness])
     }
 
     /// Returns the combined result of an instance's checks, which even one without checks has, and
@@ -171,10 +188,17 @@ impl<'a> Check<'a> {
     ///
     /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would
     /// otherwise miss a new port.
-    pub(super) fn of_instance(instance: &'a Instance) -> impl Iterator<Item = Check<'a>> {
+    pub(super) fn of_instance(
+        catalog: &'a Catalog,
+        instance: &'a Instance,
+    ) -> impl Iterator<Item = Check<'a>> {
         let service = instance.definition();
-        let output = service.reason().unwrap_or_default();
+        let reason = service.reason().unwrap_or_default();
+        let is_due_to_node =
+            catalog.node_checks(instance.node()).iter().any(|check| is_due_to(reason, check));
+        let output = if is_due_to_node { "" } else { reason };
         let status = match service.status() {
+            _ if is_due_to_node => PASSING,
             _ if service.has_warning() => WARNING,
             Status::Passing => PASSING,
             Status::Draining if output.is_empty() => PASSING,

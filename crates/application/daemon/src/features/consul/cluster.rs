@@ -21,8 +21,9 @@ use std::sync::Arc;
 
 type Shared = State<Arc<Consul>>;
 
-/// The release of Consul whose API this is. Clients choose their requests by it.
-const VERSION: &str = "1.7.3";
+/// The release of Consul whose API this is. Clients choose their requests by it, and Nomad
+/// requires at least this one.
+const VERSION: &str = "1.8.0";
 const REVISION: &str = concat!("bruit-", env!("CARGO_PKG_VERSION"));
 
 /// A member as a client agent of Consul. Typed clients require the versions of Serf's protocols.

@@ -2,7 +2,6 @@
 
 use super::Consul;
 use super::check::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, parse_status};
-use super::fields::Fields;
 use super::parameters::Parameters;
 use super::registration::{self, SeparateCheck};
 use crate::features::service::{Local, OtherChecks, Removable};
@@ -11,6 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::{MethodRouter, put};
 use bruit_api::check::{CheckReport, CheckStatus};
 use bruit_http::{Body, Path, Problem, ProblemCode, body_bytes, body_json};
+use serde::Deserialize;
 use std::sync::Arc;
 
 /// Clients send the whole output of a script, of which only the start is kept.
@@ -96,6 +96,15 @@ pub(super) fn set_status(status: CheckStatus) -> MethodRouter<Arc<Consul>> {
     })
 }
 
+/// Other fields are skipped without being stored.
+#[derive(Deserialize)]
+struct Update {
+    #[serde(alias = "Status", alias = "STATUS")]
+    status: Option<String>,
+    #[serde(alias = "Output", alias = "OUTPUT")]
+    output: Option<String>,
+}
+
 pub(super) async fn update(
     State(consul): Shared,
     Path(id): Path<String>,
@@ -106,9 +115,9 @@ pub(super) async fn update(
         let detail = format!("the update exceeds the limit of {MAX_UPDATE_BYTES} bytes");
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail));
     }
-    let mut fields = Fields::new(body_json(&body)?, "the body")?;
-    let status = parse_status(&fields.take::<String>("Status")?.unwrap_or_default())?;
-    let output = fields.take("Output")?.unwrap_or_default();
+    let Update { status, output } = body_json(&body)?;
+    let status = parse_status(&status.unwrap_or_default())?;
+    let output = output.unwrap_or_default();
     // A reason is logged and gossiped, so it must not come from the output.
     report(&consul, &id, CheckReport { status, reason: String::new(), output }).await
 }

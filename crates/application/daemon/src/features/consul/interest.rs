@@ -84,6 +84,17 @@ impl Subscriptions {
         }
     }
 
+    /// Wakes the subscribers of each name whose index is no longer the `current` one.
+    pub(super) fn wake_outdated(&self, current: impl Fn(&str) -> Option<u64>) {
+        for (interest, sender) in self.channels().iter() {
+            let name = interest.strip_suffix(&[END]).and_then(|name| str::from_utf8(name).ok());
+            let known = *sender.borrow();
+            if known.is_none() || known != name.and_then(&current) {
+                sender.send_replace(None);
+            }
+        }
+    }
+
     pub(super) fn wake_all(&self) {
         for sender in self.channels().values() {
             sender.send_replace(None);

@@ -11,6 +11,7 @@ mod check;
 mod cluster;
 mod commands;
 mod contact;
+mod definitions;
 mod events;
 mod fields;
 mod filter;
@@ -25,7 +26,9 @@ mod settings;
 mod views;
 
 pub(super) use check::default_check_name;
+pub(super) use definitions::Definitions;
 pub(super) use keys::Keys;
+pub(super) use registration::SeparateCheck;
 pub use router::routes;
 pub(super) use settings::datacenter;
 
@@ -41,6 +44,7 @@ use blocking::Waiters;
 use bruit_http::{ConnectionLimit, ProblemCode, raise_descriptors};
 use contact::Contact;
 use events::Events;
+use interest::Subscriptions;
 use settings::ConsulSettings;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
@@ -103,6 +107,8 @@ impl Feature for ConsulFeature {
         let consul = Arc::new(Consul {
             agent: Arc::clone(agent),
             datacenter: datacenter(&agent.loaded().settings),
+            hashes_keys: agent.loaded().settings.get::<ConsulSettings>().hashes_keys,
+            service_queries: Subscriptions::default(),
             keys: Arc::clone(&listening.keys),
             events: Events::default(),
             contact: Contact::default(),
@@ -113,6 +119,7 @@ impl Feature for ConsulFeature {
         let Some(delivered) = delivered else { return };
         tokio::spawn(async move {
             tokio::join!(
+                catalog::wake_queries(&consul),
                 consul.keys.run(&consul.agent.node),
                 consul.events.follow(&consul.agent, delivered),
                 consul.contact.follow(&consul.agent.node)
@@ -149,6 +156,10 @@ pub(super) struct Listening {
 pub struct Consul {
     agent: Arc<Agent>,
     datacenter: String,
+    /// Whether the indexes of keys are fingerprints, like those of the catalog.
+    hashes_keys: bool,
+    /// The blocking queries of single services, by name.
+    service_queries: Subscriptions,
     keys: Arc<Keys>,
     events: Events,
     contact: Contact,

@@ -4,7 +4,7 @@ use super::answer::Fingerprint;
 use super::check::Check;
 use bruit::Record;
 use bruit::proto::mix;
-use bruit::service::{Instance, Service};
+use bruit::service::{Catalog, Instance, Service};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -240,10 +240,15 @@ pub(super) struct HealthEntry<'a> {
 }
 
 impl<'a> HealthEntry<'a> {
-    pub(super) fn new(instance: &'a Instance, datacenter: &'a str) -> HealthEntry<'a> {
+    pub(super) fn new(
+        catalog: &'a Catalog,
+        instance: &'a Instance,
+        datacenter: &'a str,
+    ) -> HealthEntry<'a> {
         let drain_reason = instance.definition().node_drain_reason();
-        let checks = Check::of_node(instance.node(), instance.is_member_up(), drain_reason)
-            .chain(Check::of_instance(instance));
+        let checks =
+            Check::of_node(catalog, instance.node(), instance.is_member_up(), drain_reason)
+                .chain(Check::of_instance(catalog, instance));
         HealthEntry {
             node: Node::new(instance.member(), datacenter),
             service: ServiceEntry::new(instance),

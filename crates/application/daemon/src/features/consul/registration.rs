@@ -119,11 +119,11 @@ fn refuse_placement(fields: &mut Fields) -> Result<(), Problem> {
 }
 
 /// A check that is registered on its own.
-pub(super) struct SeparateCheck {
-    pub(super) id: String,
+pub(crate) struct SeparateCheck {
+    pub(crate) id: String,
     /// The id of its instance. A check without one is about the whole node.
-    pub(super) instance: Option<String>,
-    pub(super) check: Check,
+    pub(crate) instance: Option<String>,
+    pub(crate) check: Check,
 }
 
 impl SeparateCheck {
@@ -184,7 +184,10 @@ fn translate_check(mut fields: Fields) -> Result<Check, Problem> {
         take_schedule(&mut fields, &mut check)?;
         take_request(&mut fields, &mut check)?;
     }
-    fields.finish(CHECK_OPTIONS, "checks are HTTP, TCP, gRPC or TTL")?;
+    fields.finish(
+        CHECK_OPTIONS,
+        "checks are HTTP, TCP, gRPC or TTL; for a script, use a TTL and `bruit service check`",
+    )?;
     Ok(check)
 }
 

@@ -1,8 +1,8 @@
 //! The settings of Consul's API.
 
 use crate::features::access::requires_token;
-use crate::settings::Shape::{List, Text};
-use crate::settings::value::first_text;
+use crate::settings::Shape::{List, Text, Word};
+use crate::settings::value::{choice, first_text};
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read};
 use bruit::Membership;
 use bruit::service::Address;
@@ -27,6 +27,16 @@ pub(super) const SETTINGS: &[Setting] = &[
     .default("dc1")
     .takes("up to 63 letters, digits, hyphens and underscores")
     .help("Name of the cluster in Consul's API, which may also precede the domain in DNS names"),
+    Setting::new("consul.key_indexes", Word, |s, v| {
+        choice(v, &[("counter", false), ("hash", true)])
+            .map(|x| s.edit::<ConsulSettings>().hashes_keys = x)
+    })
+    .default("counter")
+    .takes("`counter`, `hash`")
+    .help(
+        "Whether the index of a key rises with each write, or is a hash that is equal on all \
+         agents, which watchers behind a load balancer need",
+    ),
     Setting::new("consul.host_names", List, |s, v| {
         host_names(v).map(|x| edit_trust(s).host_names = x)
     })
@@ -56,6 +66,7 @@ pub(super) struct ConsulSettings {
     /// The address to listen on. Without one, the API is not served.
     pub(super) address: Option<String>,
     datacenter: String,
+    pub(super) hashes_keys: bool,
     pub(super) trust: Arc<Trust>,
 }
 

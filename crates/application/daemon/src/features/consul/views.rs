@@ -107,6 +107,11 @@ impl Query {
         Query { key: selection.key(&view), view, selection }
     }
 
+    /// Returns the service that the query is about, if it is only one.
+    pub(super) fn service(&self) -> Option<&str> {
+        if let View::Service(name, _) = &self.view { Some(name) } else { None }
+    }
+
     /// Returns a number that changes whenever the answer may.
     pub(super) fn version(&self, catalog: &Catalog) -> u64 {
         match &self.view {
@@ -137,8 +142,8 @@ struct Host<'a> {
 }
 
 impl<'a> Host<'a> {
-    fn checks(self) -> impl Iterator<Item = Check<'a>> {
-        Check::of_node(self.record.name(), self.is_up, self.drain_reason)
+    fn checks(self, catalog: &'a Catalog) -> impl Iterator<Item = Check<'a>> {
+        Check::of_node(catalog, self.record.name(), self.is_up, self.drain_reason)
     }
 }
 
@@ -166,14 +171,19 @@ impl<'a> Renderer<'a> {
             })),
             View::NodeChecks(name) => {
                 let mut checks = Vec::from_iter(self.host(name).into_iter().flat_map(|host| {
-                    host.checks().chain(self.instances_on(host).flat_map(Check::of_instance))
+                    host.checks(self.catalog).chain(
+                        self.instances_on(host)
+                            .flat_map(|one| Check::of_instance(self.catalog, one)),
+                    )
                 }));
                 checks.sort_by(|a, b| a.id.cmp(&b.id));
                 self.list(checks.iter())
             }
             View::Services => self.join(self.json(&json!({}))?, Part::Tags).await,
             View::AllChecks => {
-                let of_nodes = self.checks(self.hosts().into_values().flat_map(Host::checks))?;
+                let of_nodes = self.checks(
+                    self.hosts().into_values().flat_map(|host| host.checks(self.catalog)),
+                )?;
                 self.join(of_nodes, Part::Checks).await
             }
             View::Service(name, part) => self.service(name, *part),
@@ -215,8 +225,12 @@ impl<'a> Renderer<'a> {
             let all = instances.iter().copied();
             match part {
                 Part::Catalog => self.list(all.map(|one| CatalogEntry::new(one, self.datacenter))),
-                Part::Health => self.list(all.map(|one| HealthEntry::new(one, self.datacenter))),
-                Part::Checks => self.checks(all.flat_map(Check::of_instance)),
+                Part::Health => {
+                    self.list(all.map(|one| HealthEntry::new(self.catalog, one, self.datacenter)))
+                }
+                Part::Checks => {
+                    self.checks(all.flat_map(|one| Check::of_instance(self.catalog, one)))
+                }
                 Part::Tags => self.tags(all),
             }
         })

@@ -2,6 +2,7 @@
 
 use super::change_log::ChangeLog;
 use super::status_of;
+use super::vanished::Vanished;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -19,6 +20,11 @@ use tokio::task::coop::consume_budget;
 pub(crate) struct Recorder(Mutex<Recorded>);
 
 impl Recorder {
+    /// Returns the name and the last node of each service that has vanished.
+    pub(super) fn vanished(&self) -> Vec<(String, String)> {
+        self.lock().vanished.list()
+    }
+
     fn lock(&self) -> MutexGuard<'_, Recorded> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -27,6 +33,7 @@ impl Recorder {
 #[derive(Default)]
 struct Recorded {
     log: ChangeLog,
+    vanished: Vanished,
     /// The session of each live member, which reveals a restart that was too quick to be suspected.
     sessions: BTreeMap<PeerId, u64>,
     has_lagged: bool,
@@ -116,6 +123,7 @@ async fn follow_catalog(mut services: Services, recorder: Arc<Recorder>) {
         let Ok(catalog) = services.catalog() else { continue };
         let Some(earlier) = last.replace(catalog.clone()) else { continue };
         for (old, new) in catalog.changes_since(&earlier) {
+            recorder.lock().vanished.on_change(old, new, &catalog);
             if let Some(change) = instance_change(old, new) {
                 recorder.lock().log.add(change);
             }

@@ -3,8 +3,9 @@
 mod change_log;
 mod changes;
 mod overview;
+mod vanished;
 
-use super::{Agent, Event, Feature, Paths, Routes};
+use super::{Agent, Event, Exposition, Feature, Outcome, Paths, Problem, Routes, async_trait};
 use crate::api::Rule::{FullMembership, WaitsForCluster};
 use axum::routing::get;
 use bruit::service::{Instance, Status};
@@ -15,6 +16,7 @@ pub(super) use changes::Recorder;
 
 pub(super) struct DashboardFeature;
 
+#[async_trait]
 impl Feature for DashboardFeature {
     fn routes(&self) -> Routes {
         vec![
@@ -37,6 +39,15 @@ impl Feature for DashboardFeature {
 
     fn spawn(&self, agent: &Arc<Agent>) {
         changes::spawn(agent);
+    }
+
+    async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        page.gauge(
+            "services_vanished",
+            "Services that lost their last instance within the last hour, without a drain.",
+            agent.state.recorder.vanished().len(),
+        );
+        Ok(())
     }
 
     fn on_event(&self, agent: &Agent, event: &Event) {

@@ -2,13 +2,16 @@
 
 use super::status_of;
 use crate::agent::Agent;
+use crate::features::failure_detection::packet_loss;
 use crate::features::service::problem;
+use crate::health::name_some;
 use axum::Json;
 use axum::extract::State;
 use bruit::service::{Catalog, Instance};
-use bruit::{Member, Status};
+use bruit::{Member, Status, Stopped};
 use bruit_api::dashboard::{
-    ChangeStatus, InstanceCounts, MemberOverview, Overview, ServiceOverview, ServicesOverview,
+    ChangeStatus, InstanceCounts, MemberOverview, Notice, Overview, ServiceOverview,
+    ServicesOverview,
 };
 use bruit_http::JsonResult;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +35,31 @@ pub(super) async fn failures(State(agent): State<Arc<Agent>>) -> JsonResult<Over
         members,
         services: catalog.as_ref().map(impaired_services),
         stale: catalog.as_ref().is_some_and(Catalog::is_stale),
+        notices: notices(&agent).await?,
     }))
+}
+
+async fn notices(agent: &Agent) -> Result<Vec<Notice>, Stopped> {
+    const MAX_NAMED: usize = 5;
+    let loss = packet_loss(&agent.node).await?;
+    let vanished = agent.state.recorder.vanished().into_iter();
+    let vanished: Vec<_> =
+        vanished.map(|(service, node)| format!("{service} (on {node})")).collect();
+    let vanished = (!vanished.is_empty()).then(|| {
+        format!(
+            "the last instance of {} was removed within the last hour",
+            name_some(&vanished, MAX_NAMED)
+        )
+    });
+    let all = [
+        ("reload", agent.reload_error.borrow().clone()),
+        ("vanished", vanished),
+        ("network", loss),
+    ];
+    Ok(all
+        .into_iter()
+        .filter_map(|(subject, text)| Some(Notice { subject: subject.into(), text: text? }))
+        .collect())
 }
 
 pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<ServicesOverview> {

@@ -29,6 +29,11 @@ impl Feature for ProcessFeature {
             "Log lines dropped because stderr was blocked or failed.",
             agent.log.dropped(),
         );
+        page.gauge(
+            "reload_failed",
+            "Whether the last reload of the settings was refused.",
+            u8::from(agent.reload_error.borrow().is_some()),
+        );
         let start = unix_ms(agent.started_at) as f64 / 1000.0;
         page.process_metric(
             "start_time_seconds",

@@ -1,28 +1,20 @@
 //! Decides which parts of a check may be credentials, because a server or a script may echo them.
 
 use super::mask::{MIN_UNAMBIGUOUS_BYTES, mask};
-use super::shell;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use bruit_api::check::Secret;
 use percent_encoding::percent_decode_str;
-use std::net::{IpAddr, SocketAddr};
 
 /// A name with one of these parts suggests a credential.
 const SECRET_NAMES: [&str; 10] =
     ["auth", "code", "cred", "key", "pass", "pw", "secret", "session", "sig", "token"];
-/// The words of a command that commonly precede a credential, although they have no such part.
-const SECRET_PREFIXES: [&str; 6] = ["-a", "-p", "-P", "-u", "Basic", "Bearer"];
-/// An option or a variable whose name has one of these endings gives the target.
-const HOST_NAMES: [&str; 3] = ["host", "hostname", "server"];
 /// This many letters are no longer an ordinary word.
 const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
 /// and each costs a pass over the output.
 const MAX_PARAMETERS: usize = 64;
-/// The levels of quotes that are examined, as in a connection string within `ssh` within `sh -c`.
-const MAX_NESTING: usize = 4;
 
-fn is_secret_name(name: &str) -> bool {
+pub(super) fn is_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     SECRET_NAMES.iter().any(|part| name.contains(part))
 }
@@ -72,83 +64,29 @@ pub(super) fn of_body(body: &str) -> Vec<&str> {
     secrets
 }
 
-/// Returns whether a word of a command is an option, a path, a host or ordinary.
-fn is_public_word(word: &str) -> bool {
-    word.starts_with(['-', '/', '.'])
-        || word.parse::<IpAddr>().is_ok()
-        || word.parse::<SocketAddr>().is_ok()
-        || word.split(['.', ':', ',']).all(|part| is_ordinary(part) || is_identifier(part))
-}
-
-/// Returns whether a word is like `my_queue`.
-fn is_identifier(word: &str) -> bool {
-    word.len() < MIN_TOKEN_BYTES && word.chars().all(|c| c.is_ascii_lowercase() || "_-".contains(c))
-}
-
-/// Returns whether `value` is a host, with or without a port, and `label` announces one.
-fn is_host(label: &str, value: &str) -> bool {
-    // In the command line of a shell, a command follows the variable.
-    let value = value.split(' ').next().unwrap_or(value);
-    let name = match value.split_once(':') {
-        // To curl, `-H` announces a header.
-        Some((name, port)) if is_port(port) && !is_secret_name(name) => name,
-        _ => value,
-    };
-    let label = label.to_ascii_lowercase();
-    (label == "-h" || HOST_NAMES.iter().any(|end| label.ends_with(end)))
-        && name.chars().all(|c| c.is_alphanumeric() || ".-_".contains(c))
-}
-
-fn is_port(value: &str) -> bool {
-    value.parse::<u16>().is_ok()
-}
-
-/// Returns whether the option or variable `label` marks `value` as a credential.
-fn is_announced(label: &str, value: &str) -> bool {
-    let lower = label.to_ascii_lowercase();
-    let is_user = lower.ends_with("user") || (lower.starts_with('-') && lower.ends_with('u'));
-    is_secret_name(label)
-        || (is_user && value.contains(':'))
-        || (SECRET_PREFIXES.contains(&label) && !(lower == "-p" && is_port(value)))
-}
-
 /// Returns a credential, and its halves if it is `user:password`.
 fn with_parts(text: &str) -> Vec<&str> {
     text.splitn(2, ':').chain([text]).collect()
 }
 
-/// Returns the credential that is attached to a short option, as in `-psesame` or `-sume:sesame`.
-fn attached_secret(word: &str) -> Option<&str> {
-    let letters = word.strip_prefix('-')?;
-    let login = || {
-        let (flags, value) = letters.split_once(['u', 'U'])?;
-        (flags.chars().all(char::is_alphabetic) && value.contains(':')).then_some(value)
+/// Returns the credentials in a word of a command: those of a URL, or the value of an option, a
+/// variable or a header that is named as a secret.
+fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
+    let is_secret = |name: &str, value: &str| {
+        is_secret_name(name)
+            || (["-u", "--user", "--proxy-user"].contains(&name) && value.contains(':'))
     };
-    letters.strip_prefix(['a', 'p', 'P']).or_else(login).filter(|value| !value.is_empty())
-}
-
-fn of_word<'a>(previous: &str, word: &'a str, programs: &[String]) -> Vec<&'a str> {
+    let is_label =
+        (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
+    if (is_label && is_secret(previous, word) && !word.starts_with('-')) || previous == "Bearer" {
+        return with_parts(word);
+    }
     if let Some((_, rest)) = word.split_once("://") {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
     }
-    let is_label =
-        (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
-    let label = if is_label || SECRET_PREFIXES.contains(&previous) { previous } else { "" };
-    let is_opaque = |label, value| !is_public_word(value) && !is_host(label, value);
-    let mut secrets = match word.trim_end_matches('=').split_once('=') {
-        _ if is_announced(label, word) && !word.starts_with('-') => with_parts(word),
-        Some((name, value)) if is_announced(name, value) => with_parts(value),
-        Some((name, value)) if is_opaque(name, value) => vec![value],
-        None if programs.iter().any(|program| program == word) => Vec::new(),
-        None if is_opaque(label, word) && !word.contains(' ') => with_parts(word),
-        _ => Vec::new(),
-    };
-    if let Some(value) = attached_secret(word) {
-        secrets.push(word);
-        secrets.extend(with_parts(value));
-    }
-    secrets
+    let pair = word.split_once('=').filter(|(name, value)| is_secret(name, value));
+    pair.map(|(_, value)| with_parts(value)).unwrap_or_default()
 }
 
 /// Returns the tokens of basic authentication for `user:password`, as it is and as part of a URL.
@@ -184,34 +122,23 @@ fn traced_token(line: &str) -> Option<Secret> {
     has_token.then_some(Secret(words.next()?.into()))
 }
 
-/// Returns each way to read the arguments as a list of words. An argument may be a header, a
-/// connection string, or the command line of a shell.
+/// Returns the arguments, and the words within each, which may be the command line of a shell.
 fn word_lists(arguments: &[String]) -> Vec<Vec<String>> {
-    let words = arguments
-        .iter()
-        .flat_map(|argument| argument.split_whitespace())
-        .map(|word| word.trim_matches(['"', '\'', ';']).to_owned());
-    let mut lists = vec![words.collect(), arguments.to_vec()];
-    let mut outer = arguments.to_vec();
-    for _ in 0..MAX_NESTING {
-        outer.retain(|word| word.contains(char::is_whitespace));
-        let commands: Vec<_> = outer.iter().flat_map(|line| shell::commands(line)).collect();
-        outer = commands.concat();
-        lists.extend(commands);
-    }
-    lists
+    let words = arguments.iter().flat_map(|argument| argument.split_whitespace());
+    let words = words.map(|word| word.trim_matches(['"', '\'', ';']).to_owned()).collect();
+    let quoted = arguments.iter().filter_map(|argument| shlex::split(argument));
+    [arguments.to_vec(), words].into_iter().chain(quoted).collect()
 }
 
-/// Returns the output of a script, with `*` for those of its arguments that may be credentials.
+/// Returns the output of a script, with `*` for those of its arguments that are credentials.
 pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
-    let programs = shell::programs(arguments);
     let mut secrets: Vec<_> = output.lines().filter_map(traced_token).collect();
     secrets.extend(basic_logins(output));
     secrets.extend(basic_logins(&arguments.join(" ")));
     for list in word_lists(arguments) {
         let mut previous = "";
         for word in &list {
-            for text in of_word(previous, word, &programs) {
+            for text in of_word(previous, word) {
                 let text = text.trim_matches(['"', '\'']);
                 secrets.push(Secret(text.into()));
                 if text.contains(':') {
@@ -238,29 +165,15 @@ mod tests {
     fn the_credentials_among_arguments_are_masked_and_the_others_kept() {
         for (arguments, output, expected) in [
             ("--password|open up", "bad: open up", "bad: *******"),
-            ("--token=abc|-psesame|hunter2", "abc sesame hunter2", "*** ****** *******"),
+            ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
             ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
             ("-v|-u|me:hunter2", "got bWU6aHVudGVyMg==", "got ****************"),
             ("http://me:p%40ss@db", "got bWU6cEBzcw==", "got ************"),
             ("--netrc", "> Authorization: Basic bWU6cHc=", "Basic ********"),
-            ("-ume:hunter2", "-ume:hunter2 hunter2", "************ *******"),
-            ("-sume:sesame|-su|me:pw", "sesame pw", "****** **"),
-            ("-Phunter2|-pa=b", "hunter2 a=b", "******* ***"),
             ("--user|admin:sesame|--proxy-user=me:pw", "sesame pw", "****** **"),
-            ("-c|db --password \"open up now\";true", "bad: open up now", "bad: ***********"),
-            (r"-c|db -p open\ up>log", "bad: open up", "bad: *******"),
-            ("-c|psql \"host=db password='open up'\"", "bad: open up", "bad: *******"),
+            ("-c|db --password \"open up now\" && true", "bad: open up now", "bad: ***********"),
             ("-H|Authorization: Basic bWU6cHc=", "me:pw, pw", "*****, **"),
-            ("-c|hunter2|--password|my_word", "hunter2 my_word", "******* *******"),
-            (
-                "-c|check_disk -w 10 && A=1 pg_isready2",
-                "check_disk pg_isready2",
-                "check_disk pg_isready2",
-            ),
-            ("my_queue|sk_live_4eC39H", "my_queue sk_live_4eC39H", "my_queue **************"),
-            ("-a|12345", "bad: 12345", "bad: *****"),
-            ("-H|X-Api-Key:12345|--host-key|abc", "12345 abc", "***** ***"),
             ("pg://me:sesame@db/a?b=c", "sesame /a?b=c", "****** /a****"),
         ] {
             let arguments: Vec<_> = arguments.split('|').map(String::from).collect();
@@ -273,8 +186,12 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_kept() {
+    fn the_subject_of_a_check_is_kept() {
         for command in [
+            "-w 10% -p /var/lib",
+            "-c 1: -a nginx",
+            "is-active postgresql@15-main",
+            "backup-2026.tar.gz",
             "-H db-primary",
             "-h postgres1.internal -P 3306",
             "--host db-primary:5432",

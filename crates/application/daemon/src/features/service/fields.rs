@@ -1,5 +1,6 @@
 //! Converts between the fields of a table `[services.ID]` and a registration.
 
+use super::credentials::is_secret_name;
 use super::definition::Definition;
 use crate::settings::value::{decode_tag, number, parse_duration, same_name, word};
 use crate::settings::{Invalid, invalid, nearest};
@@ -123,6 +124,14 @@ pub(super) fn parse(table: &str, fields: &[String]) -> Result<(String, Registrat
     Ok((name.unwrap_or_else(|| table.into()), registration.with_first_check(first)))
 }
 
+/// Returns the tags among `fields` that were given as a list.
+pub(super) fn listed_tags(fields: &[String]) -> impl Iterator<Item = &str> {
+    let pairs = fields.iter().filter_map(|field| field.split_once('='));
+    pairs
+        .filter(|(name, text)| same_name(name, "tags") && !text.starts_with('\0'))
+        .map(|(_, tag)| tag)
+}
+
 /// Returns the check that has these fields, each as `field=value`.
 pub(super) fn parse_check<'a>(fields: impl Iterator<Item = &'a str>) -> Result<Check, Invalid> {
     let mut check = Check::default();
@@ -201,6 +210,7 @@ fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Inv
 fn real(text: &str) -> Result<Secret, Invalid> {
     if text == HIDDEN
         || text.contains(&format!("://{HIDDEN}@"))
+        || text.contains(&format!("={HIDDEN}"))
         || text.ends_with(&format!("?{HIDDEN}"))
     {
         return Err(invalid(format!(
@@ -249,6 +259,22 @@ fn without_credentials(url: &str) -> Option<String> {
     Some(format!("{scheme}://{HIDDEN}{}", &rest[at..]))
 }
 
+fn without_secret_parameters(url: &str) -> Option<String> {
+    let (start, query) = url.split_once('?')?;
+    let shown = query.split('&').map(|pair| match pair.split_once('=') {
+        // Vault's `standbycode=200` and Consul's `passing=true` are no credentials.
+        Some((name, value)) if is_secret_name(name) && !is_status(value) => {
+            format!("{name}={HIDDEN}")
+        }
+        _ => pair.to_owned(),
+    });
+    Some(format!("{start}?{}", Vec::from_iter(shown).join("&")))
+}
+
+fn is_status(value: &str) -> bool {
+    matches!(value, "true" | "false") || matches!(value.parse(), Ok(100..600))
+}
+
 fn for_listing(table: Value) -> Value {
     let Value::Object(fields) = table else { return table };
     let field = |(name, value): (String, Value)| match (
@@ -264,8 +290,7 @@ fn for_listing(table: Value) -> Value {
         }
         _ if name == "body" => (name, HIDDEN.into()),
         (_, Value::String(url)) if name.ends_with("http") => {
-            let url =
-                url.split_once('?').map(|(start, _)| format!("{start}?{HIDDEN}")).unwrap_or(url);
+            let url = without_secret_parameters(&url).unwrap_or(url);
             (name, without_credentials(&url).unwrap_or(url).into())
         }
         (_, Value::Array(checks)) => (name, checks.into_iter().map(for_listing).collect()),

@@ -2,7 +2,6 @@
 
 use super::check_state::Verdict;
 use super::connection::{Stream, USER_AGENT, io_reason};
-use super::endpoint::Endpoint;
 use axum::body::Bytes;
 use axum::http::{HeaderMap, Request, StatusCode, header};
 use h2::client::{Builder, SendRequest};
@@ -20,7 +19,7 @@ const STATUS_KEY: u64 = 0x08;
 /// and the server's message. An error has no text from the server.
 pub(super) async fn check(
     stream: Box<dyn Stream>,
-    endpoint: &Endpoint,
+    origin: &str,
     service: &str,
 ) -> Result<(Verdict, String), String> {
     let handshake = Builder::new()
@@ -29,16 +28,15 @@ pub(super) async fn check(
         .handshake(stream);
     let (sender, connection) = handshake.await.map_err(reason)?;
     // The connection closes once the call has dropped the sender.
-    tokio::join!(call(sender, endpoint, service), connection).0
+    tokio::join!(call(sender, origin, service), connection).0
 }
 
 async fn call(
     sender: SendRequest<Bytes>,
-    endpoint: &Endpoint,
+    origin: &str,
     service: &str,
 ) -> Result<(Verdict, String), String> {
-    let scheme = if endpoint.is_tls { "https" } else { "http" };
-    let request = Request::post(format!("{scheme}://{endpoint}/grpc.health.v1.Health/Check"))
+    let request = Request::post(format!("{origin}/grpc.health.v1.Health/Check"))
         .header(header::CONTENT_TYPE, CONTENT_TYPE)
         .header(header::TE, "trailers")
         .header(header::USER_AGENT, USER_AGENT)

@@ -8,6 +8,7 @@ mod connection;
 mod credentials;
 mod definition;
 mod description;
+mod directory;
 mod endpoint;
 mod exchange;
 mod fields;
@@ -27,7 +28,6 @@ mod restore;
 mod running;
 mod saved;
 mod settings;
-mod shell;
 mod table;
 mod target;
 mod tls;
@@ -37,7 +37,7 @@ pub use credentials::mask_arguments;
 pub(super) use local::{InstanceOverview, Local, Overview};
 pub(super) use registry::Registry;
 pub(super) use restore::Restored;
-pub(super) use table::{OtherChecks, Removable};
+pub(super) use table::{OtherChecks, Removable, is_due_to};
 
 use super::{
     Agent, Builder, CallError, Exposition, Fault, Feature, Freshness, Health, Launch, Outcome,
@@ -101,6 +101,19 @@ impl Feature for ServiceFeature {
 
     fn settings(&self) -> &'static [Setting] {
         settings::SETTINGS
+    }
+
+    fn complete(
+        &self,
+        settings: &mut Settings,
+        _: &Values,
+        _: Option<&Settings>,
+    ) -> Outcome<Fault> {
+        directory::read(settings)
+    }
+
+    fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        settings::warnings(settings, values)
     }
 
     fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {

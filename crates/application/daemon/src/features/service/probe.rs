@@ -70,9 +70,14 @@ impl Run<'_> {
 
     async fn grpc(&mut self, service: &str) -> Result<(Verdict, String), Failure> {
         let endpoint = self.probe.endpoint();
+        let origin = match self.probe.tls.host_name() {
+            Some(name) => format!("https://{name}"),
+            None if endpoint.is_tls => format!("https://{endpoint}"),
+            None => format!("http://{endpoint}"),
+        };
         let call = async {
             let opened = connection::open(endpoint, self.probe, self.resolver).await?;
-            opened.run(|stream| grpc::check(stream, endpoint, service)).await
+            opened.run(|stream| grpc::check(stream, &origin, service)).await
         };
         let (verdict, message) =
             timeout_at(self.deadline, call).await.map_err(|_| self.timed_out())??;

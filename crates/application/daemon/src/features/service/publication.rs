@@ -1,6 +1,6 @@
 //! Brings the instances that the node publishes in line with those of the agent.
 
-use bruit::service::{Service, ServiceError, Services};
+use bruit::service::{NodeCheck, Service, ServiceError, Services};
 use std::collections::BTreeMap;
 
 /// Instances by id.
@@ -10,9 +10,18 @@ pub(super) type Instances = BTreeMap<String, Service>;
 #[derive(Default)]
 pub(super) struct Publication {
     given: Instances,
+    node_checks: Vec<NodeCheck>,
 }
 
 impl Publication {
+    /// Call this before [`update`](Self::update), so that peers can tell which instances fail only
+    /// because their node does.
+    pub(super) async fn update_node_checks(&mut self, node: &Services, checks: Vec<NodeCheck>) {
+        if checks != self.node_checks && node.publish_node_checks(checks.clone()).await.is_ok() {
+            self.node_checks = checks;
+        }
+    }
+
     /// Gives the node the instances that have changed, and returns the errors for those that it has
     /// refused.
     ///

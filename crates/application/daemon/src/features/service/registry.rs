@@ -326,13 +326,18 @@ impl Registry {
     /// Gives the node the services that have changed. Returns those that it refused.
     async fn publish(&self) -> BTreeMap<String, ServiceError> {
         let mut published = self.published.lock().await;
-        let (wanted, is_checked) = {
+        let (wanted, node_checks, is_checked) = {
             let table = self.table();
             let wanted: Instances =
                 table.services().map(|service| (service.id().to_owned(), service)).collect();
-            (wanted, table.probes().all(|probe| probe.monitor.state().is_settled()))
+            (
+                wanted,
+                table.node_results(),
+                table.probes().all(|probe| probe.monitor.state().is_settled()),
+            )
         };
         self.signals.rescheduled.notify_one();
+        published.update_node_checks(&self.services, node_checks).await;
         let refused = published.update(&self.services, &wanted).await;
         if is_checked && self.is_starting() {
             // This fails only if the node has stopped or has no services.

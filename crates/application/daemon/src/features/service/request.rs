@@ -6,7 +6,7 @@ use axum::http::{HeaderName, HeaderValue, Method, Uri, header};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bruit_api::check::{self as api, Secret};
 use bruit_http::abridge;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::fmt;
 
 const MAX_HEADER_BYTES: usize = 8192;
@@ -111,10 +111,12 @@ impl Url {
 
     fn parse(text: &str) -> Result<Url, &'static str> {
         const EXPECTED: &str = "expected a URL such as http://127.0.0.1:8080/health";
-        if !text.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err("percent-encode spaces and characters that are not ASCII");
+        const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+        if text.contains(char::is_control) {
+            return Err("it has a control character");
         }
-        let uri: Uri = text.parse().map_err(|_| EXPECTED)?;
+        let uri: Uri =
+            utf8_percent_encode(text, ESCAPED).to_string().parse().map_err(|_| EXPECTED)?;
         let is_tls = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,

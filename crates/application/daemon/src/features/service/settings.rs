@@ -2,7 +2,9 @@
 
 use super::check::{Check, MAX_CHECKS};
 use super::definition::Definition;
-use super::fields::{CHECK_FIELDS, FIELDS, check_to_fields, parse, parse_check, to_fields};
+use super::fields::{
+    CHECK_FIELDS, FIELDS, check_to_fields, listed_tags, parse, parse_check, to_fields,
+};
 use super::table::Definitions;
 use crate::settings::Shape::{self, List, Text};
 use crate::settings::value::{parse_duration, same_name};
@@ -12,6 +14,7 @@ use bruit::service::check_capacity;
 use ipnet::IpNet;
 use serde_json::Map;
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +41,16 @@ pub(super) const SETTINGS: &[Setting] = &[
         "Network that the checks of registered instances may reach besides this node, such as a \
          container bridge",
     ),
+    Setting::new("services_dir", Text, |s, v| {
+        read::path(v, "a directory").map(|x| s.edit::<ServiceSettings>().directory = Some(x))
+    })
+    .flag("--services-dir", "DIR")
+    .takes("a path")
+    .reloads(|s, new| {
+        s.edit::<ServiceSettings>().directory = new.get::<ServiceSettings>().directory.clone();
+        s.edit::<ServiceSettings>().inline = Arc::clone(&new.get::<ServiceSettings>().inline);
+    })
+    .help("Directory of further services and checks, as TOML files or as Consul's JSON files"),
     Setting::new("services", Shape::Tables(&TABLES), add_service)
         .takes("a table for each [instance](services.md#in-the-settings), up to 200")
         .reloads(|s, new| {
@@ -66,7 +79,8 @@ const TABLES: Tables = Tables {
     field_shape,
     list: |s| {
         s.get::<ServiceSettings>()
-            .configured
+            .inline
+            .0
             .iter()
             .map(|(name, service)| (name.clone(), to_fields(service)))
             .collect()
@@ -90,7 +104,8 @@ const NODE_CHECK_TABLES: Tables = Tables {
     list: |s| {
         let settings = s.get::<ServiceSettings>();
         settings
-            .node_checks
+            .inline
+            .1
             .iter()
             .map(|(id, check)| (id.clone(), check_to_fields(&check.given)))
             .collect()
@@ -115,11 +130,36 @@ const MAX_STALE_TIME: Duration = Duration::from_secs(7 * 86_400);
 pub(crate) struct ServiceSettings {
     pub(crate) configured: Definitions,
     pub(crate) node_checks: BTreeMap<String, Check>,
+    pub(super) directory: Option<PathBuf>,
+    /// The instances and checks without those of the directory, which a listing must not repeat.
+    pub(super) inline: Arc<(Definitions, BTreeMap<String, Check>)>,
+    /// The ids of instances, each with a tag that is not published as it was written.
+    altered_tags: Vec<(String, String)>,
     pub(crate) stale_for: Duration,
     pub(crate) check_networks: Vec<IpNet>,
 }
 
 impl ServiceSettings {
+    pub(super) fn add_instance(&mut self, definition: Definition) -> Result<(), String> {
+        let id = definition.id().to_owned();
+        match self.configured.insert(id.clone(), Arc::new(definition)) {
+            Some(_) => {
+                Err(format!("the instance `{id}` is defined twice: names are not case-sensitive"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn add_node_check(&mut self, id: &str, check: Check) -> Result<(), String> {
+        if self.node_checks.insert(id.into(), check).is_some() {
+            return Err(format!("the check `{id}` is defined twice"));
+        }
+        if self.node_checks.len() > MAX_CHECKS {
+            return Err(format!("too many checks: a node has at most {MAX_CHECKS}"));
+        }
+        Ok(())
+    }
+
     /// Returns whether the settings define neither an instance nor a check.
     pub(super) fn is_empty(&self) -> bool {
         self.configured.is_empty() && self.node_checks.is_empty()
@@ -144,13 +184,11 @@ fn add_service(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), I
     let definition = parsed
         .map_err(|why| Invalid { message: format!("service `{table}`: {}", why.message), ..why })?;
     *table = definition.id().into();
-    let configured = &mut settings.edit::<ServiceSettings>().configured;
-    if configured.insert(table.clone(), Arc::new(definition)).is_some() {
-        return Err(invalid(format!(
-            "the instance `{table}` is defined twice: names are not case-sensitive"
-        )));
-    }
-    Ok(())
+    let own = settings.edit::<ServiceSettings>();
+    let published = definition.service.tag_list();
+    let altered = listed_tags(fields).filter(|tag| !published.iter().any(|other| other == tag));
+    own.altered_tags.extend(altered.map(|tag| (table.clone(), tag.to_owned())));
+    own.add_instance(definition).map_err(invalid)
 }
 
 /// Adds a check of the node. `texts` holds its id, followed by its fields.
@@ -159,12 +197,15 @@ fn add_node_check(settings: &mut Settings, texts: &[String]) -> Result<(), Inval
     let check = parse_check(fields.iter().map(String::as_str))
         .and_then(|given| Check::with_id(id, given).map_err(invalid))
         .map_err(|why| Invalid { message: format!("check `{id}`: {}", why.message), ..why })?;
-    let checks = &mut settings.edit::<ServiceSettings>().node_checks;
-    checks.insert(id.clone(), check);
-    if checks.len() > MAX_CHECKS {
-        return Err(invalid(format!("too many checks: a node has at most {MAX_CHECKS}")));
-    }
-    Ok(())
+    settings.edit::<ServiceSettings>().add_node_check(id, check).map_err(invalid)
+}
+
+pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
+    let warning = |(id, tag): &(String, String)| {
+        let message = format!("service `{id}`: the tag {tag:?} is not published as it is written");
+        fault(values, "services", message, "add `verbatim = true` to the service")
+    };
+    settings.get::<ServiceSettings>().altered_tags.iter().map(warning).collect()
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {

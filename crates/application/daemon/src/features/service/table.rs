@@ -9,7 +9,7 @@ use super::running::{Placed, Runner, Running, Source};
 use super::saved::{Saved, SavedInstance};
 use super::settings::ServiceSettings;
 use super::target::Reach;
-use bruit::service::{Service, Status, check_capacity};
+use bruit::service::{MAX_REASON_LEN, NodeCheck, Service, Status, check_capacity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tracing::warn;
@@ -93,7 +93,7 @@ impl Table {
         let of_node = self
             .node_checks
             .iter()
-            .map(|check| (check.verdict(), format!(", in node check {}", check.placed.id)));
+            .map(|check| (check.verdict(), node_check_suffix(&check.placed.id)));
         let problems = own.chain(of_node).filter_map(|(verdict, place)| {
             let status = if verdict.is_failing() { Status::Failing } else { Status::Warning };
             Some((status, format!("{}{place}", verdict.reason()?)))
@@ -108,6 +108,19 @@ impl Table {
             (None, None) => service,
             (own, of_node) => service.drained(own.unwrap_or_default(), of_node.unwrap_or_default()),
         }
+    }
+
+    pub(super) fn node_results(&self) -> Vec<NodeCheck> {
+        let result = |check: &Running| {
+            let verdict = check.verdict();
+            let status = match verdict.reason() {
+                None => Status::Passing,
+                Some(_) if verdict.is_failing() => Status::Failing,
+                Some(_) => Status::Warning,
+            };
+            NodeCheck::new(&check.placed.id, status, verdict.reason().unwrap_or_default())
+        };
+        self.node_checks.iter().map(result).collect()
     }
 
     /// Returns all instances with their current status.
@@ -308,6 +321,17 @@ impl Table {
             checks: self.node_checks.iter().map(Running::saved).collect(),
         }
     }
+}
+
+fn node_check_suffix(id: &str) -> String {
+    format!(", in node check {id}")
+}
+
+/// Returns whether `check` has given an instance this reason, which may have been cut off.
+pub(crate) fn is_due_to(reason: &str, check: &NodeCheck) -> bool {
+    let suffix = node_check_suffix(&check.id);
+    let is_cut = reason.len() + size_of::<char>() > MAX_REASON_LEN;
+    reason.ends_with(&suffix) || (is_cut && (check.reason.clone() + &suffix).starts_with(reason))
 }
 
 pub(super) fn log_superseded(service: &str) {

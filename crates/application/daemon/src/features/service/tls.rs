@@ -76,6 +76,15 @@ impl Tls {
         })
     }
 
+    /// Returns the name that replaces the host, unless it is an IP address.
+    pub(super) fn host_name(&self) -> Option<&str> {
+        if let Some(ServerName::DnsName(name)) = &self.server_name {
+            Some(name.as_ref())
+        } else {
+            None
+        }
+    }
+
     /// Returns the name to send to a host, and to expect in its certificate.
     pub(super) fn server_name(&self, host: &str) -> Result<ServerName<'static>, &'static str> {
         let name = self.server_name.clone().or_else(|| host.to_owned().try_into().ok());

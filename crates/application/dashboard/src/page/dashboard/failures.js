@@ -41,13 +41,14 @@ export class Failures {
     const { data, problem } = this.overview;
     const members = failingMembers(data?.members ?? []);
     const services = failingServices(data?.services ?? []);
+    const notices = (data?.notices ?? []).map(({ subject, text }) => line(subject, h("span", {}, text)));
     const isUnknown = problem !== null && context.online;
     const isSevere = [...members, ...services].some(({ status }) => status === "dead" || status === "failing");
-    set(this.#element, "hidden", members.length + services.length === 0 && !isUnknown);
+    set(this.#element, "hidden", members.length + services.length + notices.length === 0 && !isUnknown);
     set(this.#element, "class", `health failures ${isSevere ? "dead" : "suspect"}`);
     const unknown = isUnknown ? line("cluster", loadState(this.overview, context)) : null;
     const stale = data?.stale ? "as last known" : null;
-    patch(this.#element, h("ul", {}, unknown, summary("members", members, null), summary("services", services, stale)));
+    patch(this.#element, h("ul", {}, unknown, summary("members", members, null), summary("services", services, stale), ...notices));
   }
 }
 

@@ -50,7 +50,8 @@
 /** @typedef {{passing: number, warning: number, failing: number, draining: number}} Counts */
 /** @typedef {{name: string, instances: Counts, tags?: string[]}} ServiceOverview */
 /** @typedef {{name: string, status: string, instances: Counts, failing_services: string[]}} MemberOverview */
-/** @typedef {{members: MemberOverview[], services?: ServiceOverview[], stale: boolean}} Overview `GET /v1/overview`. */
+/** @typedef {{subject: string, text: string}} Notice */
+/** @typedef {{members: MemberOverview[], services?: ServiceOverview[], stale: boolean, notices?: Notice[]}} Overview `GET /v1/overview`. */
 
 /**
  * An instance of a service.

@@ -2,8 +2,8 @@
 
 use super::mirror::{Indexed, Mirror};
 use crate::features::consul::Consul;
-use crate::features::consul::answer::{Body, Buffer};
-use crate::features::consul::blocking::{CountedSource, require_cluster};
+use crate::features::consul::answer::{Answer, Body, Buffer, Fingerprint};
+use crate::features::consul::blocking::{CountedSource, Source, require_cluster};
 use crate::features::consul::interest::{Interest, Subscription};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bruit_http::{Problem, Rendered, Room};
@@ -22,21 +22,27 @@ struct Pair<'a> {
     key: &'a str,
     flags: u8,
     value: Option<String>,
-    create_index: u32,
-    modify_index: u32,
+    create_index: u64,
+    modify_index: u64,
 }
 
 impl Pair<'_> {
-    fn of(Indexed { row, created, modified }: &Indexed) -> Pair<'_> {
+    fn of(found: &Indexed, is_hashed: bool) -> Pair<'_> {
+        let Indexed { row, created, modified } = found;
+        let hash = is_hashed.then(|| fingerprint(found).object_index());
         Pair {
             lock_index: 0,
             key: row.key(),
             flags: 0,
             value: (!row.value().is_empty()).then(|| BASE64_STANDARD.encode(row.value())),
-            create_index: *created,
-            modify_index: *modified,
+            create_index: hash.unwrap_or((*created).into()),
+            modify_index: hash.unwrap_or((*modified).into()),
         }
     }
+}
+
+fn fingerprint(Indexed { row, .. }: &Indexed) -> Fingerprint {
+    Fingerprint::of(&row.key()).and_bytes(row.value())
 }
 
 /// What a read returns.
@@ -79,6 +85,27 @@ impl CountedSource for Query<'_> {
     }
 }
 
+/// A query whose index is a fingerprint of its answer.
+pub(super) struct Hashed<'a> {
+    pub(super) query: &'a Query<'a>,
+    pub(super) subscription: Option<Subscription<'a>>,
+}
+
+impl Source for Hashed<'_> {
+    async fn read(&mut self) -> Result<Answer, Problem> {
+        let (index, subscription) = self.query.subscribe().await?;
+        self.subscription = Some(subscription);
+        let (hash, body) = self.query.read(index).await?;
+        Ok(Answer { body, fingerprint: Fingerprint(hash as u32) })
+    }
+
+    async fn changed(&mut self) {
+        if let Some(subscription) = &mut self.subscription {
+            subscription.changed().await;
+        }
+    }
+}
+
 impl Query<'_> {
     fn is_listing(&self) -> bool {
         matches!(self.form, Form::Pairs | Form::Names { .. })
@@ -102,7 +129,8 @@ impl Query<'_> {
     async fn render(&self, room: Room) -> Result<Rendered, Problem> {
         let mirror = self.consul.keys.current(&self.consul.agent.node).await?;
         let (mut tag, _) = self.subscribe_in(&mirror);
-        let body = match (mirror.select(&self.interest()).next(), &self.form) {
+        let first = mirror.select(&self.interest()).next();
+        let body = match (first, &self.form) {
             (Some(found), Form::Raw) => found.row.value().to_vec(),
             (Some(_), _) => self.list(&mirror, &room).await?,
             (None, Form::Names { .. }) if self.key.is_empty() => b"[]".to_vec(),
@@ -111,6 +139,15 @@ impl Query<'_> {
                 Vec::new()
             }
         };
+        if self.consul.hashes_keys {
+            let hash = match first {
+                None => Fingerprint::default(),
+                Some(_) if self.is_listing() => Fingerprint::default().and_bytes(&body),
+                // Some clients wait with the key's `ModifyIndex` instead of the header.
+                Some(found) => fingerprint(found),
+            };
+            tag = tag & NOT_FOUND | u64::from(hash.0);
+        }
         Ok(Rendered { body: room.hold(body)?, tag })
     }
 
@@ -128,7 +165,7 @@ impl Query<'_> {
                     rows = mirror.select_after(&self.key, group);
                 }
             } else {
-                buffer.push_json(&Pair::of(found))?;
+                buffer.push_json(&Pair::of(found, self.consul.hashes_keys))?;
             }
             room.check(buffer.len())?;
             if buffer.len() - yielded_at >= YIELD_BYTES {

@@ -1,8 +1,8 @@
 //! The routes below `/v1/kv`.
 
-use super::query::{Form, Query};
+use super::query::{Form, Hashed, Query};
 use crate::api::await_start;
-use crate::features::consul::blocking::respond_counted;
+use crate::features::consul::blocking::{respond, respond_counted};
 use crate::features::consul::interest::Interest;
 use crate::features::consul::parameters::Parameters;
 use crate::features::consul::redirect::to_clean_path;
@@ -60,7 +60,12 @@ pub(in crate::features::consul) async fn get(
     if let Some(redirect) = redirect(&consul, &uri, &key, is_prefix).await? {
         return Ok(redirect);
     }
-    respond_counted(&consul, &parameters, Query { consul: &consul, key, form }).await
+    let query = Query { consul: &consul, key, form };
+    if consul.hashes_keys {
+        respond(&consul, &parameters, Hashed { query: &query, subscription: None }).await
+    } else {
+        respond_counted(&consul, &parameters, query).await
+    }
 }
 
 /// Returns the redirect for a key or prefix with repeated slashes, unless it exists as given.

@@ -15,8 +15,10 @@ use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
 use bruit_http::{JsonResult, Path, Problem, Query, SMALL_BODY};
 use bruit_observer::Names;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
+/// The last millisecond that RFC 3339 can express.
+const MAX_TIME_MS: u64 = 253_402_300_799_999;
 /// A value of up to this size makes a small body even as JSON, which escapes some bytes as six.
 pub(super) const SMALL_VALUE: usize = SMALL_BODY / 8;
 
@@ -88,7 +90,13 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
-    let start = find(&agent, &key, SMALL_VALUE).await?;
+    let start = match find(&agent, &key, SMALL_VALUE).await {
+        Ok(start) => start,
+        Err(error) if trace.is_some() => {
+            return Err(trace_deletion(&agent, key, error.into()).await?);
+        }
+        Err(error) => return Err(error.into()),
+    };
     if start.value.len() <= SMALL_VALUE {
         return respond(&agent, start, trace.is_some(), &headers).await;
     }
@@ -100,6 +108,28 @@ pub(super) async fn get(
         respond(&agent, find(&agent, &key, MAX_VALUE).await?, trace.is_some(), &headers).await
     };
     Box::pin(agent.http.budget.respond(&request, handle)).await
+}
+
+/// Adds to the error for a missing key what its tombstone shows.
+async fn trace_deletion(agent: &Agent, key: String, problem: Problem) -> Result<Problem, Problem> {
+    let read = move |full: &Full| {
+        let kv = full.kv()?;
+        kv.get(&key).ok()?;
+        kv.table().last_write(&key).filter(|write| write.value.is_none()).map(|write| write.stamp)
+    };
+    let Some(version) = agent.node.handle().inspect(read).await? else { return Ok(problem) };
+    let node =
+        agent.names.find(&agent.node, [version.by].into_iter().collect()).await?.name(version.by);
+    let at = humantime::format_rfc3339_seconds(
+        UNIX_EPOCH + Duration::from_millis(version.at.wall().0.min(MAX_TIME_MS)),
+    );
+    // An expired value leaves the same tombstone.
+    let cause = format!("{node} deleted it at {at}, or wrote it then with a TTL");
+    Ok(Problem::new(
+        StatusCode::NOT_FOUND,
+        problem.code().clone(),
+        format!("{}: {cause}", problem.detail()),
+    ))
 }
 
 async fn find(agent: &Agent, key: &str, cut: usize) -> Result<Entry, CallError> {

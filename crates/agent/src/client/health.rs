@@ -1,0 +1,99 @@
+//! The text output of `bruit health`: what is wrong, and then one line for what passes.
+
+use super::print::sanitize;
+use super::{Request, find};
+use bruit_api::dashboard::{InstanceCounts, Overview};
+use bruit_api::health::Health;
+use bruit_api::membership::MemberStatus;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long the report waits for the failures of the cluster.
+const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_NAMED: usize = 8;
+/// The checks that fail whenever the agent has not found its cluster.
+const NEED_CLUSTER: [&str; 4] = ["catalog", "ring", "services", "whole"];
+
+/// Returns the failures of the cluster, or none if the agent is too old or too busy to list them.
+pub(super) async fn overview(agent: Option<&str>) -> Overview {
+    let fetch =
+        async { find::agent(agent).await?.request(&Request::get("/v1/overview")).await?.decode() };
+    timeout(OVERVIEW_TIMEOUT, fetch).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+pub(super) fn print(health: &Health, overview: &Overview) {
+    for (subject, text) in agent_problems(health).into_iter().chain(cluster_problems(overview)) {
+        println!("{}: {}", sanitize(subject), sanitize(&text));
+    }
+    let failed = health.checks.iter().filter(|(_, passes)| !**passes);
+    let failed: Vec<&str> = failed.map(|(check, _)| check.as_str()).collect();
+    let passed = health.checks.len() - failed.len();
+    if health.ok {
+        println!("healthy: this agent passes all {passed} checks");
+    } else {
+        println!(
+            "unhealthy: this agent fails {}, and passes {passed} checks",
+            sanitize(&failed.join(", "))
+        );
+    }
+}
+
+fn agent_problems(health: &Health) -> Vec<(&str, String)> {
+    let mut problems: Vec<(&str, String)> = Vec::new();
+    let mut database = health.database.clone().unwrap_or_default();
+    let is_searching = health.phase.as_deref() == Some("searching");
+    for (check, text) in &health.problems {
+        database = database.replace(text, "");
+        let is_consequence = is_searching && NEED_CLUSTER.contains(&check.as_str());
+        if !is_consequence && problems.iter().all(|(_, other)| other != text) {
+            problems.push((check, text.clone()));
+        }
+    }
+    // Agents of earlier releases have no `problems`.
+    if let Some(why) = health.disk.as_ref().filter(|_| !health.problems.contains_key("stored")) {
+        problems.push(("stored", format!("the data directory cannot be written: {why}")));
+    }
+    // What is left are the problems of the store that fail no check.
+    let database = database.trim_matches([' ', '.', ';']);
+    if !database.is_empty() {
+        problems.push(("database", database.into()));
+    }
+    problems
+}
+
+fn cluster_problems(overview: &Overview) -> Vec<(&str, String)> {
+    let mut problems = Vec::new();
+    for (subject, status) in [("dead", MemberStatus::Dead), ("suspect", MemberStatus::Suspect)] {
+        let members = overview.members.iter().filter(|member| member.status == status);
+        let mut names: Vec<String> = members.map(|member| member.name.clone()).collect();
+        names.sort_unstable();
+        if let Some(first) = names.first() {
+            problems.push((
+                subject,
+                format!("{}; `bruit why {first}` shows the cause", abridge(&names)),
+            ));
+        }
+    }
+    let mut services = Vec::new();
+    for service in overview.services.iter().flatten() {
+        let InstanceCounts { passing, warning, failing, draining } = service.instances;
+        let total = passing + warning + failing + draining;
+        services.push(format!("{} ({passing} of {total} passing)", service.name));
+    }
+    if !services.is_empty() {
+        problems
+            .push(("instances", format!("{}; `bruit service ls` shows why", abridge(&services))));
+    }
+    problems.extend(
+        overview.notices.iter().map(|notice| (notice.subject.as_str(), notice.text.clone())),
+    );
+    problems
+}
+
+fn abridge(items: &[String]) -> String {
+    let (named, others) = items.split_at(items.len().min(MAX_NAMED));
+    match others.len() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
+    }
+}

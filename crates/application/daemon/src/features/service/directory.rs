@@ -1,0 +1,98 @@
+//! Reads `services_dir`: files of services and checks, in bruit's TOML or in Consul's JSON.
+
+use super::check::Check;
+use super::definition::Definition;
+use super::settings::ServiceSettings;
+use crate::features::consul::{Definitions, SeparateCheck};
+use crate::settings::{Fault, Location, Settings, apply_tables, read_text};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Adds the definitions of all files to the settings, in the order of their names.
+pub(super) fn read(settings: &mut Settings) -> Result<(), Fault> {
+    let own = settings.edit::<ServiceSettings>();
+    own.inline = Arc::new((own.configured.clone(), own.node_checks.clone()));
+    let Some(directory) = own.directory.clone() else { return Ok(()) };
+    let files = list(&directory)
+        .map_err(|error| fault(&directory, format!("cannot read services_dir: {error}")))?;
+    // A check may precede the file of its service.
+    let mut checks = Vec::new();
+    for path in &files {
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        if extension == "toml" {
+            apply_tables(path, &["services", "checks"], settings)?;
+        } else if extension == "json" {
+            let separate = add_json(path, settings.edit()).map_err(|why| fault(path, why))?;
+            checks.extend(separate.into_iter().map(|check| (path, check)));
+        } else if extension == "hcl" {
+            let help = "write its services and checks as JSON, and move this file out";
+            return Err(Fault {
+                help: Some(help.into()),
+                ..fault(path, "HCL is not supported".into())
+            });
+        }
+    }
+    for (path, check) in checks {
+        let id = check.id.clone();
+        add_check(check, settings.edit())
+            .map_err(|why| fault(path, format!("check `{id}`: {why}")))?;
+    }
+    Ok(())
+}
+
+/// Returns the files that are not hidden, as an editor's lock is.
+fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        if !entry.file_name().as_encoded_bytes().starts_with(b".") && !entry.path().is_dir() {
+            files.push(entry.path());
+        }
+    }
+    files.sort_unstable();
+    Ok(files)
+}
+
+fn fault(path: &Path, message: String) -> Fault {
+    Fault { message, at: Location::File(path.display().to_string()), help: None }
+}
+
+/// Adds the services of a file, and returns its separate checks.
+fn add_json(path: &Path, settings: &mut ServiceSettings) -> Result<Vec<SeparateCheck>, String> {
+    let text = read_text(path).map_err(|error| format!("cannot read the file: {error}"))?;
+    let file = serde_json::from_str(&text).map_err(|error| format!("invalid JSON: {error}"))?;
+    let Definitions { services, checks } =
+        Definitions::translate(file).map_err(|problem| problem.detail().to_owned())?;
+    for (name, mut registration) in services {
+        for check in &mut registration.checks {
+            // An instance stays for as long as its file does.
+            check.remove_after_ms = None;
+        }
+        let definition = Definition::new(&name, registration)
+            .map_err(|why| format!("service `{name}`: {why}"))?;
+        settings.add_instance(definition)?;
+    }
+    Ok(checks)
+}
+
+fn add_check(
+    SeparateCheck { id, instance, mut check }: SeparateCheck,
+    settings: &mut ServiceSettings,
+) -> Result<(), String> {
+    check.id = Some(id.clone());
+    check.remove_after_ms = None;
+    let Some(instance) = instance else { return settings.add_node_check(&id, Check::new(&check)?) };
+    let owner = settings
+        .configured
+        .get_mut(&instance)
+        .ok_or_else(|| format!("no file defines the instance `{instance}`"))?;
+    let mut registration = owner.registration.clone().without_checks();
+    // The default ids of the other checks depend on their number.
+    for (other, id) in owner.checks.iter().zip(owner.check_ids()) {
+        registration.checks.push(bruit_api::check::Check { id: Some(id), ..other.given.clone() });
+    }
+    registration.checks.push(check);
+    *owner = Arc::new(Definition::new(owner.service.name(), registration)?);
+    Ok(())
+}
