@@ -8,6 +8,7 @@ mod differences;
 mod differential;
 mod events;
 mod keys;
+mod moving_in;
 mod real;
 mod registration;
 

@@ -1,13 +1,88 @@
 //! During an incident, `bruit why`, `bruit health` and the logs name the cause.
 
 use crate::kv_faults::start_with_clock_offset;
-use crate::machine::{Machine, start_three, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, start_one, start_three, text};
+use crate::metrics::wait_for_metrics;
+use crate::namespaces::network;
 use crate::wait::poll;
 
 /// Repeats a command until its output contains `words`.
 #[track_caller]
 pub(crate) fn until_shown(machine: &Machine, command: &str, words: &str) {
     poll(words, || text(&machine.run(command).stdout), |output| output.contains(words));
+}
+
+#[test]
+fn every_survivor_says_that_a_killed_process_is_gone() {
+    let (machine, [_a, _b, c]) = start_three(&[]);
+    drop(c);
+    for survivor in ["a", "b"] {
+        until_shown(&machine, &format!("why c --agent {survivor}"), "the process is gone");
+        poll(
+            "the dead member comes first",
+            || machine.run(&format!("status --agent {survivor}")),
+            |out| out.status.success() && text(&out.stdout).starts_with("dead: c;"),
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn loss_a_silent_host_and_a_partition_are_told_apart() {
+    let network = network("why", 3, None);
+    let machine = Machine::new();
+    let _agents = [(2, "a"), (1, "b"), (3, "c")].map(|(host, name)| {
+        network.agent_at(&machine, host, name, &format!("10.77.0.{host}:7946"), &[])
+    });
+    for (filter, cause) in [
+        (
+            "-p udp -s 10.77.0.3 -m statistic --mode random --probability 0.3",
+            "packets are being lost",
+        ),
+        ("-s 10.77.0.3", "the host is silent"),
+        ("-d 10.77.0.2", "may be partitioned"),
+    ] {
+        machine.wait_for_members(&["a", "b", "c"], 3);
+        network.drop_packets(filter);
+        until_shown(&machine, "why c --agent a", cause);
+        network.heal();
+    }
+}
+
+#[test]
+fn a_failed_reload_and_a_vanished_service_are_shown_until_they_end() {
+    let machine = Machine::new();
+    let valid = "[services.web]\nport = 80\n";
+    let file = machine.write("bruit.toml", valid);
+    let _a = machine.start("a", &["--config", &file]);
+    until_shown(&machine, "service ls", "web");
+    for (settings, metrics, words) in [
+        ("[services.web", ["bruit_reload_failed 1", "bruit_services_vanished 0"], "reload: "),
+        ("", ["bruit_reload_failed 0", "bruit_services_vanished 1"], "web (on a) was removed"),
+        (valid, ["bruit_reload_failed 0", "bruit_services_vanished 0"], "passes all"),
+    ] {
+        machine.write("bruit.toml", settings);
+        machine.run("reload");
+        wait_for_metrics(&machine, &metrics);
+        until_shown(&machine, "health", words);
+    }
+}
+
+#[test]
+fn a_trace_names_the_node_that_deleted_a_key() {
+    let (machine, _a) = start_one(&[]);
+    for command in ["wait", "kv put colour blue", "kv delete colour"] {
+        assert_exit(&machine.run(command), 0);
+    }
+    let trace = |key: &str| text(&machine.run(&format!("kv get {key} --trace")).stderr);
+    assert!(trace("colour").contains("a deleted it at 20"), "{}", trace("colour"));
+    assert!(!trace("other").contains("deleted it"));
+}
+
+#[test]
+fn a_wrong_request_is_not_blamed_on_the_age_of_the_agent() {
+    let (machine, _a) = start_one(&[]);
+    assert_stderr(&machine.run("state get a/b --node a"), 2, &["shared by all nodes"]);
 }
 
 #[test]
@@ -64,7 +139,7 @@ fn health_leads_to_a_check_with_the_wrong_port() {
     let add =
         |options: &str| assert!(machine.run(&format!("service add {options}")).status.success());
     add("sound --port 80");
-    until_shown(&machine, "health", "whether they pass or fail");
+    until_shown(&machine, "health", "this agent passes all");
     assert!(!text(&machine.run("health").stdout).contains("service ls"));
 
     add(&format!("web --port 80 --check-http http://{closed}/health"));

@@ -3,6 +3,7 @@
 
 mod command;
 mod grpc;
+mod nomad;
 
 use super::Api;
 use crate::debian::{assert_may_install, require, run};

@@ -74,3 +74,21 @@ fn instances_of_consuls_api_are_listed_if_dns_can_carry_them() {
     }
     wait_for_records(port, "_x.service.bruit", &["127.0.0.9"]);
 }
+
+#[test]
+#[ignore = "needs dig"]
+fn only_passing_leaves_out_an_instance_with_a_warning() {
+    require(&[DIG]);
+    let machine = Machine::new();
+    std::fs::create_dir(machine.path("d")).unwrap();
+    let web = r#"{"service": {"name": "web", "check": {"ttl": "1h", "status": "warning"}}}"#;
+    machine.write("d/web.json", web);
+    let file = machine.write("bruit.toml", "");
+    let (_a, _, port) = start(&machine, &["--config", &file, "--services-dir", &machine.path("d")]);
+    wait_for_records(port, "web.service.bruit", &["127.0.0.1"]);
+    machine.write("bruit.toml", "dns.only_passing = true");
+    assert_exit(&machine.run("reload"), 0);
+    wait_for_records(port, "web.service.bruit", &[]);
+    assert_exit(&machine.run("service pass web"), 0);
+    wait_for_records(port, "web.service.bruit", &["127.0.0.1"]);
+}

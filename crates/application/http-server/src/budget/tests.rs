@@ -76,11 +76,10 @@ async fn the_cache_keeps_a_version_until_its_memory_is_needed() {
 }
 
 /// Returns whether a client that takes `pause` for each part receives its whole response.
-async fn is_served(pause: Duration, has_rival: bool) -> bool {
-    let budget = Budget::default();
+async fn is_served(budget: &Budget, size: usize, pause: Duration) -> bool {
     let permit = ConnectionLimit::new(1).acquire().await;
-    let body = budget.render(of_size(MIN_LIMIT)).await.unwrap().body;
-    let body = budget.0.transfers.follow(body.into(), Arc::new(permit.begin_request()));
+    let Ok(rendered) = budget.render(of_size(size)).await else { return false };
+    let body = budget.0.transfers.follow(rendered.body.into(), Arc::new(permit.begin_request()));
     let send = async move {
         let mut parts = body.into_data_stream();
         let mut sent = 0;
@@ -90,23 +89,33 @@ async fn is_served(pause: Duration, has_rival: bool) -> bool {
         }
         sent
     };
-    let connection = async {
-        tokio::select! {
-            sent = send => sent == MIN_LIMIT,
-            () = permit.evicted() => false,
-        }
-    };
-    let rival = async {
-        if has_rival {
-            budget.render(of_size(MIN_LIMIT)).await.expect("no client holds memory for that long");
-        }
-    };
-    tokio::join!(connection, rival).0
+    tokio::select! {
+        sent = send => sent == size,
+        () = permit.evicted() => false,
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_client_is_evicted_only_for_a_response_that_waits() {
-    assert!(is_served(PART_TIMEOUT * 10, false).await);
-    assert!(is_served(PART_TIMEOUT * 9 / 10, true).await);
-    assert!(!is_served(PART_TIMEOUT * 11 / 10, true).await);
+async fn a_stalled_client_is_evicted_only_for_a_response_that_waits() {
+    let budget = Budget::default();
+    assert!(is_served(&budget, MIN_LIMIT, PART_TIMEOUT * 10).await);
+    let pauses = [PART_TIMEOUT * 11 / 10, Duration::ZERO];
+    let served = join_all(pauses.map(|pause| is_served(&budget, MIN_LIMIT, pause))).await;
+    assert_eq!(served, [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_oldest_slow_client_keeps_others_waiting() {
+    let budget = Budget::default();
+    let pauses = [PART_TIMEOUT * 9 / 10, PART_TIMEOUT * 9 / 10, Duration::ZERO];
+    let served = join_all(pauses.map(|pause| is_served(&budget, MIN_LIMIT / 2, pause))).await;
+    assert_eq!(served, [true, false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_clients_that_retry_are_all_served() {
+    let budget = Budget::default();
+    let read = async |_| while !is_served(&budget, MIN_LIMIT, PART_TIMEOUT * 9 / 10).await {};
+    let all = join_all((0..4).map(read));
+    tokio::time::timeout(Duration::from_secs(3_600), all).await.expect("they evict each other");
 }

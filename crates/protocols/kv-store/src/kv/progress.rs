@@ -106,7 +106,7 @@ impl Kv {
 
     /// Counts a large message on a stream as progress, unless there is no room for the data.
     pub(super) fn note_transfer(&mut self, now: Time, from: Origin, message: &Message) {
-        if self.is_over_capacity() {
+        if self.is_over_capacity() || mutant("stall outlasts its repair") {
             return;
         }
         let progress = &mut self.progress;
@@ -149,6 +149,12 @@ impl Kv {
     /// Closes the differences that have ended, and asks a peer to confirm the oldest other one. The
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
+        let stalls = &mut self.progress.stalls;
+        if mutant("stall outlasts its repair")
+            && (stalls.has_failure() || stalls.contains(Subject::Checksum(self.me)))
+        {
+            return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
+        }
         if self.is_receiving_slowly(cx.now) && !self.is_over_capacity() {
             self.progress = Progress::default();
             return;
@@ -158,11 +164,6 @@ impl Kv {
             if is_copying { Vec::from_iter(self.repair.donor()) } else { self.awaited_followers() };
         let table = self.repair.ledger();
         let stalls = &mut self.progress.stalls;
-        if mutant("stall outlasts its repair")
-            && (stalls.has_failure() || stalls.contains(Subject::Checksum(self.me)))
-        {
-            return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
-        }
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
         stalls.retain(|subject| match subject {
             Subject::Checksum(_) => true,

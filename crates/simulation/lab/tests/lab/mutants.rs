@@ -93,8 +93,11 @@ fn wrong_reports_of_stalled_repair_are_caught() {
 fn unsafe_purges_are_caught() {
     use bruit_lab::check::Invariant::{K7, K8};
     let violated = |mutant: &str| {
-        let case = Case { mutant: mutant.into(), ..bruit_lab::mutants::purges(1) };
-        verify(&case).violation.map(|violation| violation.invariant)
+        // A follower's recent write can reach the donor before the copy passes its key.
+        (1..=4).find_map(|seed| {
+            let case = Case { mutant: mutant.into(), ..bruit_lab::mutants::purges(seed) };
+            verify(&case).violation.map(|violation| violation.invariant)
+        })
     };
     assert_eq!(violated(""), None);
     assert_eq!(violated("follower keeps what a purge removed"), Some(K7));

@@ -171,8 +171,7 @@ mod tests {
             }
             _ = connection.accept().await;
         };
-        let endpoint = Endpoint::parse("[::1]:1", false).unwrap();
-        let (result, ()) = tokio::join!(check(Box::new(client), &endpoint, "a.B"), serve);
+        let (result, ()) = tokio::join!(check(Box::new(client), "http://[::1]:1", "a.B"), serve);
         result.map_or_else(Some, |(verdict, _)| verdict.reason().map(Into::into))
     }
 

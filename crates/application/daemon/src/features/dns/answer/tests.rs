@@ -25,6 +25,7 @@ struct TestInstance {
 
 #[derive(Default)]
 struct TestDirectory {
+    is_client_remote: bool,
     is_stale: bool,
     services: BTreeMap<&'static str, Vec<TestInstance>>,
     /// Keyed by the name in lower case.
@@ -45,7 +46,7 @@ impl Directory for TestDirectory {
     }
 
     fn is_client_local(&self) -> bool {
-        true
+        !self.is_client_remote
     }
 
     fn endpoint<'a>(&self, instance: &'a TestInstance) -> Option<Endpoint<'a>> {

@@ -7,6 +7,7 @@ fn with_instances(instances: &[(&'static str, &'static str)]) -> TestDirectory {
     let mut directory = TestDirectory::small();
     for (name, canonical_name, address) in [
         ("four.test", "four.test", "192.0.2.4"),
+        ("own.test", "own.test", "127.0.1.1"),
         ("six.test", "six.test", "2001:db8::6"),
         ("short", "short.test", "192.0.2.5"),
         ("a.b", "a.b.test", "192.0.2.6"),
@@ -123,4 +124,20 @@ fn services_that_all_refer_to_each_other_take_linear_work() {
     directory.ask(names[0], RecordType::A);
     let reads: u32 = directory.services.values().flatten().map(|x| x.reads.get()).sum();
     assert!(reads as usize <= 2 * instances.len(), "{reads}");
+}
+
+#[test]
+fn only_a_client_on_loopback_gets_a_resolved_loopback_address() {
+    let mut directory = with_instances(&[("db", "own.test")]);
+    directory.services.get_mut("db").unwrap()[0].node = "a".into();
+    assert_eq!(answers(&directory, "db", RecordType::A), "127.0.1.1 own.test.");
+    directory.is_client_remote = true;
+    let remote = answers(&directory, "db", RecordType::A);
+    assert!(remote.contains("10.0.0.1") && !remote.contains("127."), "{remote}");
+}
+
+#[test]
+fn a_name_for_srv_records_is_never_an_alias() {
+    let directory = with_instances(&[("db", "four.test")]);
+    assert_eq!(answers(&directory, "_db._tcp", RecordType::A), "192.0.2.4");
 }
