@@ -22,6 +22,7 @@ mod reset;
 mod ring;
 mod script;
 mod service;
+mod state;
 mod tls;
 mod wait;
 mod watch;
@@ -44,7 +45,6 @@ use bruit_api::membership::{ForceLeave, Init, Join, Leave};
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_api::process::NewLogFilter;
 use bruit_api::service::Instances;
-use bruit_api::state::NewValue;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::{listing, redact};
@@ -52,6 +52,7 @@ use follow::Followed;
 use http::{Reply, Socket, decode};
 use serde::Serialize;
 use serde_json::Value;
+use state::{remove, state_request};
 use std::io::{ErrorKind, Read, Write};
 use std::ops::ControlFlow;
 use std::process::ExitCode;
@@ -388,51 +389,6 @@ fn new_event(options: &EventOptions) -> Result<NewEvent> {
         wait: options.wait.map(|share| share.to_string()),
         timeout_ms: options.wait.map(|_| options.timeout.as_millis() as u64),
     })
-}
-
-fn state_request(command: &StateCommand) -> Request {
-    let path = |key: &str| match key.split_once('/') {
-        Some((namespace, key)) => {
-            format!("/v1/state/namespaces/{}/{}", http::escape(namespace), http::escape(key))
-        }
-        None => format!("/v1/state/keys/{}", http::escape(key)),
-    };
-    let by = |node: &Option<String>| {
-        node.as_ref().map_or_else(String::new, |n| format!("?node={}", http::escape(n)))
-    };
-    let get = Request::get;
-    match command {
-        StateCommand::Rm { keys } => {
-            Request::new("DELETE", path(keys.first().map_or("", |key| key)))
-        }
-        StateCommand::Set { key, value } => {
-            Request::with_body("PUT", path(key), &NewValue { value: value.clone() })
-        }
-        StateCommand::Get { key, node: Some(_) } if key.contains('/') => output::usage_error(
-            "a key with a slash is shared by all nodes, so `--node` does not apply to it",
-        ),
-        StateCommand::Get { key, node } => get(path(key) + &by(node)),
-        StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
-        StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),
-        StateCommand::Reset { namespace, .. } => get(reset::path(namespace)),
-        StateCommand::Watch => get("/v1/stream".to_owned()),
-        StateCommand::Trace => get("/v1/trace".to_owned()),
-    }
-}
-
-/// Removes the keys one at a time, continuing after a rejection. Returns the exit code of the first
-/// failure.
-async fn remove(agent: Option<&str>, keys: &[String], format: Output) -> Result<ExitCode, Failure> {
-    let mut first = None;
-    for key in keys {
-        let one = StateCommand::Rm { keys: vec![key.clone()] };
-        let reply = kv::write_state(agent, &state_request(&one)).await?;
-        if let Err(failure) = print_reply(&Client::State(one), reply, format) {
-            first.get_or_insert(failure.code);
-            report_failure(failure);
-        }
-    }
-    Ok(first.map_or(ExitCode::SUCCESS, ExitCode::from))
 }
 
 fn payload_of(text: Option<&str>) -> Result<Vec<u8>> {

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 /// How long the report waits for the failures of the cluster.
 const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(1);
+const INIT: &str = "bruit init";
 const MAX_NAMED: usize = 8;
 /// The checks that fail whenever the agent has not found its cluster.
 const NEED_CLUSTER: [&str; 4] = ["catalog", "ring", "services", "whole"];
@@ -47,6 +48,15 @@ fn agent_problems(health: &Health) -> Vec<(&str, String)> {
         let is_consequence = is_searching && NEED_CLUSTER.contains(&check.as_str());
         if !is_consequence && problems.iter().all(|(_, other)| other != text) {
             problems.push((check, text.clone()));
+        }
+    }
+    // Only the store knows whether it is safe to advise a new cluster.
+    let clauses = health.problems.get("whole").into_iter().flat_map(|text| text.split("; "));
+    for advice in clauses.filter(|clause| clause.contains(INIT)) {
+        if problems.iter().all(|(_, text)| !text.contains(INIT))
+            && let Some((_, text)) = problems.iter_mut().find(|(check, _)| *check == "joined")
+        {
+            *text += &format!("; {advice}");
         }
     }
     // Agents of earlier releases have no `problems`.

@@ -58,7 +58,11 @@ fn a_failed_reload_and_a_vanished_service_are_shown_until_they_end() {
     until_shown(&machine, "service ls", "web");
     for (settings, metrics, words) in [
         ("[services.web", ["bruit_reload_failed 1", "bruit_services_vanished 0"], "reload: "),
-        ("", ["bruit_reload_failed 0", "bruit_services_vanished 1"], "web (on a) was removed"),
+        (
+            "# none",
+            ["bruit_reload_failed 0", "bruit_services_vanished 1"],
+            "web (on a) was removed",
+        ),
         (valid, ["bruit_reload_failed 0", "bruit_services_vanished 0"], "passes all"),
     ] {
         machine.write("bruit.toml", settings);
@@ -71,7 +75,7 @@ fn a_failed_reload_and_a_vanished_service_are_shown_until_they_end() {
 #[test]
 fn a_trace_names_the_node_that_deleted_a_key() {
     let (machine, _a) = start_one(&[]);
-    for command in ["wait", "kv put colour blue", "kv delete colour"] {
+    for command in ["wait", "kv put colour blue", "kv del colour"] {
         assert_exit(&machine.run(command), 0);
     }
     let trace = |key: &str| text(&machine.run(&format!("kv get {key} --trace")).stderr);
@@ -112,9 +116,10 @@ fn a_member_that_returns_with_another_key_is_explained() {
     let _b = machine.start_at("b", &address, &["--key-file", &retired, "--join", &seed]);
     until_shown(&machine, "why b --agent a", "key file on both nodes");
     until_shown(&machine, "why b --agent b", "the keys or cluster labels differ");
-    for command in ["health --agent b", "kv status --agent b"] {
-        let is_explained =
-            |line: &str| line.contains("cluster's data") && line.contains("labels differ");
+    for (command, subject) in
+        [("health --agent b", "no seed"), ("kv status --agent b", "cluster's data")]
+    {
+        let is_explained = |line: &str| line.contains(subject) && line.contains("labels differ");
         poll(
             command,
             || text(&machine.run(command).stdout),

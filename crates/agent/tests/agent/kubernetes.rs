@@ -18,7 +18,10 @@ fn manifest() -> (Yaml, Yaml) {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/kubernetes/agent.yaml");
     let all =
         YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
-    let [service, set] = <[Yaml; 2]>::try_from(all).expect("a service and a set");
+    let [service, set, budget] = ["Service", "StatefulSet", "PodDisruptionBudget"].map(|kind| {
+        all.iter().find(|object| object["kind"].as_str() == Some(kind)).expect(kind).clone()
+    });
+    assert_eq!(budget["spec"]["selector"], set["spec"]["selector"]);
     (service, set)
 }
 

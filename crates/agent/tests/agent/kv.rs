@@ -215,8 +215,7 @@ fn watch_prints_each_change() {
 fn command_waits_until_node_is_synced() {
     let (machine, _a) = start_one(&["--join", "127.0.0.1:1"]);
     assert_eq!(http(&machine, "a", &request("GET", "/v1/kv/k", "", "")).0, 503);
-    let health = machine.bruit(&["health"]);
-    assert_contains(&text(&health.stdout), "the key-value store is discovering");
+    assert_contains(&machine.health(&[]).to_string(), "the key-value store is discovering");
     let mut put = machine
         .command(&["kv", "put", "k", "v"])
         .stdout(Stdio::null())

@@ -114,8 +114,8 @@ pub(crate) trait Feature: Sync {
 
     /// Reads the files that its settings name, once all layers are merged. On a reload, it also
     /// gets the settings in effect.
-    fn complete(&self, _: &mut Settings, _: &Values, _: Option<&Settings>) -> Outcome<Fault> {
-        Ok(())
+    fn complete(&self, _: &mut Settings, _: &Values, _: Option<&Settings>) -> Vec<Fault> {
+        Vec::new()
     }
 
     /// Returns the conflicts between settings that prevent the agent from starting.

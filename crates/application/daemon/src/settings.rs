@@ -267,7 +267,7 @@ fn load_with(
     }
     let values: Vec<_> = SETTINGS.iter().filter_map(|key| effective.remove(key.name)).collect();
     for feature in FEATURES {
-        if let Err(fault) =
+        for fault in
             feature.complete(&mut settings, &values, running.map(|running| &running.settings))
         {
             faults.add(fault);

@@ -32,6 +32,8 @@ fn a_directory_takes_both_formats_and_a_refused_file_changes_nothing() {
         ("d/x.hcl", "service {}".into(), "as JSON"),
         ("d/x.json", script.to_string(), "bruit service check"),
         ("d/x.json", json!({"datacenter": "dc1"}).to_string(), "Consul's own settings"),
+        ("d/x.toml", String::new(), "is empty"),
+        ("d/x.json", r#"{"service": {"name": "web"}, "service": {"name": "x"}}"#.into(), "twice"),
         ("d/x.json", web.to_string(), "defined twice"),
     ] {
         let file = machine.write(name, contents);
@@ -43,6 +45,17 @@ fn a_directory_takes_both_formats_and_a_refused_file_changes_nothing() {
     }
     assert_exit(&machine.run("reload"), 0);
     wait_for_column(&api, "agent/services", "/ID", json!(["web"]));
+}
+
+#[test]
+fn validation_names_every_faulty_file() {
+    let machine = Machine::new();
+    std::fs::create_dir(machine.path("d")).unwrap();
+    machine.write("d/a.json", "{");
+    machine.write("d/b.json", r#"{"services": [{"name": "db", "port": "x"}]}"#);
+    let refused = machine.bruit(&["config", "validate", "--services-dir", &machine.path("d")]);
+    assert_exit(&refused, 78);
+    assert_contains_all(&text(&refused.stderr), &["a.json", "b.json", "\"db\": port"]);
 }
 
 #[test]

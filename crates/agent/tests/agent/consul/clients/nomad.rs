@@ -60,7 +60,9 @@ fn nomad_deploys_and_updates_a_job() {
     // The jobs end with this process namespace, even if the test fails.
     let mut server = network.command(2, "unshare");
     server.args(["--pid", "--fork", "--kill-child", "--mount-proc"]).arg(&program);
-    server.args(["agent", "-dev", "-config", &settings]).env("TMPDIR", &machine.0);
+    server
+        .args(["agent", "-dev", "-log-level=warn", "-config", &settings])
+        .env("TMPDIR", &machine.0);
     let _nomad = Agent::spawn_silent(&mut server);
     let nomad =
         |args: &[&str]| run(network.command(2, "timeout").arg("120").arg(&program).args(args));

@@ -24,13 +24,8 @@ impl Feature for AccessFeature {
         settings::SETTINGS
     }
 
-    fn complete(
-        &self,
-        new: &mut Settings,
-        values: &Values,
-        old: Option<&Settings>,
-    ) -> Outcome<Fault> {
-        settings::complete(new, values, old)
+    fn complete(&self, new: &mut Settings, values: &Values, old: Option<&Settings>) -> Vec<Fault> {
+        Vec::from_iter(settings::complete(new, values, old).err())
     }
 
     fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {

@@ -1,12 +1,15 @@
 //! Reads a JSON file of Consul's configuration directory.
 
-use super::fields::Fields;
+use super::fields::is_empty;
 use super::registration::{self, SeparateCheck};
 use bruit_api::service::Registration;
-use bruit_http::Problem;
+use bruit_http::{Problem, abridge};
+use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde_json::Value;
+use std::fmt;
 
 /// The services and checks of one file.
+#[derive(Default)]
 pub(crate) struct Definitions {
     /// The name and the registration of each instance.
     pub(crate) services: Vec<(String, Registration)>,
@@ -14,30 +17,47 @@ pub(crate) struct Definitions {
 }
 
 impl Definitions {
-    pub(crate) fn translate(file: Value) -> Result<Definitions, Problem> {
-        let mut fields = Fields::new(file, "the file")?;
-        let services = take_all(&mut fields, ["service", "services"])?;
-        let checks = take_all(&mut fields, ["check", "checks"])?;
-        fields
-            .finish(&[], "only services and checks belong here; move Consul's own settings out")?;
-        Ok(Definitions {
-            services: services
-                .into_iter()
-                .map(registration::translate)
-                .collect::<Result<_, _>>()?,
-            checks: checks.into_iter().map(SeparateCheck::translate).collect::<Result<_, _>>()?,
-        })
+    fn add(&mut self, key: &str, value: Value) -> Result<(), Problem> {
+        match key.to_ascii_lowercase().as_str() {
+            _ if is_empty(&value) => {}
+            "service" | "services" => self.services.push(registration::translate(value)?),
+            "check" | "checks" => self.checks.push(SeparateCheck::translate(value)?),
+            _ => {
+                return Err(Problem::bad_request(
+                    "wrap a definition in `service` or `check`, and move Consul's own settings out",
+                ));
+            }
+        }
+        Ok(())
     }
 }
 
-/// Removes fields that each hold a definition, or a list of them.
-fn take_all(fields: &mut Fields, names: [&str; 2]) -> Result<Vec<Value>, Problem> {
-    let mut all = Vec::new();
-    for name in names {
-        match fields.take(name)? {
-            Some(Value::Array(list)) => all.extend(list),
-            single => all.extend(single),
-        }
+// A map would keep only the last of several keys `service`.
+impl<'de> Visitor<'de> for Definitions {
+    type Value = Definitions;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object with services or checks")
     }
-    Ok(all)
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Definitions, A::Error> {
+        while let Some((key, value)) = map.next_entry::<String, Value>()? {
+            let list = if let Value::Array(list) = value { list } else { vec![value] };
+            for value in list {
+                let id =
+                    ["id", "ID", "name", "Name"].iter().find_map(|field| value[field].as_str());
+                let subject = format!("{:?}", abridge(id.unwrap_or(&key)));
+                self.add(&key, value).map_err(|why| {
+                    Error::custom(format!("{subject}: {}; it ends", why.detail()))
+                })?;
+            }
+        }
+        Ok(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Definitions {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Definitions, D::Error> {
+        deserializer.deserialize_map(Definitions::default())
+    }
 }

@@ -57,12 +57,8 @@ impl Fields {
 
     /// Removes a field. The error does not quote its value, which may be a credential.
     pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Problem> {
-        let value = self
-            .values
-            .remove(&normalised(name))
-            .map(|(_, value)| serde_json::from_value(value))
-            .transpose();
-        value.map_err(|_| {
+        let Some((name, value)) = self.values.remove(&normalised(name)) else { return Ok(None) };
+        serde_json::from_value(value).map(Some).map_err(|_| {
             Problem::bad_request(format!(
                 "{name} of {} has the wrong type, or is out of range",
                 self.subject

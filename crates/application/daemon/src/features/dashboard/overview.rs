@@ -47,7 +47,7 @@ async fn notices(agent: &Agent) -> Result<Vec<Notice>, Stopped> {
         vanished.map(|(service, node)| format!("{service} (on {node})")).collect();
     let vanished = (!vanished.is_empty()).then(|| {
         format!(
-            "the last instance of {} was removed within the last hour",
+            "the last instance of {} was removed, or its agent has left, within the last hour",
             name_some(&vanished, MAX_NAMED)
         )
     });

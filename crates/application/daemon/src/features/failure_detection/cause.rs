@@ -19,7 +19,7 @@ const MAX_NAMED: usize = 5;
 const PINGS: u32 = 20;
 const PING_INTERVAL: Duration = Duration::from_millis(5);
 /// The number of lost pings from which loss is reported.
-const MIN_LOST: usize = 3;
+const MIN_LOST: usize = 2;
 
 /// How a host responds to a connection to the gossip port.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -73,8 +73,9 @@ fn with_parts(text: &str) -> Vec<&str> {
 /// variable or a header that is named as a secret.
 fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
     let is_secret = |name: &str, value: &str| {
-        is_secret_name(name)
-            || (["-u", "--user", "--proxy-user"].contains(&name) && value.contains(':'))
+        let is_short = name.starts_with('-') && !name.starts_with("--");
+        let takes_login = name.ends_with("-user") || (is_short && name.ends_with('u'));
+        (is_secret_name(name) && !name.starts_with("--no-")) || (takes_login && value.contains(':'))
     };
     let is_label =
         (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
@@ -85,7 +86,12 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
     }
-    let pair = word.split_once('=').filter(|(name, value)| is_secret(name, value));
+    let attached = word.strip_prefix("-u").map(|value| ("-u", value));
+    let pair = word
+        .split_once('=')
+        .into_iter()
+        .chain(attached)
+        .find(|(name, value)| is_secret(name, value));
     pair.map(|(_, value)| with_parts(value)).unwrap_or_default()
 }
 
@@ -165,6 +171,7 @@ mod tests {
     fn the_credentials_among_arguments_are_masked_and_the_others_kept() {
         for (arguments, output, expected) in [
             ("--password|open up", "bad: open up", "bad: *******"),
+            ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "****** *******"),
             ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
             ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
@@ -193,6 +200,7 @@ mod tests {
             "is-active postgresql@15-main",
             "backup-2026.tar.gz",
             "-H db-primary",
+            "--no-password localhost",
             "-h postgres1.internal -P 3306",
             "--host db-primary:5432",
             "--hostname=auth-db1",

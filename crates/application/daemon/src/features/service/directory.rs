@@ -9,36 +9,56 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Adds the definitions of all files to the settings, in the order of their names.
-pub(super) fn read(settings: &mut Settings) -> Result<(), Fault> {
+/// Adds the definitions of all files to the settings, in the order of their names. Returns the first
+/// error of each file.
+pub(super) fn read(settings: &mut Settings) -> Vec<Fault> {
     let own = settings.edit::<ServiceSettings>();
     own.inline = Arc::new((own.configured.clone(), own.node_checks.clone()));
-    let Some(directory) = own.directory.clone() else { return Ok(()) };
-    let files = list(&directory)
-        .map_err(|error| fault(&directory, format!("cannot read services_dir: {error}")))?;
+    let Some(directory) = own.directory.clone() else { return Vec::new() };
+    let files = match list(&directory) {
+        Ok(files) => files,
+        Err(error) => return vec![fault(&directory, format!("cannot read services_dir: {error}"))],
+    };
+    let mut faults = Vec::new();
     // A check may precede the file of its service.
     let mut checks = Vec::new();
     for path in &files {
-        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-        if extension == "toml" {
-            apply_tables(path, &["services", "checks"], settings)?;
-        } else if extension == "json" {
-            let separate = add_json(path, settings.edit()).map_err(|why| fault(path, why))?;
-            checks.extend(separate.into_iter().map(|check| (path, check)));
-        } else if extension == "hcl" {
-            let help = "write its services and checks as JSON, and move this file out";
-            return Err(Fault {
-                help: Some(help.into()),
-                ..fault(path, "HCL is not supported".into())
-            });
+        match add_file(path, settings) {
+            Ok(separate) => checks.extend(separate.into_iter().map(|check| (path, check))),
+            Err(fault) => faults.push(fault),
         }
+    }
+    if !faults.is_empty() {
+        return faults;
     }
     for (path, check) in checks {
         let id = check.id.clone();
-        add_check(check, settings.edit())
-            .map_err(|why| fault(path, format!("check `{id}`: {why}")))?;
+        if let Err(why) = add_check(check, settings.edit()) {
+            faults.push(fault(path, format!("check `{id}`: {why}")));
+        }
     }
-    Ok(())
+    faults
+}
+
+/// Adds the services of a file, and returns its separate checks.
+fn add_file(path: &Path, settings: &mut Settings) -> Result<Vec<SeparateCheck>, Fault> {
+    let refusal = |message: &str, help: &str| {
+        Err(Fault { help: Some(help.into()), ..fault(path, message.into()) })
+    };
+    let is_blank = || read_text(path).is_ok_and(|text| text.trim().is_empty());
+    match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+        Some("toml" | "json") if is_blank() => refusal(
+            "the file is empty",
+            "delete it, or restore it if a full disk or a failed template has truncated it",
+        ),
+        Some("toml") => apply_tables(path, &["services", "checks"], settings).map(|()| Vec::new()),
+        Some("json") => add_json(path, settings.edit()).map_err(|why| fault(path, why)),
+        Some("hcl") => refusal(
+            "HCL is not supported",
+            "write its services and checks as JSON, and move this file out",
+        ),
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Returns the files that are not hidden, as an editor's lock is.
@@ -58,12 +78,11 @@ fn fault(path: &Path, message: String) -> Fault {
     Fault { message, at: Location::File(path.display().to_string()), help: None }
 }
 
-/// Adds the services of a file, and returns its separate checks.
 fn add_json(path: &Path, settings: &mut ServiceSettings) -> Result<Vec<SeparateCheck>, String> {
     let text = read_text(path).map_err(|error| format!("cannot read the file: {error}"))?;
-    let file = serde_json::from_str(&text).map_err(|error| format!("invalid JSON: {error}"))?;
-    let Definitions { services, checks } =
-        Definitions::translate(file).map_err(|problem| problem.detail().to_owned())?;
+    let Definitions { services, checks } = serde_json::from_str(&text).map_err(|error| {
+        if error.is_data() { error.to_string() } else { format!("invalid JSON: {error}") }
+    })?;
     for (name, mut registration) in services {
         for check in &mut registration.checks {
             // An instance stays for as long as its file does.

@@ -103,12 +103,7 @@ impl Feature for ServiceFeature {
         settings::SETTINGS
     }
 
-    fn complete(
-        &self,
-        settings: &mut Settings,
-        _: &Values,
-        _: Option<&Settings>,
-    ) -> Outcome<Fault> {
+    fn complete(&self, settings: &mut Settings, _: &Values, _: Option<&Settings>) -> Vec<Fault> {
         directory::read(settings)
     }
 

@@ -143,9 +143,9 @@ impl ServiceSettings {
     pub(super) fn add_instance(&mut self, definition: Definition) -> Result<(), String> {
         let id = definition.id().to_owned();
         match self.configured.insert(id.clone(), Arc::new(definition)) {
-            Some(_) => {
-                Err(format!("the instance `{id}` is defined twice: names are not case-sensitive"))
-            }
+            Some(_) => Err(format!(
+                "the instance `{id}` is defined twice: give one another id; names are not case-sensitive"
+            )),
             None => Ok(()),
         }
     }
