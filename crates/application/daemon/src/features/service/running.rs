@@ -95,8 +95,15 @@ impl Runner {
         self.start(placed, state)
     }
 
-    /// Starts a check with a saved result. Without one, it is failing.
+    /// Starts a check with a saved result. Without one, it is failing, unless a file of
+    /// definitions gives it a status.
     pub(super) fn restore(&self, placed: Placed, saved: Option<SavedResult>) -> Running {
+        if saved.is_none()
+            && placed.source == Source::Settings
+            && placed.check.initial_verdict().is_some()
+        {
+            return self.replace(placed, None);
+        }
         let SavedResult { warning, expiry_ms } = saved.unwrap_or_default();
         let verdict =
             if warning { Verdict::Warning(REPORTED_WARNING.into()) } else { Verdict::Passing };
