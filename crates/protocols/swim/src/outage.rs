@@ -13,6 +13,9 @@ const LAN_OUTAGE_TOLERANCE: Duration = Duration::from_secs(4);
 pub const MAX_OUTAGE_TOLERANCE: Duration = Duration::from_secs(3_600);
 /// A suspicion lasts this many of the suspect's round trips, so that two refutations may be lost.
 const ROUND_TRIPS: u32 = 3;
+/// Members that fall silent together may share a link whose queue has just filled. This further
+/// time lets the first late answer show that.
+const SHARED_LINK_ALLOWANCE: Duration = Duration::from_secs(2);
 /// Longer round trips count as this. They are more likely due to a pause than to a queue.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 
@@ -47,19 +50,22 @@ impl Swim {
     pub(crate) fn suspicion_floor(&self, peer: PeerId) -> Duration {
         match self.active.outage_tolerance {
             Duration::ZERO => Duration::ZERO,
-            tolerance => tolerance
+            tolerance => (tolerance + SHARED_LINK_ALLOWANCE * self.other_suspects(peer).min(1))
                 .max(Peers::round_trip(self, peer) * ROUND_TRIPS)
-                .max(self.congestion_floor()),
+                .max(self.congestion_floor(peer)),
         }
     }
 
-    /// Returns the floor while several members are suspect and acks have been late. Their
+    /// Returns the floor if several members were suspect and acks have been late. Their
     /// refutations then compete for one queue, so another member's verdict does not shorten it.
-    pub(crate) fn congestion_floor(&self) -> Duration {
-        let others = self.active.suspicions.count().saturating_sub(1) as u32;
-        match self.active.outage_tolerance {
-            Duration::ZERO => Duration::ZERO,
-            _ => (self.late_round_trip() * others).min(MAX_ROUND_TRIP) * ROUND_TRIPS,
+    pub(crate) fn congestion_floor(&self, peer: PeerId) -> Duration {
+        if self.active.outage_tolerance.is_zero() {
+            return Duration::ZERO;
         }
+        (self.late_round_trip() * self.other_suspects(peer)).min(MAX_ROUND_TRIP) * ROUND_TRIPS
+    }
+
+    fn other_suspects(&self, peer: PeerId) -> u32 {
+        self.active.suspicions.get(peer).map_or(0, |suspicion| suspicion.most_others)
     }
 }

@@ -32,6 +32,8 @@ pub(crate) struct Suspicion {
     /// Whether a local survey has found the member silent. The survey's rate then limits the last
     /// calls.
     pub(crate) is_surveyed: bool,
+    /// The highest number of other suspects so far. The last refutation of many is the slowest.
+    pub(crate) most_others: u32,
 }
 
 /// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before
@@ -44,6 +46,14 @@ const MAX_EXPIRED_PER_TURN: usize = 1_000;
 impl Suspicions {
     pub(crate) fn count(&self) -> usize {
         self.by_peer.len()
+    }
+
+    fn begin(&mut self, suspicion: Suspicion) {
+        self.by_peer.insert(suspicion.peer, suspicion);
+        let others = self.count() as u32 - 1;
+        for suspicion in self.by_peer.values_mut() {
+            suspicion.most_others = suspicion.most_others.max(others);
+        }
     }
 
     pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
@@ -250,8 +260,9 @@ impl Swim {
                 host: Host::Unknown,
                 pause_checks: 0,
                 is_surveyed: false,
+                most_others: 0,
             };
-            self.active.suspicions.by_peer.insert(peer, suspicion);
+            self.active.suspicions.begin(suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by });
@@ -282,7 +293,7 @@ impl Swim {
             self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
         let end = suspicion.since + timeout.max(self.suspicion_floor(suspicion.peer));
         let end = suspicion.verdict.map_or(end, |verdict| end.min(verdict.at));
-        let end = end.max(suspicion.since + self.congestion_floor());
+        let end = end.max(suspicion.since + self.congestion_floor(suspicion.peer));
         if let Host::Accepting(until) = suspicion.host { end.max(until) } else { end }
     }
 
