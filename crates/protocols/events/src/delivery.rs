@@ -159,7 +159,7 @@ impl<S: Spread> Events<S> {
     /// match.
     fn ask_for_missing(&mut self, cx: &mut Context<'_, Self>) {
         let Some(first) = self.delivery.order.first() else { return };
-        if self.is_batching(cx.now) {
+        if self.is_batching(cx.now) || self.is_receiving_backlog() {
             return;
         }
         let origin =

@@ -293,7 +293,10 @@ impl<S: Spread> Events<S> {
                 self.deliver_in_order(cx, stored, is_after_join);
                 self.record_losses(cx);
                 self.infective.insert(event.stamp);
-                if is_recent && !mutant("event never relayed") {
+                if is_recent
+                    && arrival.age < self.max_gossip_age()
+                    && !mutant("event never relayed")
+                {
                     if transport != Transport::Repair {
                         self.relay(cx, event.stamp, transport);
                     } else if arrival.via.is_some()
@@ -307,6 +310,12 @@ impl<S: Spread> Events<S> {
             }
         }
         seen
+    }
+
+    /// Returns the age at which an event is left to repair sessions. A backlog in datagrams would
+    /// compete with their streams. Other strategies than the default may need many rounds.
+    pub(crate) fn max_gossip_age(&self) -> Duration {
+        if self.spread.allows_batching() { crate::progress::BACKLOG_AGE } else { Duration::MAX }
     }
 
     /// Forwards a new event, and schedules a check of the ring neighbours. An event whose origin
@@ -358,11 +367,14 @@ impl<S: Spread> Events<S> {
         if !cx.peers.is_member(to) {
             return;
         }
+        let max_age = self.max_gossip_age();
         let store = &self.store;
         let counters = &mut self.counters;
         let now = cx.now;
         self.spread.fill(to, cx.peers.cluster_size(), &mut |stamp| {
-            let Some(stored) = store.get(&stamp) else { return true };
+            let Some(stored) = store.get(&stamp).filter(|it| it.age(now) < max_age) else {
+                return true;
+            };
             let message = stored.message(now);
             let fits =
                 room.left() >= message.size() + DIGEST_RESERVE && room.offer(message).is_ok();

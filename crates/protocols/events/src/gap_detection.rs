@@ -88,7 +88,13 @@ impl<S: Spread> Events<S> {
     fn push_recent(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         let mut budget = MAX_PUSH_BYTES;
         let now = cx.now;
-        let candidates = self.store.entries().rev().take(MAX_PUSH_CANDIDATES);
+        let max_age = self.max_gossip_age();
+        let candidates = self
+            .store
+            .entries()
+            .rev()
+            .take(MAX_PUSH_CANDIDATES)
+            .filter(|stored| stored.age(now) < max_age);
         for stored in candidates.filter(|stored| now.since(stored.received_at) < MAX_PUSH_AGE) {
             let message = stored.message(now);
             let Some(left) = budget.checked_sub(message.size()) else { return };

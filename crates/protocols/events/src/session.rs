@@ -20,6 +20,8 @@ use bruit_proto::{
 const FRAME_SIZE: usize = 4 << 10;
 /// For how long the transfer of events keeps a session open: a default window at 30 kbit/s.
 const MAX_TRANSFER_TIME: Duration = Duration::from_secs(300);
+/// Under live load, the newest event is younger than this.
+const LIVE_AGE: Duration = Duration::from_secs(1);
 
 /// The active repair sessions. Each may transfer an entire window, which is up to 1 MiB by default.
 pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
@@ -27,8 +29,8 @@ pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
 pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
     let Config { every, every_max, deadline, .. } = *config;
     // The node closes each stream at its deadline. These longer timeouts are a fallback in case it
-    // does not.
-    let timeout = 2 * deadline;
+    // does not, and must outlast the delays that it allows for on a slow link.
+    let timeout = 12 * deadline;
     Sessions::new(
         me,
         Limits {
@@ -85,7 +87,7 @@ impl<S: Spread> Events<S> {
     /// Returns whether new events arrive at a high rate. Repairs then cannot wait for each other.
     fn is_under_live_load(&self, now: Time) -> bool {
         let newest = self.store.entries().next_back();
-        self.batch.is_under_load(now) && newest.is_some_and(|event| event.age(now) < BACKLOG_AGE)
+        self.batch.is_under_load(now) && newest.is_some_and(|event| event.age(now) < LIVE_AGE)
     }
 
     /// Starts a repair session, unless one is in progress or the last one was too recent. Returns
@@ -187,11 +189,15 @@ impl<S: Spread> Events<S> {
                     && age >= BACKLOG_AGE
                     && let Some(peer) = peer
                 {
+                    // The differences from the other peers wait for this transfer.
+                    self.progress.stalls.retain_peers(|other| other == peer);
                     self.progress.stalls.on_progress(cx.now, peer);
                 }
+                let is_calm = !self.is_under_live_load(cx.now);
                 if let Some(session) = self.sessions.get(stream) {
                     session.transferred |= seen == Seen::New;
-                    session.state.brings_backlog |= seen == Seen::New && age >= BACKLOG_AGE;
+                    session.state.brings_backlog |=
+                        age >= BACKLOG_AGE || (is_calm && age >= LIVE_AGE);
                     session.renew(cx.now, MAX_TRANSFER_TIME);
                     session.state.on_received(&stamp);
                 }
