@@ -161,17 +161,20 @@ impl Full {
         // An instance that has changed since the round began is sent only in its new version.
         let required = self.last_instance_version();
         round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().slowdown());
-        let Round { awaited, may_give_up, last_progress, .. } = round;
+        let Round { awaited, may_give_up, last_progress, timeout } = round;
         awaited.retain(|peer, member| {
             let copy = match self.state() {
                 Some(state) if self.swim().has_own_record(*peer) => Some(state.copy_version(*peer)),
                 _ => None,
             };
+            // Each answer is followed by a packet of state, which must arrive before the next check.
+            let round_trips = Peers::round_trip(self.swim(), *peer) * 2;
+            let interval = RETRY_INTERVAL.max(round_trips);
+            *timeout = (round_trips * 2).max(*timeout);
             // Later changes do not count as progress, so that they cannot prolong the wait.
             let version = copy.map(|version| version.min(initial_version));
             if version > member.version {
-                member.ask_at =
-                    if member.version.is_none() { cx.now } else { cx.now + RETRY_INTERVAL };
+                member.ask_at = if member.version.is_none() { cx.now } else { cx.now + interval };
                 member.version = version;
                 *may_give_up = true;
                 *last_progress = cx.now;
@@ -183,7 +186,7 @@ impl Full {
             }
             if cx.now >= member.ask_at {
                 member.ask_at =
-                    cx.now + RETRY_INTERVAL + cx.now.since(*last_progress).min(SILENCE_TIMEOUT) / 3;
+                    cx.now + interval + cx.now.since(*last_progress).min(SILENCE_TIMEOUT) / 3;
                 // A member rejects endpoint state from a node that it does not know.
                 match copy {
                     None => self.with_swim(cx, |swim, cx| swim.check_own_record(cx, *peer)),

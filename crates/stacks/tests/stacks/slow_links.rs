@@ -234,7 +234,52 @@ fn backlog_of_events_is_repaired_by_one_peer() {
         sites.limit(64, 2 * SECOND);
         sites.world.heal();
         let digest = |world: &World<Full>, i| world.protocol(i).events().store().digest();
-        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(75, 700);
+        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(50, 420);
+    }
+}
+
+#[test]
+fn backlog_of_events_crosses_once_per_agent() {
+    for seed in SEEDS {
+        let mut sites = Setup { far: 3, ..DEVICE }.start(seed, 0);
+        sites.world.partition(&[3, 4, 5]);
+        sites.world.run(20 * SECOND);
+        for _ in 0..300 {
+            let send = |full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>| {
+                full.event(cx, "e", &[7; 400], Filter::all())
+            };
+            sites.world.command(0, send).unwrap();
+            sites.world.run(2 * MS);
+        }
+        sites.world.run(4 * SECOND);
+        sites.limit(64, 3 * SECOND);
+        sites.world.heal();
+        let digest = |world: &World<Full>, i| world.protocol(i).events().store().digest();
+        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(80, 750);
+    }
+}
+
+#[test]
+fn queue_that_fills_suddenly_causes_no_death() {
+    for seed in 1..12 {
+        let mut sites = Setup { far: 3, has_zones: true, ..DEVICE }.start(seed, 0);
+        sites.limit(64, 3 * SECOND);
+        sites.write(20, 10_000);
+        sites.finish(has_all_keys).assert_within(60, 500);
+    }
+}
+
+#[test]
+fn sites_start_together_with_a_catalog() {
+    for seed in SEEDS {
+        let mut sites = Setup { far: 3, instances: 100, ..DEVICE }.start(seed, 6);
+        sites.limit(256, 2 * SECOND);
+        for i in 0..6 {
+            start(&mut sites.world, i);
+        }
+        sites
+            .finish(|world, i| i < 3 || (0..3).all(|of| lists(world, i, of)))
+            .assert_within(25, 800);
     }
 }
 
@@ -248,7 +293,7 @@ fn cold_start_settles_within_a_minute() {
         }
         // A node may declare a death before it has measured any delay.
         sites.world.run(60 * SECOND);
-        assert!(sites.deaths() < 20, "seed {seed}");
+        assert!(sites.deaths() < 5, "seed {seed}");
         sites.finish(has_all_keys).assert_within(0, 40);
     }
 }
