@@ -186,8 +186,8 @@ impl Truth {
         } else if !host.members.contains_key(&member) {
             (!self.must_await_seeds(node)).then_some(Excuse::UnknownMember)
         } else {
-            let had_witness_earlier =
-                host.witnessed.contains(&member) && !self.must_await_seeds(node);
+            let had_witness_earlier = host.earlier_suspects.contains(&member)
+                || (host.witnessed.contains(&member) && !self.must_await_seeds(node));
             (host.has_had_witness || had_witness_earlier || was_only_peer)
                 .then_some(Excuse::PartitionSide)
         }

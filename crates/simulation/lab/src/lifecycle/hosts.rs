@@ -448,6 +448,11 @@ impl Hosts {
         member.is_some_and(|member| member.is_live() && member.record.session() == session)
     }
 
+    pub(super) fn suspects(&self, node: u32, other: u32) -> bool {
+        let member = self.stack(node).swim().member(self.machines[other as usize].id);
+        member.is_some_and(|member| member.status == bruit_swim::Status::Suspect)
+    }
+
     pub(super) fn register(&mut self, node: u32, port: u16) {
         let register = |full: &mut Full, cx: &mut Context<'_, Full>| {
             instances(port).iter().try_for_each(|service| full.register_service(cx, service))

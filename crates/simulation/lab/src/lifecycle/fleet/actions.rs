@@ -318,6 +318,12 @@ impl<'a> Fleet<'a> {
     fn cut_off(&mut self, mut addresses: Vec<u32>) {
         addresses.sort_unstable();
         self.run.truth.forget_witnesses();
+        let running: Vec<u32> = self.run.truth.running().collect();
+        for &node in &running {
+            let suspects =
+                running.iter().copied().filter(|other| self.run.hosts.suspects(node, *other));
+            self.run.truth.host_mut(node).earlier_suspects = suspects.collect();
+        }
         self.run.partition(addresses.clone());
         self.run.record_change(|| format!("a partition cuts off the addresses {addresses:?}"));
     }
