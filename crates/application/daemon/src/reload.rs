@@ -38,7 +38,7 @@ impl Refused {
         };
         format!(
             "the last reload failed{}, so the agent keeps its earlier settings and may not start \
-             again; its log and `bruit config validate` show the error",
+             again; its log and `bruit reload` show the error",
             place.unwrap_or_default()
         )
     }

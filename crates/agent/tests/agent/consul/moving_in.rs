@@ -48,6 +48,23 @@ fn a_directory_takes_both_formats_and_a_refused_file_changes_nothing() {
 }
 
 #[test]
+fn the_initial_status_of_a_file_does_not_return_at_a_restart() {
+    let machine = Machine::new();
+    let directory = machine.path("d");
+    std::fs::create_dir(&directory).unwrap();
+    let web = json!({"service": {"name": "web", "check": {"ttl": "1h", "status": "passing"}}});
+    machine.write("d/web.json", web.to_string());
+    for status in ["passing", "critical"] {
+        let api = Api::new();
+        let args = ["--services-dir", &directory, "--data-dir", &machine.path("data")];
+        let (agent, _) = api.start(&machine, "a", &args);
+        wait_for_column(&api, "agent/checks", "/Status", json!([status]));
+        api.ok("PUT /v1/agent/check/fail/service:web");
+        agent.terminate();
+    }
+}
+
+#[test]
 fn validation_names_every_faulty_file() {
     let machine = Machine::new();
     std::fs::create_dir(machine.path("d")).unwrap();

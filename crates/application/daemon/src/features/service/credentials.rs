@@ -69,13 +69,19 @@ fn with_parts(text: &str) -> Vec<&str> {
     text.splitn(2, ':').chain([text]).collect()
 }
 
+/// Returns whether a text is `user:password`, rather than a URL or a drive.
+fn is_login(text: &str) -> bool {
+    let is_password = |rest: &str| !rest.is_empty() && !rest.starts_with("//");
+    text.split_once(':').is_some_and(|(user, rest)| !user.contains('=') && is_password(rest))
+}
+
 /// Returns the credentials in a word of a command: those of a URL, or the value of an option, a
 /// variable or a header that is named as a secret.
 fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
     let is_secret = |name: &str, value: &str| {
         let is_short = name.starts_with('-') && !name.starts_with("--");
         let takes_login = name.ends_with("-user") || (is_short && name.ends_with('u'));
-        (is_secret_name(name) && !name.starts_with("--no-")) || (takes_login && value.contains(':'))
+        (is_secret_name(name) && !name.starts_with("--no-")) || (takes_login && is_login(value))
     };
     let is_label =
         (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
@@ -122,8 +128,9 @@ pub(super) fn basic_logins(text: &str) -> Vec<Secret> {
 /// Returns the token in a trace of the header `Authorization`, which a client may have composed of
 /// several arguments or read from a file.
 fn traced_token(line: &str) -> Option<Secret> {
-    let line = line.to_ascii_lowercase();
-    let mut words = line.split_once("authorization:")?.1.split_whitespace();
+    let line = line.to_ascii_lowercase().replace(['"', '\'', ',', '}'], " ");
+    let mut words =
+        line.split_once("authorization")?.1.trim_start().strip_prefix(':')?.split_whitespace();
     let has_token = matches!(words.next()?, "basic" | "bearer" | "negotiate" | "ntlm");
     has_token.then_some(Secret(words.next()?.into()))
 }
@@ -172,6 +179,7 @@ mod tests {
         for (arguments, output, expected) in [
             ("--password|open up", "bad: open up", "bad: *******"),
             ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "****** *******"),
+            ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"******"}"#),
             ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
             ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
@@ -200,6 +208,7 @@ mod tests {
             "is-active postgresql@15-main",
             "backup-2026.tar.gz",
             "-H db-primary",
+            "-u http://db1:80/health -upstream=db1:80",
             "--no-password localhost",
             "-h postgres1.internal -P 3306",
             "--host db-primary:5432",

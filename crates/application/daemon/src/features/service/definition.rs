@@ -61,4 +61,9 @@ impl Definition {
         (self.service.address(), self.service.port())
             == (other.service.address(), other.service.port())
     }
+
+    /// Returns whether any check starts as passing or with a warning.
+    pub(super) fn has_initial_status(&self) -> bool {
+        self.checks.iter().any(|check| check.initial_verdict().is_some())
+    }
 }

@@ -84,6 +84,10 @@ impl Restored {
         let registered = registered.into_iter().map(|one| (Arc::new(one), Source::Api));
         for (definition, source) in configured.chain(registered) {
             let id = definition.id().to_owned();
+            if definition.has_initial_status() && !saved.services.contains_key(&id) {
+                table.insert(definition, source);
+                continue;
+            }
             let state = saved.services.get(&id).cloned().unwrap_or_default();
             let instance = LocalInstance::restore(definition, source, &state, &table.runner);
             table.instances.insert(id, instance);
@@ -98,9 +102,12 @@ impl Restored {
             owner.push(table.runner.restore(placed, result));
         }
         for (id, check) in node_checks {
-            let result = saved.checks.iter().find(|one| one.id == *id).and_then(|one| one.result);
+            let known = saved.checks.iter().find(|one| one.id == *id);
             let placed = Placed::separate(check.clone(), None, Source::Settings);
-            table.node_checks.push(table.runner.restore(placed, result));
+            table.node_checks.push(match known {
+                None if check.initial_verdict().is_some() => table.runner.replace(placed, None),
+                _ => table.runner.restore(placed, known.and_then(|one| one.result)),
+            });
         }
         let first_results = join_all(table.probes().map(|probe| probe.monitor.first_result()));
         _ = timeout(FIRST_CHECK_WAIT, first_results).await;

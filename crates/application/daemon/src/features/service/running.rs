@@ -95,15 +95,8 @@ impl Runner {
         self.start(placed, state)
     }
 
-    /// Starts a check with a saved result. Without one, it is failing, unless a file of
-    /// definitions gives it a status.
+    /// Starts a check with a saved result. Without one, it is failing.
     pub(super) fn restore(&self, placed: Placed, saved: Option<SavedResult>) -> Running {
-        if saved.is_none()
-            && placed.source == Source::Settings
-            && placed.check.initial_verdict().is_some()
-        {
-            return self.replace(placed, None);
-        }
         let SavedResult { warning, expiry_ms } = saved.unwrap_or_default();
         let verdict =
             if warning { Verdict::Warning(REPORTED_WARNING.into()) } else { Verdict::Passing };

@@ -157,7 +157,7 @@ impl Table {
         self.verify_limits(Some(&id))
     }
 
-    fn insert(&mut self, definition: Arc<Definition>, source: Source) {
+    pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
         let id = definition.id().to_owned();
         let instance = match self.instances.get(&id) {
             Some(old) => old.replacement(definition, source, &self.runner),
@@ -314,8 +314,12 @@ impl Table {
 
     pub(super) fn saved(&self) -> Saved {
         let all = self.instances.iter().map(|(id, instance)| (id.clone(), instance.saved()));
+        // An empty entry keeps a failing instance from starting again with its initial status.
+        let is_needed = |(id, saved): &(String, SavedInstance)| {
+            *saved != SavedInstance::default() || self.instances[id].definition.has_initial_status()
+        };
         Saved {
-            services: all.filter(|(_, saved)| *saved != SavedInstance::default()).collect(),
+            services: all.filter(is_needed).collect(),
             draining: self.drain.is_some(),
             drain_note: self.drain.clone().unwrap_or_default(),
             checks: self.node_checks.iter().map(Running::saved).collect(),
