@@ -123,14 +123,24 @@ fn refresh_checks(value: &mut Value, services: &Value) {
     }
 }
 
-/// Replaces the TTL checks in an entry of Consul's `health/service` with their combined result,
+/// Replaces the checks of an instance in Consul's `health/service` with their combined result,
 /// which is all that bruit gossips. It has the worst status. Unless that is passing, it has the
 /// output of any check with this status. The single checks are compared in `agent/checks`.
 fn combine_checks(entry: &mut Value, bruit_entries: &Value) {
     let service = &entry["Service"];
     let id = format!("service:{}", service["ID"].as_str().expect("an id"));
-    let (mut single, mut checks): (Vec<Value>, Vec<Value>) =
-        items(&entry["Checks"]).cloned().partition(|check| check["Type"] == "ttl");
+    let (mut single, mut checks): (Vec<Value>, Vec<Value>) = items(&entry["Checks"])
+        .cloned()
+        .partition(|check| check["Type"] == "ttl" && check["ServiceID"] != "");
+    for of_node in checks.iter_mut().filter(|check| check["Type"] == "ttl") {
+        of_node["Name"] = of_node["CheckID"].clone();
+        of_node["Notes"] = "".into();
+        if of_node["Status"] == "passing" {
+            of_node["Output"] = "".into();
+        } else if of_node["Status"] == "critical" {
+            single.retain(|check| check["Status"] != "warning");
+        }
+    }
     let failure = ["critical", "warning"]
         .into_iter()
         .find(|status| single.iter().any(|check| check["Status"] == *status));

@@ -20,7 +20,8 @@ const AGENT_METRICS: [&str; 5] =
     ["process_", "bruit_dns_", "bruit_http_", "bruit_tls_", "bruit_service_checks_"];
 const AGENT_CHECKS: [HealthCheck; 3] =
     [HealthCheck::Certificate, HealthCheck::Clock, HealthCheck::Upstream];
-const AGENT_ALERTS: [&str; 2] = ["BruitDnsFailing", "BruitCertificateExpiring"];
+const AGENT_ALERTS: [&str; 4] =
+    ["BruitReloadFailed", "BruitServiceVanished", "BruitDnsFailing", "BruitCertificateExpiring"];
 /// How long the last scrape of an incident is repeated. It exceeds the `for` of every rule.
 const HOLD_MINUTES: usize = 70;
 

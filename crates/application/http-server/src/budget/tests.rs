@@ -107,8 +107,12 @@ async fn a_stalled_client_is_evicted_only_for_a_response_that_waits() {
 #[tokio::test(start_paused = true)]
 async fn only_the_oldest_slow_client_keeps_others_waiting() {
     let budget = Budget::default();
-    let pauses = [PART_TIMEOUT * 9 / 10, PART_TIMEOUT * 9 / 10, Duration::ZERO];
-    let served = join_all(pauses.map(|pause| is_served(&budget, MIN_LIMIT / 2, pause))).await;
+    let read = async |(arrival_ms, pause)| {
+        sleep(Duration::from_millis(arrival_ms)).await;
+        is_served(&budget, MIN_LIMIT / 2, pause).await
+    };
+    let slow = PART_TIMEOUT * 9 / 10;
+    let served = join_all([(0, slow), (10, slow), (20, Duration::ZERO)].map(read)).await;
     assert_eq!(served, [true, false, true]);
 }
 

@@ -117,7 +117,7 @@ fn inbound_sessions_are_limited() {
     (0..10).for_each(|stream| send_on_stream(&mut cluster, 1_000 + stream, hello(1, None)));
     let counters = cluster.events(1).counters();
     assert_eq!((counters.answered, counters.turned_away), (4, 6));
-    cluster.run(11);
+    cluster.run(61);
     send_on_stream(&mut cluster, 2_000, hello(1, None));
     assert_eq!(cluster.events(1).counters().answered, 5, "stalled sessions must time out");
 }

@@ -68,7 +68,7 @@ fn protocols_notice_their_own_inconsistencies() {
     use bruit_lab::mutants::{purges, quick_restarts};
     for (case, mutant, expected) in [
         (purges(1), "replaced entry keeps its size", "the size of the store"),
-        (purges(1), "suspicion fires although refuted", "every suspicion has a suspect"),
+        (purges(2), "suspicion fires although refuted", "every suspicion has a suspect"),
         (quick_restarts(1), "endpoint miscounts its size", "the size of an endpoint"),
         (quick_restarts(1), "returned member stays lost", "a lost member is not live"),
     ] {

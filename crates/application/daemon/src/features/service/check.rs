@@ -320,7 +320,7 @@ mod tests {
             (json!({ "http": "localhost:8080/health" }), "expected a URL"),
             (json!({ "http": "ftp://localhost" }), "expected a URL"),
             (json!({ "http": "http://localhost:99999/" }), "between 1 and 65535"),
-            (json!({ "http": "http://localhost/a b\r\n" }), "percent-encode"),
+            (json!({ "http": "http://localhost/a\r\nb" }), "control character"),
             (json!({ "http": "http://me:secret/@localhost/" }), "between 1 and 65535"),
             (json!({ "http": "me:secret@localhost" }), "expected a URL"),
             (json!({ "http": "http://localhost", "body": "secret".repeat(2000) }), "limit is 8192"),
