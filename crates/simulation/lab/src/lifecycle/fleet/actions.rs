@@ -23,8 +23,9 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 const LONG_TIME: Duration = Duration::from_secs(750);
 /// The interval between the probes of clients while that time passes.
 pub(super) const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// The time in which survivors that reach each other must know of all failures.
-const DETECTION_TIME: Duration = Duration::from_secs(15);
+/// The time in which survivors that reach each other must know of all failures. It includes the
+/// six seconds for which members that fall silent together stay suspect.
+const DETECTION_TIME: Duration = Duration::from_secs(20);
 
 pub(super) struct Fleet<'a> {
     pub(super) run: &'a mut Run,
