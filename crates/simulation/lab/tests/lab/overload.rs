@@ -56,9 +56,6 @@ fn assert_recovers(world: &mut World<Full>) {
     let step = Duration::from_secs(3);
     let history: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
     let history = format!("kbit/s and deaths, every {step:?}: {history:?}");
-    let (kbit, deaths) = observe(world, Duration::from_secs(10));
-    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths; {history}");
-    // A node that has missed a refutation pings the suspect only when its suspicion is about to end.
     for i in 0..NODES {
         let alive = world
             .protocol(i)
@@ -68,11 +65,16 @@ fn assert_recovers(world: &mut World<Full>) {
             .count();
         assert_eq!(alive, NODES as usize, "members alive at node {i}; {history}");
     }
+    let (kbit, deaths) = observe(world, Duration::from_secs(10));
+    assert!(kbit <= IDLE_KBIT && deaths == 0, "{kbit} kbit/s and {deaths} deaths; {history}");
 }
 
 #[test]
 fn a_cold_start_on_a_slow_link_settles() {
-    assert_recovers(&mut start(1, link(1_000)));
+    let mut world = start(1, link(1_000));
+    // Congestion prolongs a suspicion to 15 s. A node that has missed the refutation asks only then.
+    world.run(Duration::from_secs(15));
+    assert_recovers(&mut world);
 }
 
 #[test]
