@@ -76,8 +76,11 @@ impl<S: Spread> Events<S> {
         }
         // The events that are replayed after a restart leave no gap, because an earlier process has
         // received them.
-        let awaits_replays =
-            self.has_marks() && self.was_member_before() && !self.delivery.order.has_caught_up();
+        let has_replays = self.has_marks() && self.was_member_before();
+        if has_replays {
+            self.delivery.order.expect_replays(cx.now);
+        }
+        let awaits_replays = has_replays && !self.delivery.order.has_caught_up();
         // An event from another node shows that there are peers, even if none is known yet.
         let is_alone = cx.peers.is_empty() && stored.event.stamp.id.origin == self.me;
         self.delivery.order.push(stored, is_recent && (!awaits_replays || is_alone));

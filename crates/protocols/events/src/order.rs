@@ -7,9 +7,10 @@
 //! |---|---|
 //! | for the serials that its process has used before | a process numbers its events consecutively, starting after a multiple of [`SERIAL_ALIGNMENT`] |
 //! | for lower Lamport times, except under load if it directly follows the last event of its process | every time belongs to an event, which may be one of an earlier process of the origin |
-//! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the first two rules do not show that a backlog is complete |
+//! | after a restart, for the replay of its predecessor, unless it is old | the first peer that has nothing more to send may itself lack a young event |
+//! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the other rules do not show that a backlog is complete |
 //!
-//! The first two waits end early if the origin has nothing more to send, and all end after
+//! The first three waits end early if the origin has nothing more to send, and all end after
 //! [`MAX_ORDER_WAIT`].
 
 use crate::config::Config;
@@ -40,6 +41,8 @@ struct Last {
     stamp: Stamp,
     /// When it arrived, and its age then. `None` if an earlier process received it.
     arrival: Option<(Time, Duration)>,
+    /// The last event up to this one that has left the queue again, after a restart.
+    replayed: Option<Stamp>,
 }
 
 impl Last {
@@ -96,6 +99,8 @@ pub(crate) struct Order {
     frontier: u64,
     /// The number of times that a peer has had nothing more to send.
     catch_ups: u64,
+    /// The events that arrive before this time wait for the replays of their predecessors.
+    replays_end: Option<Time>,
 }
 
 impl Order {
@@ -119,7 +124,12 @@ impl Order {
 
     /// Records an event that an earlier process has received. Call this in ascending order.
     pub(crate) fn restore(&mut self, stamp: Stamp) {
-        self.remember(Last { stamp, arrival: None });
+        self.remember(Last { stamp, arrival: None, replayed: None });
+    }
+
+    /// Declares that the restored events are delivered again. Only the first call counts.
+    pub(crate) fn expect_replays(&mut self, now: Time) {
+        self.replays_end.get_or_insert(now + MAX_ORDER_WAIT);
     }
 
     /// Stops waiting for the Lamport times up to `ltime`.
@@ -219,7 +229,8 @@ impl Order {
             .last
             .get(&stamp.id.origin)
             .is_some_and(|all| all.iter().any(|last| last.is_after(&stored, now)));
-        self.remember(Last { stamp, arrival: Some((stored.received_at, stored.arrival.age)) });
+        let arrival = Some((stored.received_at, stored.arrival.age));
+        self.remember(Last { stamp, arrival, replayed: None });
         Some(Released { stored, is_late })
     }
 
@@ -231,15 +242,15 @@ impl Order {
             let queue = &self.queues[&stamp.id.origin];
             let catch_up = queue.events[stamp].catch_up;
             let has_lower_times = stamp.ltime <= self.frontier.saturating_add(1);
+            let stored = &queue.events[stamp].stored;
+            let is_old = stored.arrival.age >= MAX_ORDER_WAIT;
             let has_no_gap = match self.serials_since_last(stamp) {
+                _ if !is_old && self.awaits_replay(stored) => false,
                 Some(1) => has_lower_times || (is_under_load && catch_up.is_none()),
                 Some(_) => false,
                 // The first events of a process in a backlog have often left all windows. Those
                 // before a young event may still be on their way.
-                None => {
-                    let is_old = queue.events[stamp].stored.arrival.age >= MAX_ORDER_WAIT;
-                    has_lower_times && (is_old || self.serials_since_start(stamp) <= Some(1))
-                }
+                None => has_lower_times && (is_old || self.serials_since_start(stamp) <= Some(1)),
             };
             if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to)
             {
@@ -253,6 +264,19 @@ impl Order {
         None
     }
 
+    /// Returns whether the predecessor of an event has left the queue only in an earlier process.
+    fn awaits_replay(&self, stored: &StoredEvent) -> bool {
+        let stamp = stored.event.stamp;
+        if Some(stored.received_at) >= self.replays_end || stamp.id.serial % SERIAL_ALIGNMENT == 1 {
+            return false;
+        }
+        self.last.get(&stamp.id.origin).into_iter().flatten().any(|last| {
+            last.arrival.is_none()
+                && last.is_of_same_process(&stamp)
+                && last.replayed.and_then(|replayed| stamp.serials_since(&replayed)) != Some(1)
+        })
+    }
+
     fn remember(&mut self, new: Last) {
         self.skip_to(new.stamp.ltime);
         if self.last.len() >= MAX_ORIGINS && !self.last.contains_key(&new.stamp.id.origin) {
@@ -261,7 +285,7 @@ impl Order {
         let processes = self.last.entry(new.stamp.id.origin).or_default();
         match processes.iter_mut().find(|last| last.is_of_same_process(&new.stamp)) {
             Some(last) if last.stamp < new.stamp => *last = new,
-            Some(_) => {}
+            Some(last) => last.replayed = last.replayed.max(Some(new.stamp)),
             None => {
                 processes.drain(..processes.len().saturating_sub(MAX_PROCESSES - 1));
                 processes.push(new);

@@ -267,3 +267,27 @@ fn times_that_nobody_can_supply_delay_no_event() {
     cluster.net.run(Duration::from_millis(20));
     assert_eq!(cluster.delivered(3), ["next"]);
 }
+
+#[test]
+fn replays_keep_their_order_if_the_first_peer_lacks_some() {
+    let mut cluster = Cluster::new(3, 1, 0);
+    cluster.restart_from_disk(3, 30);
+    cluster.run(3);
+    cluster.isolate(2);
+    for name in ALL_VERSIONS {
+        cluster.publish(1, name);
+    }
+    cluster.run(1);
+    assert_eq!(cluster.delivered(3), ALL_VERSIONS);
+    cluster.net.heal();
+    cluster.isolate(1);
+    let restored = Restored::new(cluster.net.disk(3).clone()).part::<InEvents>();
+    let mut node = Node::new(PeerId(3), 1, 31, Config::default());
+    node.events = node.events.with_persistence(&restored).with_marks();
+    cluster.net.restart(3, node);
+    cluster.run(3);
+    for (arrives, delivered) in [("v3", &[][..]), ("v1", &["v1"]), ("v2", &["v2", "v3"])] {
+        relay(&mut cluster, arrives);
+        assert_eq!(cluster.delivered(3), delivered, "after {arrives}");
+    }
+}
