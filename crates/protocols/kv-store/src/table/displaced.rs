@@ -260,10 +260,14 @@ impl Table {
     /// another database or stands for a horizon.
     pub(super) fn save_overwritten(&mut self, hash: KeyHash, entry: &Entry) {
         let Version { at, by } = entry.version();
-        if by == PURGE_WRITER
-            && let Some(row) = self.entry(hash).and_then(Entry::row).cloned()
-        {
-            return self.save_purged(&row);
+        if by == PURGE_WRITER {
+            // An expiring tombstone replaces only what a client has overwritten.
+            if let Entry::Tombstone(_) = entry
+                && let Some(row) = self.entry(hash).and_then(Entry::row).cloned()
+            {
+                self.save_purged(&row);
+            }
+            return;
         }
         let Displaced { newcomers, merged_at, lost, overwritten, .. } = &self.displaced;
         let (cause, saved) = if newcomers.get(&by).is_some_and(|joined| at < *joined) {

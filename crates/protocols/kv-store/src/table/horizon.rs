@@ -3,7 +3,7 @@
 //! An old item may have been superseded by a purged tombstone, so the table accepts it only from a
 //! replica of the same generation. Newer items flow between generations as usual.
 
-use super::{Entry, Table};
+use super::{Entry, Table, tombstone};
 use crate::compare::RangeChecksums;
 use crate::generation::{Generation, PURGE_WRITER, StoredGeneration};
 use crate::item::{Item, KeyVersion, key_version};
@@ -40,8 +40,8 @@ struct Transition {
     is_fork: bool,
     /// Such a key, once the copy has had one.
     revived: Option<KeyHash>,
-    /// The keys whose values must give way to a tombstone with this timestamp.
-    superseded: BTreeMap<KeyHash, Hlc>,
+    /// The keys whose values must give way to this tombstone.
+    superseded: BTreeMap<KeyHash, Entry>,
 }
 
 /// The tombstones up to some timestamp.
@@ -183,9 +183,12 @@ impl Table {
                 transition.revived = Some(id.key);
             }
             Some(Entry::Value(row))
-                if may_drop && id.by == PURGE_WRITER && row.version() < version =>
+                if may_drop
+                    && id.by == PURGE_WRITER
+                    && item.is_permanent()
+                    && row.version() < version =>
             {
-                transition.superseded.insert(id.key, id.at);
+                transition.superseded.insert(id.key, Entry::Tombstone(version));
             }
             // Once the donor's entry is collected, followers sweep their tombstones for this key.
             // One of them may supersede the local value, which therefore must not spread.
@@ -195,7 +198,11 @@ impl Table {
                     && transition.target.covers(row.version().at)
                     && row.version() > version =>
             {
-                transition.superseded.insert(id.key, transition.target.horizon());
+                // The donor's value stays overwritten. Its tombstone lasts as long as it would have,
+                // and is below all later writes, which other followers drop in the same way.
+                let version = Version { by: PURGE_WRITER, ..version };
+                let horizon = self.entry_from_wire(item).horizon();
+                transition.superseded.insert(id.key, tombstone(version, horizon));
             }
             _ => {
                 if may_be_deleted && item.is_permanent() {
@@ -218,21 +225,20 @@ impl Table {
     /// Drops a value that [`scan_doomed`](Table::scan_doomed) has found, and saves it as lost.
     pub(crate) fn drop_value(&mut self, hash: KeyHash) {
         let Some(dropped) = self.version_of(hash) else { return };
-        let superseded_at = self.superseded_at(hash);
-        let at = superseded_at.unwrap_or(self.target_generation().horizon());
-        let tombstone = Entry::Tombstone(Version { at, by: PURGE_WRITER });
-        self.save_overwritten(hash, &tombstone);
-        self.replace(hash, tombstone);
         // After a crash before the commit, the tombstone can spread to protected replicas. So it
         // keeps only the earlier versions out.
-        if superseded_at.is_none() {
-            let at = Hlc(dropped.at.0.saturating_sub(1));
-            self.set(hash, Some(Entry::Tombstone(Version { at, by: PURGE_WRITER })));
-        }
+        let below = Version { at: Hlc(dropped.at.0.saturating_sub(1)), by: PURGE_WRITER };
+        let replacement = self.superseding(hash).cloned().unwrap_or(Entry::Tombstone(below));
+        // Watches see a delete that is later than the value.
+        let horizon = Version { at: self.target_generation().horizon(), by: PURGE_WRITER };
+        let delete = Entry::Tombstone(horizon);
+        self.save_overwritten(hash, &delete);
+        self.replace(hash, delete);
+        self.set(hash, Some(replacement));
     }
 
-    fn superseded_at(&self, hash: KeyHash) -> Option<Hlc> {
-        self.horizon.transition.as_ref()?.superseded.get(&hash).copied()
+    fn superseding(&self, hash: KeyHash) -> Option<&Entry> {
+        self.horizon.transition.as_ref()?.superseded.get(&hash)
     }
 
     /// Keeps an entry from being collected, because it supersedes a version without a TTL.
@@ -290,7 +296,7 @@ impl Table {
         let (old, rest) = self.scan_old(span);
         let mut doomed = Vec::new();
         for Scanned { hash, is_value, is_retained } in old {
-            let may_stay = is_retained && self.superseded_at(hash).is_none();
+            let may_stay = is_retained && self.superseding(hash).is_none();
             if is_value && !may_stay && !mutant("follower keeps what a purge removed") {
                 doomed.push(hash);
             } else if !is_value && is_retained {

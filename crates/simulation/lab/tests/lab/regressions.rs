@@ -11,7 +11,8 @@ fn stored(folder: &str) -> Vec<(PathBuf, Case)> {
         let case = Case::parse(&std::fs::read_to_string(&path).unwrap()).unwrap();
         (path, case)
     };
-    folder.read_dir().unwrap().map(|entry| read(entry.unwrap().path())).collect()
+    // Git does not keep an empty folder.
+    folder.read_dir().into_iter().flatten().map(|entry| read(entry.unwrap().path())).collect()
 }
 
 fn assert_passes(path: &Path, case: &Case) {
@@ -28,7 +29,9 @@ fn assert_fails(path: &Path, case: &Case) {
 #[test]
 #[ignore = "takes minutes"]
 fn cases_that_once_failed_pass() {
-    for (path, case) in stored("regressions") {
+    let cases = stored("regressions");
+    assert!(!cases.is_empty());
+    for (path, case) in cases {
         assert_passes(&path, &case);
     }
 }
@@ -44,7 +47,9 @@ fn known_failures_still_fail() {
 #[test]
 #[cfg(feature = "mutants")]
 fn cases_with_a_mutant_fail_only_with_it() {
-    for (path, case) in stored("mutants") {
+    let cases = stored("mutants");
+    assert!(!cases.is_empty());
+    for (path, case) in cases {
         assert_fails(&path, &case);
         assert_passes(&path, &Case { mutant: String::new(), ..case });
     }
