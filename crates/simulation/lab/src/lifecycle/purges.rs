@@ -93,15 +93,15 @@ impl Hosts {
 
     /// Returns whether a horizon stands for the tombstone of `removal` in `table`.
     fn is_purged(&self, removal: Write, table: &Table) -> bool {
-        let horizon = match table.last_write(&removal.key()) {
-            // Until the commit, a dropped value leaves a tombstone just below its own version.
-            Some(last) if last.stamp.by == PURGE_WRITER => Hlc(last.stamp.at.0 + 1),
+        let dropped = match table.last_write(&removal.key()) {
+            // Until the sweep, a dropped value leaves a tombstone just below its own version.
+            Some(last) if last.stamp.by == PURGE_WRITER => Some(Hlc(last.stamp.at.0 + 1)),
             Some(last) if last.value.is_some() => return false,
-            // The horizon of an image's database says nothing about the cluster's keys.
-            _ if table.row(SHARED_KEY).is_some() => table.generation().horizon(),
-            _ => return false,
+            _ => None,
         };
-        self.version_of(removal).is_some_and(|version| version.at <= horizon)
+        // The horizon of an image's database says nothing about the cluster's keys.
+        let horizon = table.row(SHARED_KEY).map(|_| table.generation().horizon());
+        self.version_of(removal).is_some_and(|version| Some(version.at) <= horizon.max(dropped))
     }
 }
 
