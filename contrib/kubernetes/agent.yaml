@@ -9,7 +9,7 @@
 #
 # This needs a default storage class, and the image of contrib/container/Containerfile: push it to your registry, and set `image`.
 # The pods meet the Pod Security level `restricted`. A pod is ready when it has found the cluster and has its data.
-# docs/operations.md covers scaling and the loss of volumes.
+# docs/kubernetes.md covers scaling and the loss of volumes.
 apiVersion: v1
 kind: Service
 metadata:

@@ -53,7 +53,7 @@ install_cluster() {
 
 start_cluster() {
     together 'systemctl enable --now bruit'
-    [[ $release == old ]] || follow m1 docs/operations.md 'sudo bruit init'
+    [[ $release == old ]] || follow m1 docs/deploy.md 'sudo bruit init'
     assert_whole
 }
 

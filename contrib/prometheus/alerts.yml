@@ -1,6 +1,6 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
 # In Kubernetes, the pod label `app="bruit"` also identifies an agent.
-# docs/operations.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
+# docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
     rules:

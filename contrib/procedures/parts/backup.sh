@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# docs/operations.md, "Back up and restore".
+# docs/recovery.md: "Back up" and "All machines are lost".
 
 install_cluster
 start_cluster
 
 step "back up a cluster whose key has been rotated"
 on m1 'bruit kv put colour blue; bruit keys rotate --out new.key; bruit kv export >backup.jsonl'
-follow m1 docs/operations.md 'systemctl stop bruit'$'\n'
+follow m1 docs/recovery.md 'systemctl stop bruit'$'\n'
 assert_whole
 
 step "an import undoes a mistake"
@@ -23,7 +23,7 @@ together 'apt-get install -y /packages/new.deb'
 for machine in m1 m2; do configure $machine; done
 on m1 "tar -x; cp .$key $key" <saved.tar
 copy m1 m2 new.key "$key"
-follow m1 docs/operations.md 'tar -C /var/lib/private/bruit -x'
+follow m1 docs/recovery.md 'tar -C /var/lib/private/bruit -x'
 on m2 'systemctl enable --now bruit'
 on m1 'bruit wait --member m3 --status dead; bruit force-leave --dead'
 assert_whole

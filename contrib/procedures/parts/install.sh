@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/operations.md: "Debian package", "systemd", "Monitoring" and "Health checks".
+# docs/reference/installation.md: "Debian package" and "systemd".
 
 step "boot m1 m2 m3"
 boot m1 m2 m3
@@ -13,12 +13,12 @@ done
 
 step "install without the package on m3"
 on m3 'dpkg-deb --extract /packages/new.deb unpacked'
-block=$(manual docs/operations.md systemd-sysusers)
+block=$(manual docs/reference/installation.md systemd-sysusers)
 on m3 "PATH=\$PWD/unpacked/usr/bin:\$PATH; $block"
 on m3 'rm -r unpacked; getent passwd bruit; getent group bruit-handlers'
 
 step "generate the key, validate the settings and start"
-follow m1 docs/operations.md 'keys generate'
+on m1 "bruit keys generate --out $key"
 exits 78 m2 "$(manual docs/operations.md 'config validate')" cluster.key
 for machine in m2 m3; do copy m1 $machine "$key"; done
 for machine in m1 m2 m3; do
@@ -27,9 +27,9 @@ for machine in m1 m2 m3; do
 done
 # Validation as root must leave nothing behind that the agent's user cannot use.
 each 'test ! -e /var/lib/bruit'
-for machine in m1 m2 m3; do follow $machine docs/operations.md 'enable --now bruit'; done
+each 'systemctl enable --now bruit; bruit members'
 exits 1 m1 'bruit health' '^joined +NO'
-follow m1 docs/operations.md 'sudo bruit init'
+follow m1 docs/deploy.md 'sudo bruit init'
 assert_whole
 exits 7 m2 'bruit init' 'already belongs to a cluster'
 for machine in m1 m2 m3; do validate $machine; done

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# SECURITY.md, "Replacing a leaked key".
+# docs/encryption.md, "Replacing a leaked key".
 
 install_cluster
 start_cluster

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/operations.md, "Debian package": reinstallation, removal and purge.
+# docs/reference/installation.md, "Debian package": reinstallation, removal and purge.
 
 machines=(m1 m2)
 install_cluster

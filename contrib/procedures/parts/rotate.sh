@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# SECURITY.md: "Rotating the key" and "The stored key ring".
+# docs/encryption.md, "Rotating the key", and the stored key ring.
 
 install_cluster
 start_cluster
@@ -35,7 +35,7 @@ exits 78 m2 "$(manual docs/operations.md 'config validate')" keyring
 exits 1 m2 'systemctl start bruit'
 prints m2 'systemctl show --value --property ExecMainStatus bruit' '^78$'
 copy m1 m2 /var/lib/bruit/keyring keyring
-follow m2 docs/operations.md /var/lib/bruit/keyring
+follow m2 docs/recovery.md /var/lib/bruit/keyring
 validate m2
 on m2 'systemctl start bruit'
 assert_whole
@@ -54,7 +54,7 @@ prints m3 'bruit kv get colour' '^blue$'
 
 step "updating the key files ends the reports"
 copy m1 m2 new.key
-for machine in m1 m2; do follow $machine docs/operations.md new.key; done
+for machine in m1 m2; do follow $machine docs/encryption.md 'install -m 600 new.key'; done
 for machine in m1 m2 m3; do await_metric $machine 'bruit_key_file_outdated 0'; done
 eventually m2 'bruit keys ls --cluster >report 2>&1; ! grep -i outdated report'
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/operations.md, "systemd": reloads, restarts and the watchdog.
+# docs/reference/installation.md, "systemd": reloads, restarts and the watchdog.
 
 install_cluster
 start_cluster

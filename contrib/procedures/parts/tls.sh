@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs/operations.md, "TLS", with the tokens of docs/access.md.
+# docs/access.md: certificates and tokens under systemd.
 
 machines=(m1 m2)
 install_cluster
@@ -10,7 +10,7 @@ issue() {
     on m1 "openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=m1 \
             -addext subjectAltName=IP:192.0.2.1 -keyout privkey.pem -out request.pem
         openssl ca -batch -notext -config ca.cnf -in request.pem -out fullchain.pem -enddate \$(date -u -d '$1' +%y%m%d%H%M%SZ)"
-    follow m1 docs/operations.md fullchain.pem
+    follow m1 docs/access.md fullchain.pem
 }
 
 # remote TOKEN: prints the start of a command that uses m1's API.

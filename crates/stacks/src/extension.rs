@@ -5,7 +5,7 @@
 //! 1. Give it a variant of [`Extension`], and the next free tag in the range `extension`.
 //! 2. Pass it to its owner in `Composite::on_extension`. The owner sends it through the stack, as
 //!    `Message::Extension`.
-//! 3. Describe it in `docs/wire.md`.
+//! 3. Describe it in `docs/internals/wire.md`.
 //!
 //! An earlier release skips the message in a datagram, and resets a stream that carries it. A
 //! message that needs an answer must therefore go only to nodes that have shown or announced their

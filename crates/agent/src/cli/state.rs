@@ -7,10 +7,11 @@ use clap::builder::NonEmptyStringValueParser;
 /// is shared by the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum StateCommand {
-    /// Set one of the agent's keys, or a shared key.
+    /// Set one of the agent's keys.
+    ///
+    /// A key with a slash is shared by all nodes. Prefer `bruit kv put` for such a value.
     Set {
-        /// A key of this agent, such as `load`, or a shared key with its namespace, such as
-        /// `bucket/n_val`.
+        /// The key, such as `load`.
         #[arg(value_name = "[NS/]KEY")]
         key: String,
         /// The value. Put `--` before a value that starts with a dash, unless it is a negative
@@ -21,8 +22,7 @@ pub(crate) enum StateCommand {
     ///
     /// Exits 6 if a key does not exist, and 7 if another agent wrote it and must remove it first.
     Rm {
-        /// Keys of this agent, such as `load`, or shared keys with their namespace, such as
-        /// `bucket/n_val`.
+        /// Keys of this agent, such as `load`.
         #[arg(value_name = "[NS/]KEY", required = true)]
         keys: Vec<String>,
     },
@@ -30,8 +30,7 @@ pub(crate) enum StateCommand {
     ///
     /// Exits 6 if the key does not exist.
     Get {
-        /// A node's key, such as `load`, or a shared key with its namespace, such as
-        /// `bucket/n_val`.
+        /// A node's key, such as `load`.
         #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
         key: String,
         /// The node that publishes the key. The default is the agent.

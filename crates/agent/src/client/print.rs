@@ -197,7 +197,7 @@ fn info(info: &Info) {
         ("name", sanitize(&info.name)),
         ("version", sanitize(&info.version)),
         ("pid", info.pid.to_string()),
-        ("phase", sanitize(info.phase.as_str())),
+        ("state", sanitize(info.phase.as_str())),
         ("bound", sanitize(&info.bound)),
         ("http", plain(&info.http)),
         ("membership", plain(&membership)),

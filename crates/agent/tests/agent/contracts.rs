@@ -164,7 +164,7 @@ struct Fixture {
 impl Fixture {
     fn new() -> Fixture {
         let fixture = Fixture { machine: Machine::new(), peer: String::new() };
-        let packet = include_str!("../../../../docs/wire.md")
+        let packet = include_str!("../../../../docs/internals/wire.md")
             .split("$ echo ")
             .nth(1)
             .and_then(|rest| rest.split(' ').next());

@@ -1,4 +1,4 @@
-//! `bruit decode`, tested with generated packets and the test vectors of docs/wire.md.
+//! `bruit decode`, tested with generated packets and the test vectors of docs/internals/wire.md.
 
 use crate::machine::{assert_exit, json_lines, run_with_input, text};
 use bruit::proto::{PeerId, Record, Tags, Wire};
@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::process::{Command, Output};
 use std::sync::Arc;
 
-const PAGE: &str = include_str!("../../../../docs/wire.md");
+const PAGE: &str = include_str!("../../../../docs/internals/wire.md");
 const KEY: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 
 /// Runs `bruit decode` with `input` on standard input.

@@ -223,13 +223,14 @@ pages! {
     readme "README.md" 1
     quick_start "docs/quick-start.md" 14 ("needs dig and python3")
     gossip "docs/gossip.md" 2
-    agent "docs/agent.md" 3
+    recovery "docs/recovery.md" 3
     operations "docs/operations.md" 26
-    settings "docs/settings.md" 4
+    settings "docs/reference/settings.md" 4
     events "docs/events.md" 5
     handlers "docs/handlers.md" 21
     queries "docs/queries.md" 17 ("needs curl")
     endpoint_state "docs/endpoint-state.md" 6
+    endpoint_state_reference "docs/reference/endpoint-state.md" 29
     aggregates "docs/aggregates.md" 10 ("needs curl")
     database "docs/database.md" 11 ("needs curl and jq")
     overlay "docs/overlay.md" 12
@@ -237,23 +238,25 @@ pages! {
     watch "docs/watch.md" 20
     load_balancer "docs/load-balancer.md" 22 ("needs curl, jq, nginx and python3")
     services "docs/services.md" 23 ("needs dig, curl and python3")
+    checks "docs/checks.md" 30 ("needs curl and python3")
     containers "docs/containers.md" 27 ("needs root, haproxy, ip, curl and python3")
     consul "docs/consul.md" 28 ("needs curl and jq")
     dns "docs/dns.md" 24 ("needs dig")
-    http_api "docs/http-api.md" 7 ("needs curl")
+    http_api "docs/reference/http-api.md" 7 ("needs curl")
     access "docs/access.md" 25 ("needs curl and openssl")
-    simulator "docs/simulator.md" 8
-    sweeps "docs/sweeps.md" 15
-    invariants "docs/invariants.md" 16
-    wire "docs/wire.md" 18
-    reproductions "docs/reproductions.md" 9
+    simulator "docs/reference/simulator.md" 8
+    sweeps "docs/reference/sweeps.md" 15
+    invariants "docs/internals/invariants.md" 16
+    wire "docs/internals/wire.md" 18
+    reproductions "docs/internals/reproductions.md" 9
 }
 
 #[test]
 fn every_page_with_examples_is_run() {
-    let folder = std::fs::read_dir(root().join("docs")).expect("docs/");
-    let pages =
-        folder.filter_map(|entry| Some(format!("docs/{}", entry.ok()?.file_name().to_str()?)));
+    let pages = ["docs", "docs/reference", "docs/internals"].into_iter().flat_map(|folder| {
+        let entries = std::fs::read_dir(root().join(folder)).expect(folder);
+        entries.filter_map(move |it| Some(format!("{folder}/{}", it.ok()?.file_name().to_str()?)))
+    });
     for name in pages.filter(|name| name.ends_with(".md")).chain(["README.md".to_owned()]) {
         let text = std::fs::read_to_string(root().join(&name)).expect("a page");
         let runs = ["sh", "console", "toml"].iter().any(|info| !blocks(&text, info).is_empty());

@@ -106,8 +106,8 @@ fn values_around_encrypted_packet_size_are_replicated() {
     replay("sizes", 2, 20_000, &starts.chain((0..80).map(write)).collect::<Vec<_>>());
 }
 
-/// Invariant K1 requires no more than docs/guarantees.md promises, at whichever millisecond of the
-/// bootstrap the donor fails.
+/// Invariant K1 requires no more than docs/reference/guarantees.md promises, at whichever
+/// millisecond of the bootstrap the donor fails.
 #[test]
 fn a_donor_that_is_lost_or_behind_breaks_no_invariant() {
     let act = |at: u32, what: &str, node: u32| json!({ "at_ms": at, "do": what, "node": node });

@@ -1,8 +1,8 @@
 //! The values that bruit's own protocols reserve inside their messages. This is not stable API.
 //!
 //! Some messages are *disguised*: they are encoded as an older message with a reserved value, which
-//! earlier releases ignore or answer harmlessly. `docs/wire.md` describes each of them. The list is
-//! closed: a new message takes a free tag instead. Numbers in parentheses are tags.
+//! earlier releases ignore or answer harmlessly. `docs/internals/wire.md` describes each of them.
+//! The list is closed: a new message takes a free tag instead. Numbers in parentheses are tags.
 //!
 //! These disguises need no constant, because they consist of a flag, an empty list or a position:
 //!

@@ -19,7 +19,7 @@
 //! encrypted datagram is likewise bound to the label and to the receiver's session, a random number
 //! that identifies the receiving process.
 //!
-//! `docs/wire.md` specifies the format, with test vectors.
+//! `docs/internals/wire.md` specifies the format, with test vectors.
 
 mod channel;
 mod config;

@@ -112,7 +112,8 @@ pub struct Request {
     pub deadline: Deadline,
 }
 
-/// The payload of a direct message to [`PORT`](crate::PORT). `docs/wire.md` gives the layouts.
+/// The payload of a direct message to [`PORT`](crate::PORT). `docs/internals/wire.md` gives the
+/// layouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Direct {
     /// A request to one process of a member.

@@ -1,4 +1,4 @@
-//! The representation of an instance in endpoint state, which `docs/wire.md` specifies.
+//! The representation of an instance in endpoint state, which `docs/internals/wire.md` specifies.
 //!
 //! ```text
 //!   @web               = service/1 5f3a09c1 8080 failing HTTP 503<tab>version=2<tab>zone=a

@@ -94,12 +94,27 @@ fn every_mentioned_path_exists() {
 }
 
 #[test]
+fn every_page_that_code_or_settings_name_exists() {
+    let mut missing = Vec::new();
+    for file in files_with(&["rs", "sh", "toml", "yml", "yaml"]) {
+        let words = file.text.split(|c: char| !c.is_ascii_alphanumeric() && !"/.-".contains(c));
+        for page in words.map(|word| word.trim_end_matches('.')) {
+            if page.starts_with("docs/") && page.ends_with(".md") && !root().join(page).exists() {
+                missing.push(format!("{}: {page}", file.path));
+            }
+        }
+    }
+    assert_none("pages that do not exist", &missing);
+}
+
+#[test]
 fn every_paper_clause_names_existing_function_and_test() {
     let code = files_with(&["rs", "txt"]);
     let defined: BTreeSet<&str> = code.iter().flat_map(definitions).collect();
     let mut missing = Vec::new();
     let mut clauses = 0;
-    for paper in files_with(&["md"]).iter().filter(|t| t.path.starts_with("docs/papers/")) {
+    for paper in files_with(&["md"]).iter().filter(|t| t.path.starts_with("docs/internals/papers/"))
+    {
         for row in table(&paper.text, &PAPER_HEADER) {
             clauses += 1;
             let names = row[1..3].iter().flat_map(|cell| quoted(cell));
@@ -117,8 +132,8 @@ fn every_paper_clause_names_existing_function_and_test() {
 #[test]
 fn every_data_flow_hop_names_existing_function() {
     let code = files_with(&["rs"]);
-    let document =
-        std::fs::read_to_string(root().join("docs/data-flow.md")).expect("docs/data-flow.md");
+    let document = std::fs::read_to_string(root().join("docs/internals/data-flow.md"))
+        .expect("docs/internals/data-flow.md");
     let rows = table(&document, &HOPS_HEADER);
     let mut missing = Vec::new();
     for row in &rows {
@@ -136,10 +151,10 @@ fn page(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// Returns the user-facing pages: README.md and the files directly in `docs/`.
+/// Returns README.md and the pages in `docs/`, without the notes on papers.
 fn manual() -> Vec<TextFile> {
     let is_user_page = |path: &str| {
-        path == "README.md" || path.strip_prefix("docs/").is_some_and(|rest| !rest.contains('/'))
+        path == "README.md" || (path.starts_with("docs/") && !path.contains("/papers/"))
     };
     files_with(&["md"]).into_iter().filter(|t| is_user_page(&t.path)).collect()
 }

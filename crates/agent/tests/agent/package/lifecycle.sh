@@ -24,7 +24,7 @@ package --install /tmp/bruit.deb
 getent group bruit-handlers
 for file in /lib/systemd/system/bruit{,-handle@}.service /usr/share/man/man1/bruit{,-agent,-kv-put}.1.gz \
     /usr/share/{bash-completion/completions/bruit,zsh/vendor-completions/_bruit,fish/vendor_completions.d/bruit.fish} \
-    /usr/share/doc/bruit/{copyright,operations.md,examples/alerts.yml,examples/dashboard.json}; do
+    /usr/share/doc/bruit/{copyright,{deploy,compatibility,SECURITY,reference/health}.md,examples/alerts.yml,examples/dashboard.json}; do
     test -s "$file"
 done
 zgrep -q '^==== tokio ' /usr/share/doc/bruit/third-party-licences.gz

@@ -50,7 +50,8 @@ fn assert_pages_work(shell: &[&str], first_sandbox: u32) {
 
 #[test]
 fn explanations_are_in_the_prose() {
-    for page in PAGES {
+    // The deployment needs systemd, so `contrib/procedures` runs it.
+    for page in PAGES.into_iter().chain(["docs/deploy.md"]) {
         for line in commands(page).lines() {
             let has_comment = line.split_whitespace().any(|word| word.starts_with('#'));
             assert!(!has_comment, "{page}: zsh would take the comment for arguments: {line}");

@@ -1,9 +1,9 @@
-//! Tests that the table in docs/settings.md matches [`SETTINGS`]. Run them with `UPDATE_PAGES=1` to
-//! regenerate it.
+//! Tests that the table in docs/reference/settings.md matches [`SETTINGS`]. Run them with
+//! `UPDATE_PAGES=1` to regenerate it.
 
 use super::{PREFIX, SETTINGS, Setting, Settings, Shape};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/settings.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/settings.md");
 /// The markers that enclose the generated table.
 const BEGIN: &str = "<!-- printed by crates/application/daemon/src/settings/manual.rs -->\n";
 const END: &str = "<!-- end -->";
@@ -26,14 +26,14 @@ fn manual_table_matches_the_settings() {
     let head = "| setting | flag | variable | default | values | applied on | description \
                 |\n|---|---|---|---|---|---|---|\n";
     let table = SETTINGS.iter().fold(head.to_owned(), |table, key| table + &row(key));
-    let page = std::fs::read_to_string(PAGE).expect("docs/settings.md");
+    let page = std::fs::read_to_string(PAGE).expect("docs/reference/settings.md");
     let (before, rest) = page.split_once(BEGIN).expect("the table's start marker");
     let (shown, after) = rest.split_once(END).expect("the table's end marker");
     if std::env::var_os("UPDATE_PAGES").is_some() {
         return std::fs::write(PAGE, [before, BEGIN, &table, END, after].concat())
-            .expect("docs/settings.md");
+            .expect("docs/reference/settings.md");
     }
-    assert_eq!(shown, table, "run with UPDATE_PAGES=1 to regenerate docs/settings.md");
+    assert_eq!(shown, table, "run with UPDATE_PAGES=1 to regenerate docs/reference/settings.md");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! The table of all settings. The flags, environment variables, file keys, `--help` and
-//! docs/settings.md are derived from it.
+//! docs/reference/settings.md are derived from it.
 
 use super::read;
 use super::setting::Setting;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const ALICE: PeerId = PeerId(1);
 const BOB: PeerId = PeerId(2);
 const NOW: Time = Time(5_000_000);
-/// The sizes of the two handshake messages, as specified in `docs/wire.md`.
+/// The sizes of the two handshake messages, as specified in `docs/internals/wire.md`.
 const INITIATION_SIZE: usize = 65;
 const RESPONSE_SIZE: usize = 64;
 

@@ -1,5 +1,5 @@
-//! Checks the test vectors (encoding and decoding) and the tag table of `docs/wire.md` against the
-//! code.
+//! Checks the test vectors (encoding and decoding) and the tag table of `docs/internals/wire.md`
+//! against the code.
 
 use bruit_proto::{PeerId, Reader, Record, Time, Wire, put_varint};
 use bruit_wire::{
@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-const PAGE: &str = include_str!("../../../../../docs/wire.md");
+const PAGE: &str = include_str!("../../../../../docs/internals/wire.md");
 
 type Vector<'a> = BTreeMap<&'a str, &'a str>;
 
@@ -266,7 +266,7 @@ fn decode(v: &Vector<'_>) {
 #[test]
 fn every_vector_encodes_and_decodes() {
     let vectors = vectors();
-    assert!(vectors.len() >= 10, "too few vectors found in docs/wire.md");
+    assert!(vectors.len() >= 10, "too few vectors found in docs/internals/wire.md");
     for vector in &vectors {
         assert_eq!(vector["bytes"], hex(&encode(vector)), "{vector:?}");
         decode(vector);

@@ -30,7 +30,7 @@ fn node() -> Harness<Queries> {
     })
 }
 
-/// Encodes a request from `n2` by the layout in `docs/wire.md`.
+/// Encodes a request from `n2` by the layout in `docs/internals/wire.md`.
 fn request(
     ltime: u64,
     session: u64,

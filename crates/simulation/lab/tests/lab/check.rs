@@ -128,7 +128,7 @@ mod violation {
 
     #[test]
     fn every_invariant_is_described_in_output_and_manual() {
-        let manual = include_str!("../../../../../docs/invariants.md");
+        let manual = include_str!("../../../../../docs/internals/invariants.md");
         for &(invariant, description) in DESCRIPTIONS {
             assert!(
                 Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }

@@ -1,4 +1,4 @@
-//! The stored fleets. `docs/invariants.md` describes their folders and notes.
+//! The stored fleets. `docs/internals/invariants.md` describes their folders and notes.
 
 use bruit_lab::lifecycle::fleet::Plan;
 use std::path::Path;

@@ -52,7 +52,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     })
     .help("Directory of further services and checks, as TOML files or as Consul's JSON files"),
     Setting::new("services", Shape::Tables(&TABLES), add_service)
-        .takes("a table for each [instance](services.md#in-the-settings), up to 200")
+        .takes("a table for each [instance](../services.md#in-the-settings), up to 200")
         .reloads(|s, new| {
             s.edit::<ServiceSettings>().configured = new.get::<ServiceSettings>().configured.clone()
         })
@@ -61,7 +61,7 @@ pub(super) const SETTINGS: &[Setting] = &[
         })
         .help("Services that run on this node, and their health checks"),
     Setting::new("checks", Shape::Tables(&NODE_CHECK_TABLES), |s, v| add_node_check(s, v))
-        .takes("a table for each [check](services.md#checks-of-the-node), up to 32")
+        .takes("a table for each [check](../checks.md#checks-of-the-node), up to 32")
         .reloads(|s, new| {
             s.edit::<ServiceSettings>().node_checks =
                 new.get::<ServiceSettings>().node_checks.clone()
