@@ -34,6 +34,8 @@ pub(crate) struct Suspicion {
     pub(crate) is_surveyed: bool,
     /// The highest number of other suspects so far. The last refutation of many is the slowest.
     pub(crate) most_others: u32,
+    /// Whether a sync has reported the member as dead.
+    pub(crate) is_dead_elsewhere: bool,
 }
 
 /// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before
@@ -58,6 +60,12 @@ impl Suspicions {
 
     pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
         self.by_peer.get(&peer)
+    }
+
+    pub(crate) fn note_synced_death(&mut self, peer: PeerId, incarnation: u64) {
+        if let Some(suspicion) = self.by_peer.get_mut(&peer) {
+            suspicion.is_dead_elsewhere |= suspicion.incarnation == incarnation;
+        }
     }
 
     /// Returns whether the hosts of at least half of the suspects have accepted a connection.
@@ -261,6 +269,7 @@ impl Swim {
                 pause_checks: 0,
                 is_surveyed: false,
                 most_others: 0,
+                is_dead_elsewhere: false,
             };
             self.active.suspicions.begin(suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());

@@ -159,10 +159,15 @@ impl Swim {
 
     /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the
     /// tombstone time and after any long local pause.
+    ///
+    /// The receiver counts the member as seen. So one that is dead elsewhere is not sent, or a series
+    /// of joiners could hand it on for longer than its tombstones last.
     pub(crate) fn may_sync(&self, member: &Member, now: Time) -> bool {
         let seen_recently = !self.predates_long_pause(member)
             && now.since(member.heard) < self.config.tombstone / 2;
-        let fresh = member.id() == self.id() || seen_recently;
+        let is_dead_elsewhere =
+            self.active.suspicions.get(member.id()).is_some_and(|it| it.is_dead_elsewhere);
+        let fresh = member.id() == self.id() || (seen_recently && !is_dead_elsewhere);
         member.is_live() && (fresh || mutant("sync passes on an old alive"))
     }
 

@@ -29,6 +29,7 @@ impl Swim {
             Update::Dead { peer, incarnation, by } if by_stream => {
                 let by = self.accuser_for_synced_death(by, from.peer);
                 self.on_suspect(cx, from, peer, incarnation, &[by]);
+                self.active.suspicions.note_synced_death(peer, incarnation);
             }
             Update::Dead { peer, incarnation, by } => self.on_dead(cx, from, peer, incarnation, by),
             Update::Left { peer, incarnation, clock, prune } => {

@@ -2,9 +2,9 @@
 
 use crate::common::{Cluster, secs};
 use crate::simulated::{join, join_all, started};
-use bruit_proto::{CloseReason, Duration, PeerId, Peers};
+use bruit_proto::{CloseReason, Duration, Origin, Path, PeerId, Peers, Protocol, StreamId};
 use bruit_sim::{Links, World};
-use bruit_swim::{Event, Profile, Status, Swim};
+use bruit_swim::{Event, Message, Profile, Status, Swim, Update};
 
 fn contacts(sites: impl IntoIterator<Item = u64>) -> Vec<PeerId> {
     sites.into_iter().map(PeerId::contact).collect()
@@ -236,4 +236,23 @@ fn a_joiner_is_synced_only_once_it_has_all_members() {
             "seed {seed}"
         );
     }
+}
+
+/// Otherwise joiners could hand the member on until all its tombstones have expired.
+#[test]
+fn joiner_does_not_get_a_suspect_that_a_sync_has_reported_as_dead() {
+    let mut c = Cluster::new(4, 5);
+    for node in [2, 3] {
+        c.h.turn(node, |s, cx| s.join(cx, &contacts([1])));
+    }
+    c.h.run(secs(5));
+    let from = Origin { peer: Some(c.id(2)), path: Path::new(2, Some(StreamId(99))) };
+    let death = Update::Dead { peer: c.id(3), incarnation: 0, by: c.id(2) };
+    c.h.kill(2);
+    c.h.kill(3);
+    c.h.turn(1, |s, cx| s.on_message(cx, from, Message::Update(death)));
+    c.h.turn(4, |s, cx| s.join(cx, &contacts([1])));
+    c.until(secs(5), |c| c.sees(4, 2).is_some()).expect("the node joins");
+    assert_eq!(c.sees(1, 3), Some(Status::Suspect));
+    assert_eq!(c.sees(4, 3), None);
 }
