@@ -182,13 +182,13 @@ impl Table {
             None if may_be_deleted && matches!(item, Item::Value(_)) => {
                 transition.revived = Some(id.key);
             }
-            Some(Entry::Value(row))
+            Some(entry @ Entry::Value(row))
                 if may_drop
                     && id.by == PURGE_WRITER
-                    && item.is_permanent()
-                    && row.version() < version =>
+                    && row.version() < version
+                    && (item.is_permanent() || entry.horizon() == NEVER) =>
             {
-                transition.superseded.insert(id.key, Entry::Tombstone(version));
+                transition.superseded.insert(id.key, self.entry_from_wire(item));
             }
             // Once the donor's entry is collected, followers sweep their tombstones for this key.
             // One of them may supersede the local value, which therefore must not spread.
@@ -198,9 +198,10 @@ impl Table {
                     && transition.target.covers(row.version().at)
                     && row.version() > version =>
             {
-                // The donor's value stays overwritten. Its tombstone lasts as long as it would have,
-                // and is below all later writes, which other followers drop in the same way.
-                let version = Version { by: PURGE_WRITER, ..version };
+                // The donor's value stays overwritten. The tombstone lasts only as long as that entry
+                // would have, so that other followers drop their later values in the same way.
+                let version =
+                    just_below(row.version().at).max(Version { by: PURGE_WRITER, ..version });
                 let horizon = self.entry_from_wire(item).horizon();
                 transition.superseded.insert(id.key, tombstone(version, horizon));
             }
@@ -225,10 +226,8 @@ impl Table {
     /// Drops a value that [`scan_doomed`](Table::scan_doomed) has found, and saves it as lost.
     pub(crate) fn drop_value(&mut self, hash: KeyHash) {
         let Some(dropped) = self.version_of(hash) else { return };
-        // After a crash before the commit, the tombstone can spread to protected replicas. So it
-        // keeps only the earlier versions out.
-        let below = Version { at: Hlc(dropped.at.0.saturating_sub(1)), by: PURGE_WRITER };
-        let replacement = self.superseding(hash).cloned().unwrap_or(Entry::Tombstone(below));
+        let below = Entry::Tombstone(just_below(dropped.at));
+        let replacement = self.superseding(hash).cloned().unwrap_or(below);
         // Watches see a delete that is later than the value.
         let horizon = Version { at: self.target_generation().horizon(), by: PURGE_WRITER };
         let delete = Entry::Tombstone(horizon);
@@ -372,6 +371,12 @@ impl Table {
         self.horizon =
             Horizon { generation, is_partial, is_sweeping, transition, is_receiving_copy: false };
     }
+}
+
+/// Returns the version of the tombstone for a dropped value. After a crash before the commit, it can
+/// spread to protected replicas. So it keeps only the earlier versions out.
+fn just_below(dropped: Hlc) -> Version {
+    Version { at: Hlc(dropped.0.saturating_sub(1)), by: PURGE_WRITER }
 }
 
 struct Scanned {
