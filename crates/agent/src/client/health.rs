@@ -2,6 +2,7 @@
 
 use super::print::sanitize;
 use super::{Request, find};
+use bruit::text::name_some;
 use bruit_api::dashboard::{InstanceCounts, Overview};
 use bruit_api::health::Health;
 use bruit_api::membership::MemberStatus;
@@ -23,14 +24,16 @@ pub(super) async fn overview(agent: Option<&str>) -> Overview {
 }
 
 pub(super) fn print(health: &Health, overview: &Overview) {
-    for (subject, text) in agent_problems(health).into_iter().chain(cluster_problems(overview)) {
+    let of_cluster = cluster_problems(overview);
+    let caveat = if of_cluster.is_empty() { "" } else { ", but see the problems above" };
+    for (subject, text) in agent_problems(health).into_iter().chain(of_cluster) {
         println!("{}: {}", sanitize(subject), sanitize(&text));
     }
     let failed = health.checks.iter().filter(|(_, passes)| !**passes);
     let failed: Vec<&str> = failed.map(|(check, _)| check.as_str()).collect();
     let passed = health.checks.len() - failed.len();
     if health.ok {
-        println!("healthy: this agent passes all {passed} checks");
+        println!("healthy: this agent passes all {passed} checks{caveat}");
     } else {
         println!(
             "unhealthy: this agent fails {}, and passes {passed} checks",
@@ -80,7 +83,7 @@ fn cluster_problems(overview: &Overview) -> Vec<(&str, String)> {
         if let Some(first) = names.first() {
             problems.push((
                 subject,
-                format!("{}; `bruit why {first}` shows the cause", abridge(&names)),
+                format!("{}; `bruit why {first}` shows the cause", name_some(&names, MAX_NAMED)),
             ));
         }
     }
@@ -91,19 +94,13 @@ fn cluster_problems(overview: &Overview) -> Vec<(&str, String)> {
         services.push(format!("{} ({passing} of {total} passing)", service.name));
     }
     if !services.is_empty() {
-        problems
-            .push(("instances", format!("{}; `bruit service ls` shows why", abridge(&services))));
+        problems.push((
+            "instances",
+            format!("{}; `bruit service ls` shows why", name_some(&services, MAX_NAMED)),
+        ));
     }
     problems.extend(
         overview.notices.iter().map(|notice| (notice.subject.as_str(), notice.text.clone())),
     );
     problems
-}
-
-fn abridge(items: &[String]) -> String {
-    let (named, others) = items.split_at(items.len().min(MAX_NAMED));
-    match others.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
 }

@@ -8,6 +8,7 @@ use crate::cli::{Format, Output, RotateOptions};
 use crate::exit;
 use crate::{files, output};
 use bruit::KeyRing;
+use bruit::text::name_some;
 use bruit_api::encryption::{
     ExportedKey, KeyExport, NextRotationStep, Obstacle, RotationPhase as Phase, RotationStep,
 };
@@ -254,10 +255,7 @@ fn describe(obstacles: &[Obstacle]) -> Vec<String> {
         names.sort_unstable();
         let subject = match names.len() {
             1 => names[0].to_owned(),
-            count if count <= MAX_NAMED => format!("each of {}", names.join(", ")),
-            count => {
-                format!("each of {} and {} more", names[..MAX_NAMED].join(", "), count - MAX_NAMED)
-            }
+            _ => format!("each of {}", name_some(&names, MAX_NAMED)),
         };
         lines.push(format!("{} {}", sanitize(&subject), sanitize(detail)));
     }

@@ -1,9 +1,9 @@
 //! Explains why the agent is not in contact with its cluster, and what ends that.
 
 use crate::agent::Agent;
-use crate::health::name_some;
 use bruit::lifecycle::{Obstacle, Status, Wait};
 use bruit::stacks::lifecycle::Unready;
+use bruit::text::name_some;
 use bruit::{Full, Stopped, Verdicts};
 use std::net::SocketAddr;
 

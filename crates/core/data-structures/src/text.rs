@@ -1,5 +1,5 @@
 //! Decodes the text files that users save: UTF-8 or UTF-16 in either byte order, with or without a
-//! byte order mark.
+//! byte order mark. Also shortens the lists in messages for them.
 
 use std::borrow::Cow;
 
@@ -88,6 +88,15 @@ impl Text {
     /// a file empty or zero-filled.
     pub fn is_blank(&self) -> bool {
         self.text.chars().all(|c| c.is_whitespace() || c == '\0')
+    }
+}
+
+/// Lists the first `max` items for the description of a problem, and counts the rest.
+pub fn name_some(items: &[impl ToString], max: usize) -> String {
+    let named = items.iter().take(max).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    match items.len().saturating_sub(max) {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 

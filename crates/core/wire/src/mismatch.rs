@@ -75,10 +75,13 @@ impl fmt::Display for Mismatch {
                 "sends plaintext, but this node requires encryption; if it has no key, give it the \
                  cluster's key file"
             }
-            Mismatch::Label => "has a different cluster label; use the same label on both nodes",
+            Mismatch::Label => {
+                "has a different cluster label; if both nodes belong to one cluster, use the same \
+                 label"
+            }
             Mismatch::LabelOrKey => {
-                "has a different cluster label or key; use the same label and key file on both \
-                 nodes"
+                "has a different cluster label or key; if both nodes belong to one cluster, use \
+                 the same label and key file"
             }
             Mismatch::Name => "has the same name as this node; rename the newer of the two",
             Mismatch::Itself => "is this node itself",

@@ -69,8 +69,8 @@ impl fmt::Display for Obstacle {
             Obstacle::WrongKey { seed } => write!(
                 f,
                 "the node at {seed} {HUNG_UP}: the keys or cluster labels differ, or it has no \
-                 key; use the same key and label on both nodes (a key file from before a rotation \
-                 no longer works), and {OTHER_CAUSES}"
+                 key; if both nodes belong to one cluster, use the same key and label (a key file \
+                 from before a rotation no longer works), and {OTHER_CAUSES}"
             ),
             Obstacle::NoKey { seed } => write!(
                 f,

@@ -1,6 +1,7 @@
 //! Reclaims the space of deleted keys.
 
 use super::{Database, PurgeOptions, PurgeRefusal, PurgeStage, PurgeStatus};
+use crate::text::name_some;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId, Wall};
 use bruit_stacks::Full;
@@ -43,11 +44,7 @@ impl PurgeError {
 }
 
 fn in_parentheses(names: &[String]) -> String {
-    match names.len().saturating_sub(MAX_NAMED) {
-        _ if names.is_empty() => String::new(),
-        0 => format!(" ({})", names.join(", ")),
-        more => format!(" ({} and {more} more)", names[..MAX_NAMED].join(", ")),
-    }
+    if names.is_empty() { String::new() } else { format!(" ({})", name_some(names, MAX_NAMED)) }
 }
 
 /// Returns the sorted names of `peers`, with the id for a member that is no longer known.

@@ -29,8 +29,8 @@ pub(super) fn decode(
     let bytes = read.map_err(|error| failure(error.to_string()))?;
     bytes.map(Keys::read).transpose().map_err(|damage| {
         failure(format!(
-            "{damage}; replace it with the file of another member, or put the cluster's current \
-             key in the key file and delete it"
+            "{damage}; replace it with the file of another member, or delete it and put the \
+             cluster's current key in the key file"
         ))
     })
 }

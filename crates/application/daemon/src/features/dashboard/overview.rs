@@ -4,10 +4,10 @@ use super::status_of;
 use crate::agent::Agent;
 use crate::features::failure_detection::packet_loss;
 use crate::features::service::problem;
-use crate::health::name_some;
 use axum::Json;
 use axum::extract::State;
 use bruit::service::{Catalog, Instance};
+use bruit::text::name_some;
 use bruit::{Member, Status, Stopped};
 use bruit_api::dashboard::{
     ChangeStatus, InstanceCounts, MemberOverview, Notice, Overview, ServiceOverview,

@@ -1,7 +1,7 @@
 //! Names the plain cause of a member's trouble. The agent tests the member when it is asked, because
 //! most survivors only hear of a death from others.
 
-use crate::health::name_some;
+use bruit::text::name_some;
 use bruit::{Full, Member, Node, Status, Stopped};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;

@@ -6,11 +6,12 @@ use super::space;
 use crate::LOG;
 use crate::agent::Agent;
 use crate::contact::lacks_cluster;
-use crate::health::{Health, name_some};
+use crate::health::Health;
 use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
 use bruit::lifecycle::{Obstacle, Phase, Wait};
 use bruit::proto::Time;
 use bruit::stacks::Full;
+use bruit::text::name_some;
 use bruit::{Node, PeerId, Stopped};
 use bruit_api::health::HealthCheck;
 use std::time::Duration;
@@ -193,8 +194,9 @@ pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
 fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
     let failed = awaited_names(full, now, true).map(|names| {
         format!(
-            "A failed member may lack the data: start {names} or a new agent, or use `bruit \
-             force-leave --dead` to end the cluster (`bruit members --missing` lists all)"
+            "A failed member may lack the data: start {names} or a new agent, or, to end the \
+             cluster, run `bruit force-leave --dead` and leave again (`bruit members --missing` \
+             lists all)"
         )
     });
     let conflicting = conflicting_names(full).map(|names| {

@@ -2,9 +2,9 @@
 
 use super::health::MAX_NAMES;
 use crate::LOG;
-use crate::health::name_some;
 use bruit::Node;
 use bruit::kv::{PurgeError, PurgeProgress, PurgeRefusal, PurgeStage};
+use bruit::text::name_some;
 use std::time::Duration;
 use tracing::{info, warn};
 

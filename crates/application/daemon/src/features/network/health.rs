@@ -43,7 +43,8 @@ fn delay_problem(full: &Full) -> String {
         "probes have failed recently, or this node was suspected".into()
     };
     format!(
-        "local health is {score}: {cause}; if this lasts, check the network and the machine's load"
+        "local health is {score} instead of 0: {cause}; if this lasts, check the network and \
+         the machine's load"
     )
 }
 

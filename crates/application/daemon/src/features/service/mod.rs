@@ -44,10 +44,10 @@ use super::{
     Paths, Prepared, Problem, Routes, Setting, Settings, Stopped, Values, async_trait,
 };
 use crate::api::Rule;
-use crate::health::name_some;
 use crate::settings::Location;
 use axum::routing::{delete, get, post, put};
 use bruit::service::{ServiceError, check_capacity};
+use bruit::text::name_some;
 use bruit::{Full, Membership};
 use bruit_api::health::HealthCheck;
 use running::Source;
