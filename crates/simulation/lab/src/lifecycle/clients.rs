@@ -45,8 +45,6 @@ pub(super) struct Client {
     has_read: bool,
     /// The id of the stray or second database that the node has served.
     other_database: Option<u64>,
-    /// When the node accepted each write.
-    pub(super) accepted: Vec<(Write, Duration)>,
     /// The contents of the replica when its writes were last listed.
     listed: Option<Contents>,
     /// The live members of the node and the nodes in service when it last accepted a query. Queries
@@ -68,8 +66,6 @@ impl Run {
     pub(super) fn write(&mut self, node: u32, writes: &[Write]) -> bool {
         let is_accepted = self.hosts.write(node, writes);
         if is_accepted {
-            let now = self.now();
-            self.clients[node as usize].accepted.extend(writes.iter().map(|write| (*write, now)));
             self.truth.writes.extend(writes);
             self.truth.host_mut(node).writes.extend(writes);
         }

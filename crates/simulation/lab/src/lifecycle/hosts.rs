@@ -132,11 +132,21 @@ fn instances(port: u16) -> Vec<Service> {
     others.into_iter().map(|service| service.expect(valid)).chain([first]).collect()
 }
 
-fn agent(start: &ProcessStart<'_>, settings: Settings, handler: QueryHandler) -> Node<Full> {
+fn agent(
+    start: &ProcessStart<'_>,
+    settings: Settings,
+    handler: QueryHandler,
+    written: Sender<WriteId>,
+) -> Node<Full> {
     let mut restored = start.disk.restored();
     let config = kv::Config { disk: settings.has_disk, ..kv::Config::default() };
     let rows = Full::take_kv(&mut restored);
-    let kv = KvPart::restore(id(settings.node), config, settings.lifecycle.has_seeds, rows);
+    let mut kv = KvPart::restore(id(settings.node), config, settings.lifecycle.has_seeds, rows);
+    kv.watcher = Box::new(move |event| {
+        if let kv::Event::Written { id, .. } = event {
+            _ = written.send((settings.node, id));
+        }
+    });
     let encryption = Some(encryption_config(start.seed, Mode::Require));
     let mut core = CoreConfig::default();
     let mut state = state::Config::default();
@@ -194,6 +204,9 @@ pub(super) fn build_image(image: Image<'_>) -> Disk {
     world.disk(0).clone()
 }
 
+/// A node, and the id that it has given to a write.
+type WriteId = (u32, u32);
+
 struct Machine {
     id: PeerId,
     address: u32,
@@ -212,12 +225,16 @@ pub(super) struct Hosts {
     databases: BTreeMap<Write, u64>,
     /// The version of each accepted write.
     versions: BTreeMap<Write, Version>,
+    /// The accepted writes whose result has not been taken from `results`.
+    pending: BTreeMap<WriteId, Vec<Write>>,
+    results: Receiver<WriteId>,
     ring: ring_membership::Config,
 }
 
 impl Hosts {
     pub(super) fn new(addresses: u32, seed: u64) -> Hosts {
         let (finished, finished_queries) = channel();
+        let (written, results) = channel();
         let settings = Rc::new(Cell::new(Settings::default()));
         let next_settings = Rc::clone(&settings);
         let make = move |start: ProcessStart<'_>| {
@@ -226,7 +243,7 @@ impl Hosts {
                 failed: BTreeSet::new(),
                 finished: finished.clone(),
             };
-            agent(&start, next_settings.get(), handler)
+            agent(&start, next_settings.get(), handler, written.clone())
         };
         Hosts {
             world: World::new(addresses, seed, Links::default(), make),
@@ -235,6 +252,8 @@ impl Hosts {
             finished_queries,
             databases: BTreeMap::new(),
             versions: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            results,
             ring: ring_membership::Config::default(),
         }
     }
@@ -471,7 +490,9 @@ impl Hosts {
             self.write_shared(node, &name, *write)
         } else {
             let outcome = self.command(node, |full, cx| full.write(cx, &mutations, None));
-            outcome.and_then(Result::ok).map(|accepted| accepted.stamp)
+            let accepted = outcome.and_then(Result::ok);
+            self.pending.extend(accepted.map(|it| ((node, it.id), writes.to_vec())));
+            accepted.map(|it| it.stamp)
         };
         let Some(version) = version else { return false };
         self.versions.extend(writes.iter().map(|write| (*write, version)));
@@ -489,8 +510,21 @@ impl Hosts {
                 None => state.remove_in(cx, NAMESPACE, name).is_ok(),
             })
         })?;
+        let confirmation = self.command(node, |full, cx| {
+            full.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &write.key()))?
+        });
+        self.pending.extend(confirmation.map(|it| ((node, it.id), vec![write])));
         let last = self.kv(node).table().last_write(&write.key());
         is_accepted.then(|| last.map(|last| last.stamp).unwrap_or_default())
+    }
+
+    /// Takes the writes of a stopped node whose clients were still waiting for its disk.
+    pub(super) fn take_unacknowledged(&mut self, node: u32) -> Vec<Write> {
+        for id in self.results.try_iter() {
+            self.pending.remove(&id);
+        }
+        let own = self.pending.iter_mut().filter(|((writer, _), _)| *writer == node);
+        own.flat_map(|(_, writes)| std::mem::take(writes)).collect()
     }
 
     pub(super) fn version_of(&self, write: Write) -> Option<Version> {

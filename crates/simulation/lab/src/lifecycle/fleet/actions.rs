@@ -14,8 +14,6 @@ use crate::lifecycle::writes::{SESSION_TTL, Write};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The time in which a write reaches the disk of its node, and is acknowledged.
-const SAVE_TIME: Duration = Duration::from_millis(100);
 /// The timeout of `bruit wait`.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// More than [`RETENTION`](super::RETENTION), `services_stale_for`, and a session's TTL with the
@@ -304,11 +302,9 @@ impl<'a> Fleet<'a> {
         }
         // It keeps only the writes that have reached its disk.
         *self.run.truth.host_mut(node) = self.run.back_up(node).host;
-        let now = self.run.now();
-        let Run { truth, clients, .. } = &mut *self.run;
-        for &(write, at) in &clients[node as usize].accepted {
-            let is_interrupted = stop != Stop::Leave && now < at + SAVE_TIME;
-            if is_interrupted && !truth.nodes().any(|other| truth.keeps(other, write)) {
+        let Run { truth, hosts, .. } = &mut *self.run;
+        for write in hosts.take_unacknowledged(node) {
+            if stop != Stop::Leave && !truth.nodes().any(|other| truth.keeps(other, write)) {
                 truth.forfeited.insert(write, Excuse::UnacknowledgedWrite);
             }
         }
