@@ -336,6 +336,13 @@ impl Swim {
             let sums = self.sums(depth);
             return self.enqueue(cx, stream, Message::Sums { depth, sums });
         }
+        // The tombstones that answer the last members are still queued. Without them, those members
+        // would not learn that they have a death to refute.
+        for queued in session.out.drain(..).take(MAX_QUEUED_MESSAGES) {
+            if let Outgoing::Message(message) = queued {
+                _ = cx.write(stream, message);
+            }
+        }
         let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
         if cx.write(stream, last).is_ok() {
             cx.close(stream);

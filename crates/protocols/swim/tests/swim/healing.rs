@@ -89,3 +89,18 @@ fn checking_verdicts_does_not_delay_crash_detection() {
         }
     }
 }
+
+/// Only the returning node sees digests that keep differing, so it initiates all syncs.
+#[test]
+fn node_that_was_cut_off_regains_all_members_within_seconds() {
+    const NODES: u32 = 32;
+    for seed in 0..10 {
+        let mut world = idle(NODES, seed, Links::default());
+        world.partition(&[0]);
+        world.run(secs(150));
+        assert!(world.protocol(0).len() < NODES - 10);
+        world.heal();
+        let took = world.run_until(secs(60), |world| world.protocol(0).len() == NODES - 1);
+        assert!(took.is_some_and(|took| took < secs(10)), "seed {seed}: {took:?}");
+    }
+}
