@@ -1,8 +1,8 @@
 //! Reclaims the space of deleted keys.
 
 use super::{Database, PurgeOptions, PurgeRefusal, PurgeStage, PurgeStatus};
-use crate::text::name_some;
 use crate::types::error::{CallError, Stopped};
+use bruit_node::text::name_some;
 use bruit_proto::{Context, PeerId, Wall};
 use bruit_stacks::Full;
 use bruit_stacks::kv::Kv;
