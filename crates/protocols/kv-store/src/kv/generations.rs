@@ -69,10 +69,16 @@ impl Kv {
     /// Returns `true` if this node and `peer` have settled in the same generation.
     pub(super) fn shares_generation(&self, peer: PeerId) -> bool {
         self.is_settled()
-            && self.generations.get(&peer).map_or(!self.generation().is_purged(), |known| {
-                known.progress.is_settled && known.source().generation == self.generation().id()
-            })
-            && self.may_take_side(self.generation().id())
+            && self.generations.get(&peer).is_none_or(|known| known.progress.is_settled)
+            && self.has_same_generation(peer)
+    }
+
+    /// Like [`shares_generation`](Kv::shares_generation), but either node may be following a purge.
+    pub(super) fn has_same_generation(&self, peer: PeerId) -> bool {
+        let own = self.generation();
+        let known = self.generations.get(&peer);
+        known.map_or(!own.is_purged(), |known| known.source().generation == own.id())
+            && self.may_take_side(own.id())
     }
 
     /// Returns the readable peers, if all of them have yet to follow this node's generation. Until

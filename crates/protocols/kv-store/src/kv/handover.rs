@@ -49,6 +49,7 @@ pub(super) struct Handover {
     deadline: Time,
     next_round: Time,
     rounds: u32,
+    has_begun_repair: bool,
     proof: Proof,
 }
 
@@ -83,6 +84,7 @@ impl Kv {
                 deadline,
                 next_round: cx.now,
                 rounds: 0,
+                has_begun_repair: false,
                 proof: Proof::default(),
             });
             self.acks.drop_requests();
@@ -193,14 +195,25 @@ impl Kv {
         None
     }
 
-    /// Probes the next readable replica and repeats the unanswered requests of the listing.
+    /// Returns the readable replicas of the local generation, because the horizon is data too.
+    ///
+    /// Replicas cannot compare checksums while one of them follows a purge, but they can confirm a
+    /// listing. So a leave does not depend on the purge's donors, which may be slow or have failed.
+    fn recipients(&self) -> Vec<PeerId> {
+        let (settled, following): (Vec<_>, Vec<_>) = self
+            .replicas
+            .readable()
+            .filter(|peer| self.has_same_generation(*peer))
+            .partition(|peer| self.shares_generation(*peer));
+        if settled.is_empty() { following } else { settled }
+    }
+
+    /// Probes the next recipient and repeats the unanswered requests of the listing.
     fn handover_round(&mut self, cx: Cx<'_, '_>) {
-        // The horizon is data too, which only a replica of the same generation has.
-        let peers: Vec<PeerId> =
-            self.replicas.readable().filter(|peer| self.shares_generation(*peer)).collect();
-        if peers.is_empty() {
+        let peers = self.recipients();
+        let Some(can_compare) = peers.first().map(|peer| self.shares_generation(*peer)) else {
             return;
-        }
+        };
         let Some(handover) = &mut self.handover else { return };
         // Start after this node's id, so that nodes that leave together spread the load.
         let first = peers.partition_point(|peer| *peer < self.me);
@@ -208,7 +221,9 @@ impl Kv {
         handover.rounds += 1;
         let rounds = handover.rounds;
         let table = self.repair.ledger();
-        self.tunnels.send(cx, peer, compare::probe(table));
+        if can_compare {
+            self.tunnels.send(cx, peer, compare::probe(table));
+        }
         for (id, versions) in
             handover.proof.listing.iter_mut().flat_map(|listing| &mut listing.requests)
         {
@@ -216,7 +231,7 @@ impl Kv {
             versions.retain(|version| table.has(*version));
             self.tunnels.send(cx, peer, Message::Have(*id, versions.clone()));
         }
-        if rounds == 1 {
+        if can_compare && !std::mem::replace(&mut handover.has_begun_repair, true) {
             self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
         } else if rounds > ROUNDS_BEFORE_LISTING {
             self.test_datagrams(cx, peer);
