@@ -339,3 +339,21 @@ fn agent_that_no_peer_can_connect_to_notices_it() {
         sites.world.heal();
     }
 }
+
+#[test]
+fn acks_of_a_paused_member_are_not_taken_for_congestion() {
+    for seed in SEEDS {
+        for seconds in [8, 13] {
+            let mut sites = TWO_SITES.start(seed, 0);
+            sites.world.pause(15, seconds * SECOND);
+            sites.world.run((seconds + 1) * SECOND);
+            sites.world.partition(&sites.far);
+            let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
+                (0..20).all(|i| {
+                    world.protocol(i).swim().members().filter(|it| it.is_live()).count() == 10
+                })
+            });
+            assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
+        }
+    }
+}
