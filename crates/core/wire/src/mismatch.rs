@@ -76,12 +76,12 @@ impl fmt::Display for Mismatch {
                  cluster's key file"
             }
             Mismatch::Label => {
-                "has a different cluster label; if both nodes belong to one cluster, use the same \
-                 label"
+                "has a different cluster label; unless one node is a test copy or of another \
+                 cluster, use the same label"
             }
             Mismatch::LabelOrKey => {
-                "has a different cluster label or key; if both nodes belong to one cluster, use \
-                 the same label and key file"
+                "has a different cluster label or key; unless one node is a test copy or of \
+                 another cluster, use the same label and key file"
             }
             Mismatch::Name => "has the same name as this node; rename the newer of the two",
             Mismatch::Itself => "is this node itself",
