@@ -68,7 +68,7 @@ impl Ring {
     /// Builds the ring from members and their zones, in any order. Use the empty string as the zone
     /// of members that have none.
     ///
-    /// This takes milliseconds (see `docs/reference/benchmarks.md`), so keep the ring and call
+    /// This takes milliseconds (see `contrib/ring/README.md`), so keep the ring and call
     /// [`next`](Ring::next) when the members change.
     ///
     /// # Errors

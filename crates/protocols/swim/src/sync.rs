@@ -160,8 +160,8 @@ impl Swim {
     /// Returns whether `member` may be sent in a sync: it is live, and was seen within half the
     /// tombstone time and after any long local pause.
     ///
-    /// The receiver counts the member as seen. So one that is dead elsewhere is not sent, or a series
-    /// of joiners could hand it on for longer than its tombstones last.
+    /// The receiver counts the member as seen. So one that is dead elsewhere is not sent, or a
+    /// series of joiners could hand it on for longer than its tombstones last.
     pub(crate) fn may_sync(&self, member: &Member, now: Time) -> bool {
         let seen_recently = !self.predates_long_pause(member)
             && now.since(member.heard) < self.config.tombstone / 2;

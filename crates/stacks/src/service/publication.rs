@@ -167,7 +167,8 @@ impl Full {
                 Some(state) if self.swim().has_own_record(*peer) => Some(state.copy_version(*peer)),
                 _ => None,
             };
-            // Each answer is followed by a packet of state, which must arrive before the next check.
+            // Each answer is followed by a packet of state, which must arrive before the next
+            // check.
             let round_trips = Peers::round_trip(self.swim(), *peer) * 2;
             let interval = RETRY_INTERVAL.max(round_trips);
             *timeout = (round_trips * 2).max(*timeout);

@@ -198,8 +198,9 @@ impl Table {
                     && transition.target.covers(row.version().at)
                     && row.version() > version =>
             {
-                // The donor's value stays overwritten. The tombstone lasts only as long as that entry
-                // would have, so that other followers drop their later values in the same way.
+                // The donor's value stays overwritten. The tombstone lasts only as long as that
+                // entry would have, so that other followers drop their later values in the same
+                // way.
                 let version =
                     just_below(row.version().at).max(Version { by: PURGE_WRITER, ..version });
                 let horizon = self.entry_from_wire(item).horizon();
@@ -373,8 +374,8 @@ impl Table {
     }
 }
 
-/// Returns the version of the tombstone for a dropped value. After a crash before the commit, it can
-/// spread to protected replicas. So it keeps only the earlier versions out.
+/// Returns the version of the tombstone for a dropped value. After a crash before the commit, it
+/// can spread to protected replicas. So it keeps only the earlier versions out.
 fn just_below(dropped: Hlc) -> Version {
     Version { at: Hlc(dropped.0.saturating_sub(1)), by: PURGE_WRITER }
 }

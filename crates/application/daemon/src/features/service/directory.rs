@@ -9,8 +9,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Adds the definitions of all files to the settings, in the order of their names. Returns the first
-/// error of each file.
+/// Adds the definitions of all files to the settings, in the order of their names. Returns the
+/// first error of each file.
 pub(super) fn read(settings: &mut Settings) -> Vec<Fault> {
     let own = settings.edit::<ServiceSettings>();
     own.inline = Arc::new((own.configured.clone(), own.node_checks.clone()));
