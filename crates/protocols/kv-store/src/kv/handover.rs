@@ -205,7 +205,8 @@ impl Kv {
             .readable()
             .filter(|peer| self.has_same_generation(*peer))
             .partition(|peer| self.shares_generation(*peer));
-        if settled.is_empty() { following } else { settled }
+        // A follower of this node may not have the horizon on its disk until it has settled.
+        if settled.is_empty() && self.awaited_followers().is_empty() { following } else { settled }
     }
 
     /// Probes the next recipient and repeats the unanswered requests of the listing.

@@ -110,14 +110,17 @@ impl Kv {
     }
 
     fn check_can_purge(&self) -> Result<(), PurgeError> {
+        self.check_is_current()?;
+        if self.is_leaving() { Err(PurgeError::NotSynced) } else { Ok(()) }
+    }
+
+    /// Checks that the local copy is complete, stored and of the latest generation.
+    fn check_is_current(&self) -> Result<(), PurgeError> {
         if self.saver.is_failing() {
             Err(PurgeError::Disk)
         } else if self.state().is_readable() && (self.is_following() || self.is_behind()) {
             Err(PurgeError::Running)
-        } else if self.state() != SyncState::Synced
-            || !self.is_settled()
-            || self.awaits_admission()
-            || self.is_leaving()
+        } else if self.state() != SyncState::Synced || !self.is_settled() || self.awaits_admission()
         {
             Err(PurgeError::NotSynced)
         } else {
@@ -130,7 +133,8 @@ impl Kv {
         let subject = (self.source(), horizon);
         self.schedule.last_scan.take_if(|scan| cx.now >= scan.at + ROUND_INTERVAL / 2);
         let table = self.repair.ledger();
-        let (checksums, kept) = if can_follow {
+        // A donor that is leaving reports too, or its followers would need a whole copy.
+        let (checksums, kept) = if self.check_is_current().is_ok() {
             let scan = self.schedule.last_scan.get_or_insert_with(|| Scan {
                 at: cx.now,
                 subject,

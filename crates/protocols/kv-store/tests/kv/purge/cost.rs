@@ -84,3 +84,29 @@ fn a_replica_that_fails_before_it_has_followed_is_not_counted() {
     assert_eq!(outcome(&mut cluster, 1), PurgeStage::Done);
     assert_eq!(cluster.h.site(1).purge_status().unwrap().replicas, 1);
 }
+
+#[test]
+fn replicas_in_sync_copy_nothing_from_a_purger_that_leaves() {
+    let mut cluster = three_replicas();
+    start(&mut cluster, 1, options());
+    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).is_following()).is_some());
+    cluster.h.turn(1, |kv, cx| kv.hand_over(cx, MINUTE));
+    cluster.h.run(MINUTE);
+    assert_eq!(cluster.h.site(1).handover(), Some(HandoverState::Complete));
+    assert_eq!(cluster.h.site(1).repairs().served, 0);
+    assert_eq!(cluster.h.site(2).generation(), cluster.h.site(1).generation());
+}
+
+#[test]
+fn a_follower_leaves_while_its_donor_is_silent() {
+    let mut cluster = three_replicas();
+    start(&mut cluster, 1, options());
+    let are_following =
+        cluster.h.run_until(MINUTE, |h| h.site(2).is_following() && h.site(3).is_following());
+    assert!(are_following.is_some());
+    cluster.h.kill(1);
+    cluster.h.turn(2, |kv, cx| kv.hand_over(cx, MINUTE));
+    cluster.h.run(millis(3_000));
+    assert!(cluster.h.site(2).is_following());
+    assert_eq!(cluster.h.site(2).handover(), Some(HandoverState::Complete));
+}
