@@ -62,22 +62,22 @@ pub enum Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const HUNG_UP: &str = "closed the connection during the handshake";
-        const UNLESS_SEPARATE: &str = "unless one node is a test copy or of another cluster";
-        const OTHER_CAUSES: &str = "see its log for the cause; or it is a TCP proxy without a \
-                                    backend; or it is Serf or Consul, which bruit cannot join but \
-                                    `bruit observe` can inspect";
+        const STAY_APART: &str = "A test copy or another cluster must stay apart";
+        const OTHER_CAUSES: &str = "That node's log has the cause. It may also be a TCP proxy \
+                                    without a backend, or Serf or Consul, which bruit cannot join \
+                                    but `bruit observe` can inspect";
         match self {
             Obstacle::WrongKey { seed } => write!(
                 f,
                 "the node at {seed} {HUNG_UP}: the keys or cluster labels differ, or it has no \
-                 key; {UNLESS_SEPARATE}, use the same key and label (a key file from before a \
-                 rotation no longer works), and {OTHER_CAUSES}"
+                 key. {STAY_APART}. Otherwise use the same key and label (a key file from before \
+                 a rotation no longer works). {OTHER_CAUSES}"
             ),
             Obstacle::NoKey { seed } => write!(
                 f,
                 "the node at {seed} {HUNG_UP}: it requires a key and this node has none, or the \
-                 cluster labels differ; {UNLESS_SEPARATE}, give this node the cluster's key and \
-                 label, and {OTHER_CAUSES}"
+                 cluster labels differ. {STAY_APART}. Otherwise give this node the cluster's key \
+                 and label. {OTHER_CAUSES}"
             ),
             Obstacle::NameTaken { by: Some(by) } => {
                 write!(f, "the node at {by} {}", Mismatch::Name)

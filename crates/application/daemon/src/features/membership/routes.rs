@@ -165,8 +165,8 @@ fn describe_failed_handover(status: lifecycle::Status, timeout: Duration) -> Str
     let remedy = if status.phase.is_departing() {
         "The agent leaves all the same, because of a signal or another request".into()
     } else if status.data_unconfirmed {
-        "The agent keeps running: retry when another replica of its database is reachable (see \
-         `bruit health`), raise leave_within, or use --force"
+        "The agent keeps running: retry when another replica of its database is reachable and \
+         synced (see `bruit health`), raise leave_within, or use --force"
             .into()
     } else {
         let cause = status
