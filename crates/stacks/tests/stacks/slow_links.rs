@@ -71,12 +71,12 @@ impl Sites {
     }
 
     fn write(&mut self, count: usize, size: usize) {
-        let put = |i| Mutation {
-            key: format!("k{i}"),
-            value: Some(vec![7; size]),
-            ttl: None,
-            only_if: None,
-        };
+        self.write_with_ttl(count, size, None);
+    }
+
+    fn write_with_ttl(&mut self, count: usize, size: usize, ttl: Option<Duration>) {
+        let put =
+            |i| Mutation { key: format!("k{i}"), value: Some(vec![7; size]), ttl, only_if: None };
         let batch: Vec<_> = (0..count).map(put).collect();
         self.world.command(0, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
     }
@@ -132,6 +132,16 @@ fn largest_value_crosses_once_per_agent_or_per_zone() {
             sites.write(1, 1 << 20);
             sites.finish(has_all_keys).assert_within(seconds, kilobytes);
         }
+    }
+}
+
+#[test]
+fn audit_of_a_large_value_with_a_ttl_fetches_it_once() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 0);
+        sites.limit(2_000, 300 * MS);
+        sites.write_with_ttl(1, 1 << 20, Some(3_600 * SECOND));
+        sites.finish(has_all_keys).assert_within(10, 2_500);
     }
 }
 

@@ -216,6 +216,13 @@ impl Kv {
                 return;
             }
             antientropy::Message::Want(version) if self.expiry.declines(version) => return,
+            antientropy::Message::Want(version) if self.is_audit_of_large_entry(*version) => {
+                // Anti-entropy would only offer the entry, and the auditor has that version.
+                if let Some(peer) = peer {
+                    self.in_repair(cx, |repair, cx| repair.push(cx, peer, [*version]));
+                }
+                return;
+            }
             // Anti-entropy would only keep fetching the entries that do not fit.
             _ if self.is_over_capacity() && !is_open => return,
             antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => {

@@ -26,8 +26,8 @@ use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::message::Message;
 use bruit_antientropy as antientropy;
-use bruit_kit::Hlc;
-use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall};
+use bruit_kit::{Hlc, Set};
+use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deadlines within this many milliseconds of each other count as equal.
@@ -94,6 +94,10 @@ fn request(version: KeyVersion) -> Message {
     }))
 }
 
+fn is_audit(requested: KeyVersion) -> bool {
+    requested.active != requested.at
+}
+
 fn is_late(version: KeyVersion, wall: Wall) -> bool {
     version.at.wall().0 + TOLERANCE_MS < wall.0
 }
@@ -106,7 +110,7 @@ impl Expiry {
     /// Returns `true` if this is an audit request that must be ignored because the local deadlines
     /// are unverified.
     pub(super) fn declines(&self, version: &KeyVersion) -> bool {
-        version.active != version.at && !self.unverified.is_empty()
+        is_audit(*version) && !self.unverified.is_empty()
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -182,6 +186,15 @@ impl Expiry {
 }
 
 impl Kv {
+    /// Returns `true` if this is an audit request whose answer needs a stream.
+    pub(super) fn is_audit_of_large_entry(&self, requested: KeyVersion) -> bool {
+        is_audit(requested)
+            && self
+                .table()
+                .get(requested)
+                .is_some_and(|item| item.size() >= self.config.repair.packet)
+    }
+
     /// Starts or advances a TTL audit. Returns the next deadline.
     pub(super) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
@@ -193,6 +206,11 @@ impl Kv {
         let mut audit = self.expiry.audit.take().unwrap_or_else(|| self.start_audit(cx.now));
         for item in self.table_mut().take_duplicates() {
             self.compare_deadline(cx.now, &mut audit, item);
+        }
+        let is_large = |request: &AuditRequest| request.size >= self.config.repair.packet;
+        if self.repair.source().is_some() && audit.pending.values().any(is_large) {
+            // The answer may be on its way over a slow link.
+            audit.retry_at = cx.now + RETRY_INTERVAL;
         }
         let is_retry = cx.now >= audit.retry_at;
         if is_retry {

@@ -138,3 +138,18 @@ fn an_update_that_was_queued_during_a_pause_is_fetched_with_its_current_ttl() {
     let table = cluster.h.site(2).table();
     assert!(table.remaining_ttl(table.row("lease").unwrap()).unwrap() <= 501_000);
 }
+
+#[test]
+fn a_node_that_restarts_with_a_wrong_clock_adopts_the_ttl_of_a_value_of_any_size() {
+    for size in (1_000..1_300).step_by(20).chain([100_000]) {
+        let mut cluster = with_leases(61);
+        let lease = put("lease/0", &"x".repeat(size));
+        cluster.write(1, &[Mutation { ttl: Some(agreed_time_left(&cluster)), ..lease }]).unwrap();
+        cluster.h.run(millis(2000));
+        cluster.h.kill(3);
+        cluster.h.set_clock(3, DAY * 2 + TTL / 2);
+        cluster.restart(3);
+        cluster.h.run(millis(20_000));
+        assert!(agreed_time_left(&cluster) > TTL / 2, "{size} bytes");
+    }
+}
