@@ -16,6 +16,9 @@ const WARM_UP_NODES: u32 = 8;
 /// The size at which fixed costs are a small part of a trial run. A larger trial has a hundredth of
 /// the nodes.
 const TRIAL_NODES: u32 = 10_000;
+/// The memory that a trial must use. The kernel counts pages in batches for each CPU, so its peak
+/// can be short by several hundred kilobytes.
+const MEASURABLE_BYTES: f64 = 2e6;
 /// How often a trial runs at most, if the kernel disturbs its measurement.
 const TRIAL_ATTEMPTS: u32 = 3;
 /// The factor for memory that is allocated but not yet resident. Runs reserve up to 12 % more than
@@ -126,8 +129,9 @@ impl Budget {
     }
 }
 
-/// Estimates the bytes that `simulate(nodes)` needs, from runs of at most `trial` nodes.
-fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> Option<u64> {
+/// Estimates the bytes that `simulate(nodes)` needs, from runs of `trial` nodes, or of more if that
+/// is too few to measure.
+fn estimate(nodes: u32, mut trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> Option<u64> {
     simulate(WARM_UP_NODES);
     let before = Resident::now()?.data;
     let per_node = |nodes: u32| {
@@ -135,7 +139,13 @@ fn estimate(nodes: u32, trial: u32, growth: Growth, simulate: &dyn Fn(u32)) -> O
         Some((peak - before).max(0.0) / f64::from(nodes))
     };
     let bytes = match growth {
-        Growth::Linear => per_node(trial)?,
+        Growth::Linear => loop {
+            let bytes = per_node(trial)?;
+            if bytes * f64::from(trial) >= MEASURABLE_BYTES || trial > nodes / 4 {
+                break bytes;
+            }
+            trial *= 2;
+        },
         Growth::Quadratic => {
             let half = per_node(trial / 2)?;
             let full = per_node(trial)?;
