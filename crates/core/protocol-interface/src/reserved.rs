@@ -22,7 +22,7 @@
 //! | key-value store | barrier of a handover | an acknowledgement request (121) without versions |
 //! | key-value store | start of a tunnel | a handshake request (123) that opens a stream |
 //! | key-value store | end of a tunnel or of updates | the end of an anti-entropy session |
-//! | key-value store | messages of purges (125) | in memory only, an anti-entropy piece |
+//! | key-value store | purges and TTL audits (125) | in memory only, an anti-entropy piece |
 //! | direct messages | offer to keep a stream | an acknowledgement (119) of 1 from the initiator |
 //! | direct messages | acceptance of that offer | a second acknowledgement of 1 |
 //! | direct messages | end of a kept stream | an acknowledgement of 0 from the initiator |

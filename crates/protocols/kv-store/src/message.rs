@@ -1,7 +1,7 @@
+use crate::extended::{self, ExtendedMessage};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
-use crate::purge_message::{self, PurgeMessage};
 use bruit_antientropy as antientropy;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
@@ -35,7 +35,7 @@ const HAVE: u8 = 121;
 const KEPT: u8 = 122;
 const MEET: u8 = 123;
 const REPAIR: u8 = 124;
-const PURGE: u8 = 125;
+const EXTENDED: u8 = 125;
 
 /// The bytes that a [`Message::Tell`] takes besides its items.
 pub(crate) const UPDATE_OVERHEAD: usize = 1 + 16 + 2;
@@ -73,8 +73,8 @@ fn take_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(bytes) = purge_message::payload(self) {
-            out.push(PURGE);
+        if let Some(bytes) = extended::payload(self) {
+            out.push(EXTENDED);
             return put_bytes(out, bytes);
         }
         match self {
@@ -113,13 +113,13 @@ impl Wire for Message {
             KEPT => Message::Kept(take_u32(input)?, take_bool(input)?),
             MEET => Message::Meet(Origin::decode(input)?, take_bool(input)?),
             REPAIR => Message::Repair(antientropy::Message::decode(input)?),
-            PURGE => purge_message::wrap(input.bytes(antientropy::PIECE_SIZE)?.to_vec()),
+            EXTENDED => extended::wrap(input.bytes(antientropy::PIECE_SIZE)?.to_vec()),
             _ => return Err(Malformed::UNKNOWN),
         })
     }
 
     fn size(&self) -> usize {
-        if let Some(bytes) = purge_message::payload(self) {
+        if let Some(bytes) = extended::payload(self) {
             return 1 + varint_size(bytes.len() as u64) + bytes.len();
         }
         1 + match self {
@@ -139,14 +139,15 @@ impl Notation for Message {
             Message::Have(..) => "kv.have",
             Message::Kept(..) => "kv.kept",
             Message::Meet(..) => "kv.meet",
-            Message::Repair(_) if purge_message::payload(self).is_some() => "kv.purge",
+            Message::Repair(_) if extended::is_purge(self) => "kv.purge",
             Message::Repair(_) => "kv.repair",
         }
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
-        if let Some(Ok(Some(decoded))) = purge_message::payload(self).map(PurgeMessage::decode) {
-            return format!("purge {decoded:x?}");
+        if let Some(Ok(Some(decoded))) = extended::payload(self).map(ExtendedMessage::decode) {
+            let topic = if extended::is_purge(self) { "purge" } else { "audit" };
+            return format!("{topic} {decoded:x?}");
         }
         match self {
             Message::Tell(root, last, items) => {

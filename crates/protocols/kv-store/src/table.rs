@@ -1,5 +1,6 @@
 //! The data of a replica, and the view of it that anti-entropy compares and repairs.
 
+mod audit;
 mod displaced;
 mod downtime;
 mod entry;
@@ -221,39 +222,6 @@ impl Table {
         self.entry(hash).map_or(0, Entry::cost) as usize
     }
 
-    /// Returns a key's remaining TTL in milliseconds, with the conventions of [`Item::remaining`].
-    pub(crate) fn remaining(&self, hash: KeyHash) -> u64 {
-        self.entry(hash)
-            .and_then(Entry::row)
-            .map_or(0, |row| self.remaining_ttl(row).unwrap_or(u64::MAX))
-    }
-
-    /// Returns the keys whose values have a TTL, ordered by deadline.
-    pub(crate) fn expiring(&self) -> impl DoubleEndedIterator<Item = KeyHash> {
-        self.deadlines
-            .iter()
-            .map(|(_, hash)| *hash)
-            .filter(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_some()))
-    }
-
-    /// Starts retaining the first duplicate that arrives of the current version of each of these
-    /// keys.
-    pub(crate) fn collect_duplicates(&mut self, hashes: BTreeSet<KeyHash>) {
-        self.audited = hashes;
-    }
-
-    pub(crate) fn take_duplicates(&mut self) -> Vec<Item> {
-        std::mem::take(&mut self.duplicates)
-    }
-
-    /// Replaces an entry with a peer's copy of the same version, in order to adopt the peer's
-    /// deadline.
-    pub(crate) fn correct(&mut self, item: Item) {
-        let hash = item.version().key;
-        self.set(hash, Some(self.entry_from_wire(item)));
-        self.unsaved.add(hash);
-    }
-
     /// Returns the row of a key, or `None` if the key has no value.
     pub fn row(&self, key: &str) -> Option<&Row> {
         self.keys.get(key.as_bytes())
@@ -451,8 +419,7 @@ impl Table {
     pub(crate) fn store(&mut self, item: Item) -> bool {
         let id = item.version();
         if self.has(id) {
-            if self.audited.contains(&id.key) && self.version_of(id.key) == Some(id) {
-                self.audited.remove(&id.key);
+            if self.end_wait_for(id) {
                 self.duplicates.push(item);
             }
             return false;

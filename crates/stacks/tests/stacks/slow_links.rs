@@ -5,7 +5,7 @@ use crate::cluster::world::{Hosts, until};
 use crate::cluster::{MS, Process, SECOND};
 use crate::service_world::{lists, services, start};
 use bruit_proto::{Change, Duration, Tags};
-use bruit_sim::{Bandwidth, World};
+use bruit_sim::{Bandwidth, Direction, World};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{Kv, Mutation};
 use bruit_stacks::parts::ServicesPart;
@@ -13,6 +13,7 @@ use bruit_stacks::{Event, Full, composite, lifecycle};
 use std::ops::Range;
 
 const SEEDS: Range<u64> = 1..4;
+const HOUR: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Copy)]
 struct Setup {
@@ -123,6 +124,15 @@ fn has_all_keys(world: &World<Full>, i: u32) -> bool {
     kv(world, i).is_ready() && kv(world, i).table().checksum() == kv(world, 0).table().checksum()
 }
 
+/// Allows for the tolerance of an audit, and for the time since each store's last turn.
+fn has_same_deadlines(world: &World<Full>, i: u32) -> bool {
+    let ttls = |i| {
+        let table = kv(world, i).table();
+        table.scan("k", None).filter_map(|row| table.remaining_ttl(row))
+    };
+    ttls(i).count() == ttls(0).count() && ttls(i).zip(ttls(0)).all(|(a, b)| a.abs_diff(b) <= 3_000)
+}
+
 #[test]
 fn largest_value_crosses_once_per_agent_or_per_zone() {
     for seed in SEEDS {
@@ -136,12 +146,54 @@ fn largest_value_crosses_once_per_agent_or_per_zone() {
 }
 
 #[test]
-fn audit_of_a_large_value_with_a_ttl_fetches_it_once() {
+fn large_value_with_a_ttl_crosses_once() {
     for seed in SEEDS {
-        let mut sites = DEVICE.start(seed, 0);
-        sites.limit(2_000, 300 * MS);
-        sites.write_with_ttl(1, 1 << 20, Some(3_600 * SECOND));
-        sites.finish(has_all_keys).assert_within(10, 2_500);
+        for (setup, joiners) in
+            [(DEVICE, 0), (DEVICE, 1), (Setup { has_zones: true, ..TWO_SITES }, 0)]
+        {
+            let mut sites = setup.start(seed, joiners);
+            sites.limit(2_000, 300 * MS);
+            sites.write_with_ttl(1, 1 << 20, Some(HOUR));
+            if joiners > 0 {
+                sites.world.run(2 * SECOND);
+                start(&mut sites.world, 3);
+            }
+            sites.finish(has_all_keys).assert_within(15, 1_500);
+        }
+    }
+}
+
+#[test]
+fn import_with_a_ttl_gets_the_deadlines_of_its_writer() {
+    for seed in SEEDS {
+        let mut sites = Setup { near: 5, far: 5, has_zones: true, ..DEVICE }.start(seed, 0);
+        sites.limit(256, SECOND);
+        sites.write_with_ttl(1_000, 500, Some(HOUR));
+        sites.finish(has_same_deadlines).assert_within(45, 1_600);
+    }
+}
+
+#[test]
+fn restart_with_a_wrong_clock_fetches_only_values_that_have_expired() {
+    // A fetch is repeated if its first piece takes over a second, so two peers may answer it.
+    for (minutes, seconds, kilobytes) in [(-30, 5, 60), (30, 5, 60), (90, 35, 1_100)] {
+        // Without UDP, one value may be fetched before the peers' revisions are known.
+        for (is_udp_blocked, extra) in [(false, 0), (true, 100)] {
+            let mut sites = DEVICE.start(1, 0);
+            // Earlier values make the expired ones leave tombstones, which only an audit undoes.
+            sites.write(4, 1);
+            sites.write_with_ttl(4, 100_000, Some(HOUR));
+            sites.world.run(2 * SECOND);
+            sites.world.kill(3);
+            sites.world.run(60 * SECOND);
+            sites.world.step(3, minutes * 60_000);
+            sites.limit(256, SECOND);
+            if is_udp_blocked {
+                sites.world.block_udp(3, Direction::Both);
+            }
+            start(&mut sites.world, 3);
+            sites.finish(has_same_deadlines).assert_within(seconds, kilobytes + extra);
+        }
     }
 }
 

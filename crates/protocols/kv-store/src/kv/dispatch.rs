@@ -3,11 +3,11 @@
 use super::{Cx, Kv};
 use crate::codec::{self, Channel, END, Incoming};
 use crate::compare;
+use crate::extended::{self, ExtendedMessage, GenerationProgress};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
 use crate::origin;
-use crate::purge_message::{self, GenerationProgress, PurgeMessage};
 use crate::replicas::Role;
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
@@ -23,8 +23,8 @@ struct Handshake {
 impl Kv {
     /// Decodes and handles a message from the network.
     pub(super) fn receive(&mut self, cx: Cx<'_, '_>, from: Origin, message: Message) {
-        match purge_message::payload(&message).map(PurgeMessage::decode) {
-            Some(Ok(Some(decoded))) => return self.on_purge_message(cx, from, decoded),
+        match extended::payload(&message).map(ExtendedMessage::decode) {
+            Some(Ok(Some(decoded))) => return self.on_extended_message(cx, from, decoded),
             Some(Ok(None)) => return,
             Some(Err(malformed)) => return cx.reject(from, malformed.0),
             None => {}
@@ -109,26 +109,33 @@ impl Kv {
         }
     }
 
-    fn on_purge_message(&mut self, cx: Cx<'_, '_>, from: Origin, decoded: PurgeMessage) {
+    fn on_extended_message(&mut self, cx: Cx<'_, '_>, from: Origin, decoded: ExtendedMessage) {
         let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
         match (decoded, peer, from.path.stream()) {
-            (PurgeMessage::Handshake { origin, is_request, progress }, _, stream) => {
+            (ExtendedMessage::Handshake { origin, is_request, progress }, _, stream) => {
                 self.tunnels.on_handshake(cx, from, is_request);
                 let path = if stream.is_some() { TUNNEL_PATH } else { from.path };
                 let handshake = Handshake { origin, is_request, progress: Some(progress) };
                 self.dispatch_handshake(cx, Origin { path, ..from }, handshake);
             }
-            (PurgeMessage::Donation(source), _, Some(stream)) => {
+            (ExtendedMessage::Donation(source), _, Some(stream)) => {
                 self.on_donation(cx, stream, peer, source)
             }
-            (PurgeMessage::Survey { id, horizon }, Some(peer), _) => {
+            (ExtendedMessage::Survey { id, horizon }, Some(peer), _) => {
                 self.on_survey(cx, peer, id, horizon)
             }
-            (PurgeMessage::Report(report), Some(peer), _) => {
+            (ExtendedMessage::Report(report), Some(peer), _) => {
                 if let Some(purger) = &mut self.purger {
                     purger.on_report(peer, &report, cx.now, cx.wall);
                 }
                 self.on_donor_report(cx.now, &report);
+            }
+            (ExtendedMessage::LifetimeRequest(version), Some(peer), _) => {
+                self.on_lifetime_request(cx, peer, version)
+            }
+            (ExtendedMessage::Lifetime(version, lifetime), Some(_), _) => {
+                self.table_mut().set_sender(peer);
+                self.table_mut().collect_lifetime(version, lifetime);
             }
             _ => self.counters.strangers += 1,
         }

@@ -9,9 +9,9 @@
 
 use super::discovery::ANNOUNCEMENT_GRACE;
 use super::{Cx, Kv};
+use crate::extended::Stance;
 use crate::generation::{MAX_REFUSALS, Refusal, Source};
 use crate::key_hash::KeyHash;
-use crate::purge_message::Stance;
 use bruit_proto::{PeerId, Time, Wall};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

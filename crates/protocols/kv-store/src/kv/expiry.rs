@@ -5,8 +5,9 @@
 //! wrong, however, and a frozen virtual machine measures nothing. Checksums cover versions but not
 //! deadlines, so anti-entropy cannot find the resulting errors.
 //!
-//! An *audit* requests a sample of the entries with a TTL from peers and compares the time that
-//! remains. If any differs, it checks all of them:
+//! An *audit* asks peers how much time remains for a sample of the entries with a TTL. It fetches a
+//! whole entry only if that has expired locally, or from an earlier release. If any time differs,
+//! it checks all entries:
 //!
 //! * After a restart or a long pause the local deadlines are *unverified*. The node takes its
 //!   peers' deadlines and does not answer audits itself. If all replicas have restarted, one of
@@ -22,9 +23,10 @@
 //! because the node may have nobody to audit it against.
 
 use super::{Cx, Kv};
+use crate::extended::{ExtendedMessage, LIFETIME_REVISION};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
-use crate::message::Message;
+use crate::message::{Message, REVISION};
 use bruit_antientropy as antientropy;
 use bruit_kit::{Hlc, Set};
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall, Wire};
@@ -83,11 +85,15 @@ struct AuditRequest {
     size: usize,
     since: Time,
     attempts: u32,
+    /// Until then, the answer may be on its way.
+    expected_by: Time,
+    /// Whether the last request was for the whole entry.
+    is_fetch: bool,
 }
 
-/// Builds an audit request: an anti-entropy request marked by its activation time, which the store
-/// does not otherwise use.
-fn request(version: KeyVersion) -> Message {
+/// Builds an audit's request for a whole entry: an anti-entropy request marked by its activation
+/// time, which the store does not otherwise use.
+fn fetch_request(version: KeyVersion) -> Message {
     Message::Repair(antientropy::Message::Want(KeyVersion {
         active: Hlc(version.at.0.saturating_add(1)),
         ..version
@@ -149,8 +155,14 @@ impl Expiry {
 
     /// Queues a newly received value with a TTL for an audit if its update arrived late.
     pub(super) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
-        if is_late(version, wall) && self.delayed.len() < MAX_DELAYED {
-            self.delayed.push(version.key);
+        if is_late(version, wall) {
+            self.audit_later(version.key);
+        }
+    }
+
+    fn audit_later(&mut self, hash: KeyHash) {
+        if self.delayed.len() < MAX_DELAYED {
+            self.delayed.push(hash);
         }
     }
 
@@ -195,6 +207,22 @@ impl Kv {
                 .is_some_and(|item| item.size() >= self.config.repair.packet)
     }
 
+    /// Tells an auditor how long a value will live, unless the local deadlines are unverified.
+    pub(super) fn on_lifetime_request(&self, cx: Cx<'_, '_>, peer: PeerId, version: KeyVersion) {
+        if !self.expiry.is_verified() {
+            return;
+        }
+        let answer = match self.table().get(version) {
+            Some(Item::Value(row)) => {
+                let Some(lifetime) = row.lifetime() else { return };
+                ExtendedMessage::Lifetime(version, lifetime).into_message()
+            }
+            Some(tombstone) => Message::Repair(antientropy::Message::Give(tombstone)),
+            None => return,
+        };
+        self.tunnels.send(cx, peer, answer);
+    }
+
     /// Starts or advances a TTL audit. Returns the next deadline.
     pub(super) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
@@ -207,20 +235,23 @@ impl Kv {
         for item in self.table_mut().take_duplicates() {
             self.compare_deadline(cx.now, &mut audit, item);
         }
-        let is_large = |request: &AuditRequest| request.size >= self.config.repair.packet;
-        if self.repair.source().is_some() && audit.pending.values().any(is_large) {
-            // The answer may be on its way over a slow link.
+        if self.repair.source().is_some() && audit.pending.values().any(|request| request.is_fetch)
+        {
+            // The answer may be on its way over a slow link. A tombstone does not tell its size.
             audit.retry_at = cx.now + RETRY_INTERVAL;
         }
         let is_retry = cx.now >= audit.retry_at;
         if is_retry {
             audit.retry_at = cx.now + RETRY_INTERVAL;
+            let is_awaited = |request: &AuditRequest| cx.now < request.expected_by;
+            let is_silent = !audit.answered
+                && (audit.pending.is_empty() || !audit.pending.values().all(is_awaited));
             let table = self.table();
             audit.pending.retain(|hash, request| {
-                request.attempts < MAX_ATTEMPTS && table.version_of(*hash) == Some(request.version)
+                (request.attempts < MAX_ATTEMPTS || is_awaited(request))
+                    && table.version_of(*hash) == Some(request.version)
             });
-            self.expiry.silent_rounds +=
-                u32::from(!audit.answered && !self.expiry.unverified.is_empty());
+            self.expiry.silent_rounds += u32::from(is_silent && !self.expiry.is_verified());
         }
         self.send_audit_requests(cx, &mut audit, is_retry);
         let is_over = audit.pending.is_empty();
@@ -294,21 +325,32 @@ impl Kv {
             && bytes < WINDOW_BYTES
             && let Some(hash) = audit.queue.pop()
         {
-            if let Some(version) = self.table().version_of(hash) {
+            if !audit.pending.contains_key(&hash)
+                && let Some(version) = self.table().version_of(hash)
+            {
                 let size = self.table().size_of(hash);
                 bytes += size;
-                audit
-                    .pending
-                    .insert(hash, AuditRequest { version, size, since: cx.now, attempts: 0 });
+                audit.pending.insert(
+                    hash,
+                    AuditRequest {
+                        version,
+                        size,
+                        since: cx.now,
+                        attempts: 0,
+                        expected_by: cx.now,
+                        is_fetch: false,
+                    },
+                );
             }
         }
         if audit.is_sample && bytes >= WINDOW_BYTES {
             audit.queue.clear();
         }
         let mut peers = Vec::new();
-        for pending in
-            audit.pending.values_mut().filter(|pending| is_retry || pending.attempts == 0)
-        {
+        for pending in audit.pending.values_mut() {
+            if pending.attempts > 0 && (!is_retry || cx.now < pending.expected_by) {
+                continue;
+            }
             if peers.is_empty() {
                 peers.extend(self.replicas.readable());
             }
@@ -321,9 +363,35 @@ impl Kv {
             // The writer's deadline includes no delay.
             let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
             let peer = preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any);
-            self.tunnels.send(cx, peer, request(pending.version));
-            pending.attempts += 1;
+            self.send_audit_request(cx, peer, pending, audit.answered);
         }
+    }
+
+    fn send_audit_request(
+        &self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        pending: &mut AuditRequest,
+        has_answers: bool,
+    ) {
+        let is_expiring = (1..u64::MAX).contains(&self.table().remaining(pending.version.key));
+        pending.is_fetch = !is_expiring || !cx.peers.supports(peer, LIFETIME_REVISION);
+        let request = if pending.is_fetch {
+            fetch_request(pending.version)
+        } else {
+            ExtendedMessage::LifetimeRequest(pending.version).into_message()
+        };
+        // After a restart, a peer's handshake can precede the announcement of its revision.
+        // Waiting a round for that is cheaper than fetching a large value.
+        let awaits_revision = pending.attempts == 0
+            && !has_answers
+            && pending.size >= self.config.repair.packet
+            && !cx.peers.supports(peer, REVISION);
+        if !awaits_revision {
+            self.tunnels.send(cx, peer, request);
+        }
+        pending.attempts += 1;
+        pending.expected_by = cx.now + cx.peers.round_trip(peer) * (1 << pending.attempts);
     }
 
     fn compare_deadline(&mut self, now: Time, audit: &mut Audit, theirs: Item) {
@@ -343,6 +411,10 @@ impl Kv {
             || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least)
         {
             self.table_mut().correct(theirs);
+            if mine == 0 && at_most.saturating_sub(at_least) > TOLERANCE_MS {
+                // The restored value may have waited behind others, like a late update.
+                self.expiry.audit_later(version.key);
+            }
             if std::mem::take(&mut audit.is_sample) {
                 audit.queue = if is_unverified {
                     self.expiry.unverified.clone()

@@ -5,11 +5,11 @@ use super::follower::{Action, STEP_INTERVAL};
 use super::generations::PeerGeneration;
 use super::{Cx, Kv, TICK};
 use crate::compare::{Ranges, Repair};
+use crate::extended::{ExtendedMessage, Report};
 use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::meeting::Join;
 use crate::origin::Origin;
-use crate::purge_message::{PurgeMessage, Report};
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
 use bruit_kit::{Hlc, Ledger, Order, Span};
@@ -205,7 +205,7 @@ impl Kv {
             return self.abandon_following(cx);
         };
         let target = self.table().target_generation();
-        let survey = PurgeMessage::Survey { id: target.id(), horizon: target.horizon() };
+        let survey = ExtendedMessage::Survey { id: target.id(), horizon: target.horizon() };
         self.tunnels.send(cx, donor, survey.into_message());
     }
 
@@ -324,7 +324,7 @@ impl Kv {
         if !self.is_settled() || !self.generations.contains_key(&peer) {
             return self.shares_generation(peer);
         }
-        cx.reply(path, PurgeMessage::Donation(self.source()).into_message());
+        cx.reply(path, ExtendedMessage::Donation(self.source()).into_message());
         true
     }
 

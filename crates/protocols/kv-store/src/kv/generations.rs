@@ -4,11 +4,11 @@
 //! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
 
 use super::{Cx, Kv};
+use crate::extended::{ExtendedMessage, GenerationProgress, REVISION};
 use crate::generation::{Generation, Source};
 use crate::meeting::Join;
 use crate::message::Message;
 use crate::origin::Origin;
-use crate::purge_message::{GenerationProgress, PurgeMessage, REVISION};
 use crate::replicas::Role;
 use bruit_kit::Hlc;
 use bruit_proto::{Context, PeerId, Time, mutant};
@@ -113,7 +113,7 @@ impl Kv {
             is_stalled: self.progress.is_copy_stalled(),
             stance: Some(self.stance(cx.now)),
         };
-        PurgeMessage::Handshake { origin, is_request, progress }.into_message()
+        ExtendedMessage::Handshake { origin, is_request, progress }.into_message()
     }
 
     pub(super) fn handshake_request(&self, cx: &Context<'_, Kv>, peer: PeerId) -> Message {

@@ -3,10 +3,10 @@
 use super::purger::{Action, Evidence, Plan, Purger, ROUND_INTERVAL};
 use super::{Cx, Kv};
 use crate::compare::RangeChecksums;
+use crate::extended::{ExtendedMessage, MAX_KEPT, REVISION, Report};
 use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
-use crate::purge_message::{MAX_KEPT, PurgeMessage, REVISION, Report};
 use crate::replicas::{Role, choose};
 use crate::sync::SyncState;
 use bruit_kit::Hlc;
@@ -150,7 +150,7 @@ impl Kv {
         };
         let report =
             Report { id, source: self.source(), wall: cx.wall, can_follow, checksums, kept };
-        self.tunnels.send(cx, peer, PurgeMessage::Report(report).into_message());
+        self.tunnels.send(cx, peer, ExtendedMessage::Report(report).into_message());
     }
 
     /// Runs the next round of a purge, if one is due. Returns the next deadline.
@@ -169,7 +169,7 @@ impl Kv {
                 for peer in choose(cx.rng, awaited, PEERS_PER_ROUND, |_| false) {
                     // A handshake reveals another database, and opens a tunnel if one is needed.
                     self.send_handshake(cx, peer);
-                    let survey = PurgeMessage::Survey { id: generation.id(), horizon };
+                    let survey = ExtendedMessage::Survey { id: generation.id(), horizon };
                     self.tunnels.send(cx, peer, survey.into_message());
                 }
                 purger.on_surveyed(self.table().old_value_checksums(horizon));

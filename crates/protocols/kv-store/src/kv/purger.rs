@@ -5,10 +5,10 @@
 //! that this node merely has not received yet.
 
 use crate::compare::{RangeChecksums, Ranges};
+use crate::extended::Report;
 use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeStage, PurgeStatus};
-use crate::purge_message::Report;
 use bruit_proto::{Duration, PeerId, Time, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,19 +1,22 @@
-//! The messages of purges, which share one tag.
+//! The messages of purges and of TTL audits, which share one tag because [`Message`] cannot grow.
 //!
-//! The set is closed, like that of the [reserved values](bruit_proto::reserved): a new message
-//! belongs to the stack's `Extension`. These four cannot move there, because a [`Kv`](crate::Kv)
-//! outside that stack must keep understanding them. In memory, [`Message`] carries them as an
-//! anti-entropy piece with an impossible offset.
+//! They do not belong to the stack's `Extension`, because they must also travel in the store's
+//! tunnels, and a [`Kv`](crate::Kv) outside that stack must understand them. In memory, [`Message`]
+//! carries them as an anti-entropy piece with an impossible offset.
 
 use crate::compare::{RangeChecksums, Repair};
 use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
+use crate::item::KeyVersion;
 use crate::message::{Message, take_bool};
 use crate::origin::Origin;
+use crate::row::Lifetime;
 use bruit_kit::Hlc;
-use bruit_proto::{Malformed, Reader, Wall, Wire};
+use bruit_proto::{Malformed, Reader, Wall, Wire, put_varint};
 
 /// No release with a lower wire revision knows these messages.
 pub(crate) const REVISION: u8 = 5;
+/// The wire revision that answers [`ExtendedMessage::LifetimeRequest`].
+pub(crate) const LIFETIME_REVISION: u8 = 6;
 /// The number of tombstones that a report can list, in half a packet.
 pub(crate) const MAX_KEPT: usize = 64;
 
@@ -21,9 +24,11 @@ const HANDSHAKE: u8 = 0;
 const DONATION: u8 = 1;
 const SURVEY: u8 = 2;
 const REPORT: u8 = 3;
+const LIFETIME_REQUEST: u8 = 4;
+const LIFETIME: u8 = 5;
 
 #[derive(Debug, PartialEq)]
-pub(crate) enum PurgeMessage {
+pub(crate) enum ExtendedMessage {
     /// Replaces [`Message::Meet`] if either side has been purged.
     Handshake {
         origin: Origin,
@@ -38,6 +43,10 @@ pub(crate) enum PurgeMessage {
         horizon: Hlc,
     },
     Report(Report),
+    /// Asks how long a value that the sender has will live.
+    LifetimeRequest(KeyVersion),
+    /// The answer, as remaining durations. If the value has expired, its tombstone is sent instead.
+    Lifetime(KeyVersion, Lifetime),
 }
 
 /// How far a replica has followed the purges of its database.
@@ -89,12 +98,12 @@ pub(crate) struct Report {
     pub(crate) kept: Option<Vec<u64>>,
 }
 
-/// Returns the message that carries an encoded purge message.
+/// Returns the message that carries an encoded extended message.
 pub(crate) fn wrap(bytes: Vec<u8>) -> Message {
     Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes })
 }
 
-/// Returns the encoded purge message that a message carries, if any.
+/// Returns the encoded extended message that a message carries, if any.
 pub(crate) fn payload(message: &Message) -> Option<&[u8]> {
     match message {
         Message::Repair(Repair::Piece { at: u32::MAX, size: u32::MAX, bytes }) => Some(bytes),
@@ -102,11 +111,16 @@ pub(crate) fn payload(message: &Message) -> Option<&[u8]> {
     }
 }
 
-impl PurgeMessage {
+/// Returns `true` if a message belongs to a purge.
+pub(crate) fn is_purge(message: &Message) -> bool {
+    matches!(payload(message), Some([HANDSHAKE..=REPORT, ..]))
+}
+
+impl ExtendedMessage {
     pub(crate) fn into_message(self) -> Message {
         let mut out = Vec::new();
         match self {
-            PurgeMessage::Handshake { origin, is_request, progress } => {
+            ExtendedMessage::Handshake { origin, is_request, progress } => {
                 out.push(HANDSHAKE);
                 origin.encode(&mut out);
                 out.push(is_request.into());
@@ -123,16 +137,16 @@ impl PurgeMessage {
                     }
                 }
             }
-            PurgeMessage::Donation(source) => {
+            ExtendedMessage::Donation(source) => {
                 out.push(DONATION);
                 source.encode(&mut out);
             }
-            PurgeMessage::Survey { id, horizon } => {
+            ExtendedMessage::Survey { id, horizon } => {
                 out.push(SURVEY);
                 out.extend_from_slice(&id.to_be_bytes());
                 out.extend_from_slice(&horizon.0.to_be_bytes());
             }
-            PurgeMessage::Report(report) => {
+            ExtendedMessage::Report(report) => {
                 out.push(REPORT);
                 out.extend_from_slice(&report.id.to_be_bytes());
                 report.source.encode(&mut out);
@@ -146,15 +160,25 @@ impl PurgeMessage {
                     out.extend(kept.into_iter().flat_map(u64::to_be_bytes));
                 }
             }
+            ExtendedMessage::LifetimeRequest(version) => {
+                out.push(LIFETIME_REQUEST);
+                version.encode(&mut out);
+            }
+            ExtendedMessage::Lifetime(version, lifetime) => {
+                out.push(LIFETIME);
+                version.encode(&mut out);
+                put_varint(&mut out, lifetime.until);
+                put_varint(&mut out, lifetime.horizon);
+            }
         }
         wrap(out)
     }
 
     /// Decodes a message. An unknown kind yields `None`, and later releases may append fields.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<PurgeMessage>, Malformed> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<ExtendedMessage>, Malformed> {
         let input = &mut Reader::new(bytes);
         Ok(Some(match input.u8()? {
-            HANDSHAKE => PurgeMessage::Handshake {
+            HANDSHAKE => ExtendedMessage::Handshake {
                 origin: Origin::decode(input)?,
                 is_request: take_bool(input)?,
                 progress: GenerationProgress {
@@ -165,8 +189,8 @@ impl PurgeMessage {
                     stance: Stance::decode(input).ok(),
                 },
             },
-            DONATION => PurgeMessage::Donation(Source::decode(input)?),
-            SURVEY => PurgeMessage::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
+            DONATION => ExtendedMessage::Donation(Source::decode(input)?),
+            SURVEY => ExtendedMessage::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
             REPORT => {
                 let mut report = Report {
                     id: input.u64()?,
@@ -181,8 +205,13 @@ impl PurgeMessage {
                 }
                 report.kept =
                     input.u8().and_then(|count| (0..count).map(|_| input.u64()).collect()).ok();
-                PurgeMessage::Report(report)
+                ExtendedMessage::Report(report)
             }
+            LIFETIME_REQUEST => ExtendedMessage::LifetimeRequest(KeyVersion::decode(input)?),
+            LIFETIME => ExtendedMessage::Lifetime(
+                KeyVersion::decode(input)?,
+                Lifetime { until: input.varint()?, horizon: input.varint()? },
+            ),
             _ => return Ok(None),
         }))
     }
