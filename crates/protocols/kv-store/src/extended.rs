@@ -26,6 +26,7 @@ const SURVEY: u8 = 2;
 const REPORT: u8 = 3;
 const LIFETIME_REQUEST: u8 = 4;
 const LIFETIME: u8 = 5;
+const VERIFYING: u8 = 6;
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum ExtendedMessage {
@@ -47,6 +48,8 @@ pub(crate) enum ExtendedMessage {
     LifetimeRequest(KeyVersion),
     /// The answer, as remaining durations. If the value has expired, its tombstone is sent instead.
     Lifetime(KeyVersion, Lifetime),
+    /// The answer of a replica that has the version, but is still verifying its own deadlines.
+    Verifying,
 }
 
 /// How far a replica has followed the purges of its database.
@@ -170,6 +173,7 @@ impl ExtendedMessage {
                 put_varint(&mut out, lifetime.until);
                 put_varint(&mut out, lifetime.horizon);
             }
+            ExtendedMessage::Verifying => out.push(VERIFYING),
         }
         wrap(out)
     }
@@ -212,6 +216,7 @@ impl ExtendedMessage {
                 KeyVersion::decode(input)?,
                 Lifetime { until: input.varint()?, horizon: input.varint()? },
             ),
+            VERIFYING => ExtendedMessage::Verifying,
             _ => return Ok(None),
         }))
     }

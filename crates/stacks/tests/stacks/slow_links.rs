@@ -197,6 +197,57 @@ fn restart_with_a_wrong_clock_fetches_only_values_that_have_expired() {
     }
 }
 
+/// Lets hosts copy keys with a TTL, and restarts a device with a clock that is two hours ahead.
+/// Returns when the device is ready, before it has reported its downtime.
+fn with_fast_device(seed: u64, is_member_missing: bool) -> Sites {
+    let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 5);
+    sites.write_with_ttl(1_000, 1, Some(HOUR));
+    sites.world.run(2 * SECOND);
+    if is_member_missing {
+        sites.world.kill(1);
+        sites.world.run(20 * SECOND);
+    }
+    for i in 2..7 {
+        start(&mut sites.world, i);
+        sites.world.run(200 * MS);
+    }
+    sites.world.run(20 * SECOND);
+    sites.world.kill(6);
+    sites.world.step(6, 7_200_000);
+    start(&mut sites.world, 6);
+    until(&mut sites.world, SECOND, 60 * SECOND, |world| has_all_keys(world, 6)).unwrap();
+    // These have not copied the keys, so they would never doubt them.
+    sites.world.kill(0);
+    if !is_member_missing {
+        sites.world.kill(1);
+    }
+    sites
+}
+
+#[test]
+fn fast_clock_causes_no_audit_among_replicas_that_have_seen_all_members() {
+    let mut sites = with_fast_device(1, false);
+    sites.limit(64, SECOND);
+    let before = sites.world.site_link_bytes();
+    sites.world.run(120 * SECOND);
+    let bytes = sites.world.site_link_bytes() - before;
+    assert!(bytes < 100_000, "{bytes} bytes");
+}
+
+#[test]
+fn fast_clock_behind_a_slow_link_expires_no_key_that_others_have() {
+    for seed in SEEDS {
+        let mut sites = with_fast_device(seed, true);
+        // The audit must outlast the time that the auditor's own auditors wait in silence.
+        sites.limit(24, 2 * SECOND);
+        sites.world.run(240 * SECOND);
+        for i in 2..7 {
+            let keys = kv(&sites.world, i).table().scan("k", None).count();
+            assert_eq!(keys, 1_000, "seed {seed}, host {i}");
+        }
+    }
+}
+
 #[test]
 fn import_crosses_once_per_agent_or_per_zone() {
     for seed in SEEDS {

@@ -133,6 +133,7 @@ impl Kv {
             (ExtendedMessage::LifetimeRequest(version), Some(peer), _) => {
                 self.on_lifetime_request(cx, peer, version)
             }
+            (ExtendedMessage::Verifying, Some(peer), _) => self.expiry.on_peer_verifying(peer),
             (ExtendedMessage::Lifetime(version, lifetime), Some(_), _) => {
                 self.table_mut().set_sender(peer);
                 self.table_mut().collect_lifetime(version, lifetime);

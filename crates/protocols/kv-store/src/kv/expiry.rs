@@ -145,6 +145,14 @@ impl Expiry {
             Some(Audit { peer: Some(peer), queue: self.unverified.clone(), ..Audit::default() });
     }
 
+    /// Keeps waiting for the peer that has revealed missed time, whose silence would mean that it
+    /// lacks the values. That peer had the greater age first, so no two wait for each other.
+    pub(super) fn on_peer_verifying(&mut self, peer: PeerId) {
+        if self.audit.as_ref().is_some_and(|audit| audit.peer == Some(peer)) {
+            self.silent_rounds = 0;
+        }
+    }
+
     /// Schedules an audit against a newly readable replica, with probability [`AUDITORS`] /
     /// `replicas`.
     pub(super) fn on_replica(&mut self, rng: &mut Rng, peer: PeerId, replicas: usize) {
@@ -209,10 +217,8 @@ impl Kv {
 
     /// Tells an auditor how long a value will live, unless the local deadlines are unverified.
     pub(super) fn on_lifetime_request(&self, cx: Cx<'_, '_>, peer: PeerId, version: KeyVersion) {
-        if !self.expiry.is_verified() {
-            return;
-        }
         let answer = match self.table().get(version) {
+            Some(_) if !self.expiry.is_verified() => ExtendedMessage::Verifying.into_message(),
             Some(Item::Value(row)) => {
                 let Some(lifetime) = row.lifetime() else { return };
                 ExtendedMessage::Lifetime(version, lifetime).into_message()

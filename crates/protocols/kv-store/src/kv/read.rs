@@ -113,6 +113,7 @@ impl Kv {
     pub fn needs_outlook(&self) -> bool {
         self.is_deciding()
             || self.is_admission_open()
+            || self.table().has_inherited()
             || self.purge_status().is_some_and(|status| !status.is_finished())
     }
 

@@ -83,6 +83,10 @@ impl Table {
         }
     }
 
+    pub(crate) fn has_inherited(&self) -> bool {
+        !self.inherited.missed.is_empty()
+    }
+
     /// Exempts all values, present and future, from [`doubt_inherited`](Table::doubt_inherited).
     /// None may be in doubt.
     pub(crate) fn trust_inherited(&mut self) {
