@@ -45,11 +45,24 @@ pub(crate) enum ExtendedMessage {
     },
     Report(Report),
     /// Asks how long a value that the sender has will live.
-    LifetimeRequest(KeyVersion),
+    LifetimeRequest {
+        version: KeyVersion,
+        id: u16,
+    },
     /// The answer, as remaining durations. If the value has expired, its tombstone is sent instead.
-    Lifetime(KeyVersion, Lifetime),
+    Lifetime(LifetimeAnswer),
     /// The answer of a replica that has the version, but is still verifying its own deadlines.
     Verifying,
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct LifetimeAnswer {
+    pub version: KeyVersion,
+    pub lifetime: Lifetime,
+    /// The id of the request.
+    pub id: u16,
+    /// Whether the sender's own deadline is known to include no delay.
+    pub is_confirmed: bool,
 }
 
 /// How far a replica has followed the purges of its database.
@@ -163,15 +176,18 @@ impl ExtendedMessage {
                     out.extend(kept.into_iter().flat_map(u64::to_be_bytes));
                 }
             }
-            ExtendedMessage::LifetimeRequest(version) => {
+            ExtendedMessage::LifetimeRequest { version, id } => {
                 out.push(LIFETIME_REQUEST);
                 version.encode(&mut out);
+                out.extend(id.to_be_bytes());
             }
-            ExtendedMessage::Lifetime(version, lifetime) => {
+            ExtendedMessage::Lifetime(LifetimeAnswer { version, lifetime, id, is_confirmed }) => {
                 out.push(LIFETIME);
                 version.encode(&mut out);
                 put_varint(&mut out, lifetime.until);
                 put_varint(&mut out, lifetime.horizon);
+                out.extend(id.to_be_bytes());
+                out.push(u8::from(is_confirmed));
             }
             ExtendedMessage::Verifying => out.push(VERIFYING),
         }
@@ -211,11 +227,16 @@ impl ExtendedMessage {
                     input.u8().and_then(|count| (0..count).map(|_| input.u64()).collect()).ok();
                 ExtendedMessage::Report(report)
             }
-            LIFETIME_REQUEST => ExtendedMessage::LifetimeRequest(KeyVersion::decode(input)?),
-            LIFETIME => ExtendedMessage::Lifetime(
-                KeyVersion::decode(input)?,
-                Lifetime { until: input.varint()?, horizon: input.varint()? },
-            ),
+            LIFETIME_REQUEST => ExtendedMessage::LifetimeRequest {
+                version: KeyVersion::decode(input)?,
+                id: input.u16()?,
+            },
+            LIFETIME => ExtendedMessage::Lifetime(LifetimeAnswer {
+                version: KeyVersion::decode(input)?,
+                lifetime: Lifetime { until: input.varint()?, horizon: input.varint()? },
+                id: input.u16()?,
+                is_confirmed: take_bool(input)?,
+            }),
             VERIFYING => ExtendedMessage::Verifying,
             _ => return Ok(None),
         }))

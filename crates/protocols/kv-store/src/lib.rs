@@ -58,6 +58,7 @@ mod sync;
 mod table;
 mod tree;
 mod tunnels;
+mod unconfirmed;
 mod unsaved;
 mod version;
 

@@ -23,6 +23,7 @@ use crate::key_hash::KeyHash;
 use crate::keys::KeyIndex;
 use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
+use crate::unconfirmed::Unconfirmed;
 use crate::unsaved::Unsaved;
 use crate::version::Version;
 use bruit_kit::{
@@ -69,9 +70,13 @@ pub struct Table {
     /// have arrived.
     audited: BTreeSet<KeyHash>,
     duplicates: Vec<Item>,
+    /// The values whose TTL may include the time that they have spent in a queue.
+    pub(crate) unconfirmed: Unconfirmed,
     displaced: Displaced,
     inherited: Inherited,
     provisionally_expired: BTreeMap<KeyHash, Row>,
+    /// The entries whose deadline depends on a downtime that no peer has verified yet.
+    pub(crate) unverified: BTreeSet<KeyHash>,
     horizon: Horizon,
     /// The node time at which this process wrote each value whose timestamp may be wrong.
     undated: BTreeMap<KeyHash, u64>,
@@ -101,9 +106,11 @@ impl Table {
             sender: 0,
             audited: BTreeSet::new(),
             duplicates: Vec::new(),
+            unconfirmed: Unconfirmed::default(),
             displaced: Displaced::default(),
             inherited: Inherited::new(),
             provisionally_expired: BTreeMap::new(),
+            unverified: BTreeSet::new(),
             horizon: Horizon::default(),
             undated: BTreeMap::new(),
         }
@@ -218,10 +225,6 @@ impl Table {
         self.entry(hash).map(|entry| key_version(hash, entry.version()))
     }
 
-    pub(crate) fn size_of(&self, hash: KeyHash) -> usize {
-        self.entry(hash).map_or(0, Entry::cost) as usize
-    }
-
     /// Returns the row of a key, or `None` if the key has no value.
     pub fn row(&self, key: &str) -> Option<&Row> {
         self.keys.get(key.as_bytes())
@@ -317,6 +320,7 @@ impl Table {
             };
         }
         self.inherited.remove(hash);
+        self.unverified.remove(&hash);
         let is_forgotten = entry.row().is_none() && mutant("delete forgotten at once");
         self.set(hash, if is_forgotten { None } else { Some(entry) });
         self.unsaved.add(hash)
@@ -327,6 +331,7 @@ impl Table {
     fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
         let old = self.rows.remove(hash.position(), |_, _| true);
         self.undated.remove(&hash);
+        self.unconfirmed.remove(hash);
         let value = old.as_ref().and_then(Entry::row);
         let is_shared = |row: Option<&Row>| {
             row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()))
@@ -552,6 +557,9 @@ impl Ledger for Table {
             return MergeOutcome::Known;
         }
         self.inherit(hash);
+        if self.has_ttl(hash) {
+            self.unconfirmed.add(hash);
+        }
         MergeOutcome::New
     }
 }

@@ -1,7 +1,7 @@
 //! Agents in two sites that share a slow link with a deep queue.
 #![cfg(feature = "state")]
 
-use crate::cluster::world::{Hosts, until};
+use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, Process, SECOND};
 use crate::service_world::{lists, services, start};
 use bruit_proto::{Change, Duration, Tags};
@@ -148,8 +148,8 @@ fn largest_value_crosses_once_per_agent_or_per_zone() {
 #[test]
 fn large_value_with_a_ttl_crosses_once() {
     for seed in SEEDS {
-        for (setup, joiners) in
-            [(DEVICE, 0), (DEVICE, 1), (Setup { has_zones: true, ..TWO_SITES }, 0)]
+        for (setup, joiners, seconds) in
+            [(DEVICE, 0, 10), (DEVICE, 1, 15), (Setup { has_zones: true, ..TWO_SITES }, 0, 15)]
         {
             let mut sites = setup.start(seed, joiners);
             sites.limit(2_000, 300 * MS);
@@ -158,7 +158,7 @@ fn large_value_with_a_ttl_crosses_once() {
                 sites.world.run(2 * SECOND);
                 start(&mut sites.world, 3);
             }
-            sites.finish(has_all_keys).assert_within(15, 1_500);
+            sites.finish(has_all_keys).assert_within(seconds, 1_500);
         }
     }
 }
@@ -174,26 +174,99 @@ fn import_with_a_ttl_gets_the_deadlines_of_its_writer() {
 }
 
 #[test]
-fn restart_with_a_wrong_clock_fetches_only_values_that_have_expired() {
-    // A fetch is repeated if its first piece takes over a second, so two peers may answer it.
-    for (minutes, seconds, kilobytes) in [(-30, 5, 60), (30, 5, 60), (90, 35, 1_100)] {
+fn joiner_gets_the_deadlines_of_its_donor() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 1);
+        sites.write_with_ttl(400, 500, Some(HOUR));
+        sites.world.run(2 * SECOND);
+        sites.limit(64, 3 * SECOND);
+        start(&mut sites.world, 3);
+        sites.finish(has_same_deadlines).assert_within(60, 360);
+    }
+}
+
+#[test]
+fn deadlines_agree_after_a_download_has_filled_the_queue() {
+    for seed in SEEDS {
+        let mut sites = DEVICE.start(seed, 0);
+        sites.limit(128, 10 * SECOND);
+        for step in 0..800 {
+            // The queue grows to about six seconds, and stays there.
+            sites.world.load_site_link(if step < 400 { 1_840 } else { 1_550 });
+            sites.world.run(100 * MS);
+            if step == 400 {
+                sites.write_with_ttl(40, 10, Some(HOUR));
+            }
+        }
+        assert!(has_all_keys(&sites.world, 3) && !has_same_deadlines(&sites.world, 3));
+        sites.finish(has_same_deadlines).assert_within(60, 250);
+    }
+}
+
+/// Writes keys with a TTL, and stops the device for a minute, in which its clock is stepped.
+fn with_stepped_device(count: usize, size: usize, minutes: i64) -> Sites {
+    let mut sites = DEVICE.start(1, 0);
+    // Earlier values make half of the expired ones leave tombstones, which only an audit undoes.
+    sites.write(count / 2, 1);
+    sites.write_with_ttl(count, size, Some(HOUR));
+    sites.world.run(2 * SECOND);
+    sites.world.kill(3);
+    sites.world.run(60 * SECOND);
+    sites.world.step(3, minutes * 60_000);
+    sites.limit(256, SECOND);
+    sites
+}
+
+#[test]
+fn restart_with_a_wrong_clock_fetches_only_values_that_have_been_collected() {
+    for (minutes, seconds, kilobytes) in [(-30, 5, 60), (30, 5, 60), (62, 5, 60), (90, 20, 500)] {
         // Without UDP, one value may be fetched before the peers' revisions are known.
         for (is_udp_blocked, extra) in [(false, 0), (true, 100)] {
-            let mut sites = DEVICE.start(1, 0);
-            // Earlier values make the expired ones leave tombstones, which only an audit undoes.
-            sites.write(4, 1);
-            sites.write_with_ttl(4, 100_000, Some(HOUR));
-            sites.world.run(2 * SECOND);
-            sites.world.kill(3);
-            sites.world.run(60 * SECOND);
-            sites.world.step(3, minutes * 60_000);
-            sites.limit(256, SECOND);
+            let mut sites = with_stepped_device(4, 100_000, minutes);
             if is_udp_blocked {
                 sites.world.block_udp(3, Direction::Both);
             }
             start(&mut sites.world, 3);
             sites.finish(has_same_deadlines).assert_within(seconds, kilobytes + extra);
         }
+    }
+}
+
+#[test]
+fn device_with_a_fast_clock_is_ready_only_when_it_has_its_keys_again() {
+    for minutes in [62, 90] {
+        let mut sites = with_stepped_device(1_000, 100, minutes);
+        start(&mut sites.world, 3);
+        until(&mut sites.world, 10 * MS, 60 * SECOND, |world| kv(world, 3).is_ready()).unwrap();
+        assert_eq!(kv(&sites.world, 3).table().scan("k", None).count(), 1_000, "{minutes} min");
+    }
+}
+
+#[test]
+fn packet_loss_leaves_no_key_expired_by_a_fast_clock() {
+    let mut sites = with_stepped_device(1_000, 1, 62);
+    sites.world.set_links(lossy_udp(30));
+    start(&mut sites.world, 3);
+    until(&mut sites.world, SECOND, 120 * SECOND, |world| has_same_deadlines(world, 3)).unwrap();
+}
+
+#[test]
+fn renewed_keys_do_not_hide_a_wrong_clock() {
+    for minutes in [-30, 30, 62] {
+        let mut sites = DEVICE.start(1, 0);
+        sites.write_with_ttl(100, 1, Some(HOUR));
+        sites.world.run(2 * SECOND);
+        sites.write_with_ttl(80, 1, Some(HOUR));
+        sites.world.run(2 * SECOND);
+        sites.world.kill(3);
+        sites.write_with_ttl(80, 1, Some(HOUR));
+        sites.world.run(60 * SECOND);
+        sites.world.step(3, minutes * 60_000);
+        start(&mut sites.world, 3);
+        until(&mut sites.world, 10 * MS, 5 * SECOND, |world| kv(world, 3).is_ready()).unwrap();
+        assert_eq!(kv(&sites.world, 3).table().scan("k", None).count(), 100, "{minutes} min");
+        sites.world.run(5 * SECOND);
+        assert!(has_same_deadlines(&sites.world, 3), "{minutes} min");
     }
 }
 

@@ -62,6 +62,10 @@ impl Kv {
             }
             return None;
         }
+        // An expired value has the checksum of a live one, so probes would not notice it.
+        if self.table().has_provisional_expiries() && self.expiry.expects_verification() {
+            return Some(cx.now + PROBE_INTERVAL);
+        }
         let elapsed = cx.now.since(*self.catch_up.probing_since.get_or_insert(cx.now));
         let witnesses = &self.catch_up.witnesses;
         let matched = witnesses.iter().filter(|(_, ranges)| ranges.is_all()).count();

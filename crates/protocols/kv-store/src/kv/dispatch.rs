@@ -130,13 +130,13 @@ impl Kv {
                 }
                 self.on_donor_report(cx.now, &report);
             }
-            (ExtendedMessage::LifetimeRequest(version), Some(peer), _) => {
-                self.on_lifetime_request(cx, peer, version)
+            (ExtendedMessage::LifetimeRequest { version, id }, Some(peer), _) => {
+                self.on_lifetime_request(cx, peer, version, id)
             }
             (ExtendedMessage::Verifying, Some(peer), _) => self.expiry.on_peer_verifying(peer),
-            (ExtendedMessage::Lifetime(version, lifetime), Some(_), _) => {
+            (ExtendedMessage::Lifetime(answer), Some(_), _) => {
                 self.table_mut().set_sender(peer);
-                self.table_mut().collect_lifetime(version, lifetime);
+                self.on_lifetime(cx.now, answer);
             }
             _ => self.counters.strangers += 1,
         }

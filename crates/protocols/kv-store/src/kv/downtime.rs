@@ -56,7 +56,7 @@ impl Kv {
             self.saver.set_unreported_downtime(unreported);
         }
         let now = self.table().now;
-        self.table_mut().expire_provisionally(now);
+        self.table_mut().distrust_deadlines(now);
     }
 
     /// Handles a pause, before any value expires by it. A long one is probably a suspend. The
@@ -72,7 +72,7 @@ impl Kv {
         let has_expired = unverified.first().is_some_and(|hash| table.remaining(*hash) <= elapsed);
         self.expiry.verify_again(unverified, has_expired);
         let now = self.millis(now);
-        self.table_mut().expire_provisionally(now);
+        self.table_mut().distrust_deadlines(now);
     }
 
     /// Compares the age of the database with the one that a replica has reported.

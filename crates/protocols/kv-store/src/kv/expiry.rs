@@ -6,8 +6,8 @@
 //! deadlines, so anti-entropy cannot find the resulting errors.
 //!
 //! An *audit* asks peers how much time remains for a sample of the entries with a TTL. It fetches a
-//! whole entry only if that has expired locally, or from an earlier release. If any time differs,
-//! it checks all entries:
+//! whole entry only if the local value is gone, or from an earlier release. If any time differs, it
+//! checks all entries:
 //!
 //! * After a restart or a long pause the local deadlines are *unverified*. The node takes its
 //!   peers' deadlines and does not answer audits itself. If all replicas have restarted, one of
@@ -21,9 +21,12 @@
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is
 //! deducted from its TTL. An update that has waited out a local pause is left to anti-entropy,
 //! because the node may have nobody to audit it against.
+//!
+//! A repair, or the answer to an audit, can wait in a queue as well, so those deadlines stay
+//! [unconfirmed](crate::unconfirmed) until an answer arrives promptly.
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, LIFETIME_REVISION};
+use crate::extended::{ExtendedMessage, LIFETIME_REVISION, LifetimeAnswer};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
@@ -75,7 +78,11 @@ struct Audit {
     queue: Vec<KeyHash>,
     pending: BTreeMap<KeyHash, AuditRequest>,
     is_sample: bool,
+    /// Whether the audit is about the unconfirmed deadlines.
+    is_confirmation: bool,
     answered: bool,
+    /// Whether an answer has confirmed a deadline.
+    has_confirmed: bool,
     retry_at: Time,
 }
 
@@ -89,6 +96,12 @@ struct AuditRequest {
     expected_by: Time,
     /// Whether the last request was for the whole entry.
     is_fetch: bool,
+}
+
+impl AuditRequest {
+    fn id(&self) -> u16 {
+        self.since.since(Time::default()).as_millis() as u16
+    }
 }
 
 /// Builds an audit's request for a whole entry: an anti-entropy request marked by its activation
@@ -121,6 +134,12 @@ impl Expiry {
 
     pub(super) fn is_verified(&self) -> bool {
         self.unverified.is_empty()
+    }
+
+    /// Returns `true` if the deadlines are unverified, and peers are answering or may yet.
+    pub(super) fn expects_verification(&self) -> bool {
+        let has_answers = self.audit.as_ref().is_some_and(|audit| audit.answered);
+        !self.is_verified() && (has_answers || self.silent_rounds < MAX_ATTEMPTS)
     }
 
     /// Makes these entries unverified, and discards the audit in progress.
@@ -161,19 +180,6 @@ impl Expiry {
         }
     }
 
-    /// Queues a newly received value with a TTL for an audit if its update arrived late.
-    pub(super) fn on_update(&mut self, version: KeyVersion, wall: Wall) {
-        if is_late(version, wall) {
-            self.audit_later(version.key);
-        }
-    }
-
-    fn audit_later(&mut self, hash: KeyHash) {
-        if self.delayed.len() < MAX_DELAYED {
-            self.delayed.push(hash);
-        }
-    }
-
     /// Records the arrival of a piece of a large entry. Returns the time since its first piece.
     pub(super) fn on_piece(&mut self, stream: StreamId, is_first: bool, now: Time) -> Duration {
         if is_first {
@@ -206,6 +212,16 @@ impl Expiry {
 }
 
 impl Kv {
+    /// Queues a newly received value with a TTL for an audit if its update arrived late.
+    pub(super) fn audit_if_late(&mut self, version: KeyVersion) {
+        if is_late(version, self.table().clock.wall()) {
+            self.table_mut().unconfirmed.add_delayed(version.key);
+            if self.expiry.delayed.len() < MAX_DELAYED {
+                self.expiry.delayed.push(version.key);
+            }
+        }
+    }
+
     /// Returns `true` if this is an audit request whose answer needs a stream.
     pub(super) fn is_audit_of_large_entry(&self, requested: KeyVersion) -> bool {
         is_audit(requested)
@@ -216,12 +232,20 @@ impl Kv {
     }
 
     /// Tells an auditor how long a value will live, unless the local deadlines are unverified.
-    pub(super) fn on_lifetime_request(&self, cx: Cx<'_, '_>, peer: PeerId, version: KeyVersion) {
+    pub(super) fn on_lifetime_request(
+        &self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        version: KeyVersion,
+        id: u16,
+    ) {
         let answer = match self.table().get(version) {
             Some(_) if !self.expiry.is_verified() => ExtendedMessage::Verifying.into_message(),
             Some(Item::Value(row)) => {
                 let Some(lifetime) = row.lifetime() else { return };
-                ExtendedMessage::Lifetime(version, lifetime).into_message()
+                let is_confirmed = !self.table().unconfirmed.contains(version.key);
+                ExtendedMessage::Lifetime(LifetimeAnswer { version, lifetime, id, is_confirmed })
+                    .into_message()
             }
             Some(tombstone) => Message::Repair(antientropy::Message::Give(tombstone)),
             None => return,
@@ -229,15 +253,39 @@ impl Kv {
         self.tunnels.send(cx, peer, answer);
     }
 
+    /// Handles the answer to a lifetime request. Unlike a whole entry, which may be a repeated
+    /// update, it names its request, so its delay is known.
+    pub(super) fn on_lifetime(&mut self, now: Time, answer: LifetimeAnswer) {
+        let LifetimeAnswer { version, lifetime, id, is_confirmed } = answer;
+        let Some(mut audit) = self.expiry.audit.take() else { return };
+        if let Some(request) = audit.pending.get(&version.key).filter(|request| request.id() == id)
+            && self.table().version_of(version.key) == Some(version)
+            && let Some(row) = self.table().auditable_row(version.key)
+        {
+            let delay = now.since(request.since).as_millis() as u64;
+            self.compare_deadline(now, &mut audit, Item::Value(row.with_lifetime(Some(lifetime))));
+            if is_confirmed && delay <= TOLERANCE_MS {
+                audit.has_confirmed = true;
+                self.table_mut().unconfirmed.remove(version.key);
+            }
+        }
+        self.expiry.audit = Some(audit);
+    }
+
     /// Starts or advances a TTL audit. Returns the next deadline.
     pub(super) fn audit_expiry(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
         let Expiry { audit, requested, unverified, delayed, .. } = &self.expiry;
         let is_due =
             audit.is_some() || requested.is_some() || !unverified.is_empty() || !delayed.is_empty();
-        if !is_due || self.replicas.readable().next().is_none() {
+        let may_confirm = self.next_confirmation().is_some_and(|due| due <= cx.now);
+        if !(is_due || may_confirm) || self.replicas.readable().next().is_none() {
             return None;
         }
-        let mut audit = self.expiry.audit.take().unwrap_or_else(|| self.start_audit(cx.now));
+        let mut audit = match self.expiry.audit.take() {
+            Some(audit) => audit,
+            None if is_due => self.start_audit(cx.now),
+            None => self.start_confirmation(cx.now),
+        };
         for item in self.table_mut().take_duplicates() {
             self.compare_deadline(cx.now, &mut audit, item);
         }
@@ -268,8 +316,13 @@ impl Kv {
         }
         self.table_mut().collect_duplicates(audit.pending.keys().copied().collect());
         if is_over && self.expiry.unverified.is_empty() {
+            self.table_mut().unverified.clear();
+            if audit.is_confirmation {
+                self.table_mut().unconfirmed.end_batch(cx.now, audit.has_confirmed);
+            }
             return (!self.expiry.delayed.is_empty() || self.expiry.requested.is_some())
-                .then_some(cx.now);
+                .then_some(cx.now)
+                .or(self.next_confirmation().map(|due| due.max(cx.now)));
         }
         if is_over {
             // The sample may have been overwritten or forgotten. The next round takes other
@@ -282,8 +335,8 @@ impl Kv {
         Some(self.expiry.audit.insert(audit).retry_at)
     }
 
-    /// Accepts the local deadlines. Values that are still in doubt are requested again for as long
-    /// as that yields answers.
+    /// Accepts the local deadlines. If those were wrong or in doubt, the entries without an answer
+    /// are requested again for as long as that yields answers.
     fn end_verification(&mut self, audit: &mut Audit) {
         if self.expiry.is_verified() {
             return;
@@ -291,7 +344,13 @@ impl Kv {
         if !audit.answered {
             self.table_mut().deduct_missed_time();
         }
-        self.expiry.unverified = self.table().in_doubt().collect();
+        let mut rest: BTreeSet<KeyHash> = self.table().in_doubt().collect();
+        if audit.answered && !audit.is_sample {
+            rest.extend(
+                self.expiry.unverified.iter().filter(|hash| self.table().is_unverified(**hash)),
+            );
+        }
+        self.expiry.unverified = Vec::from_iter(rest);
         self.expiry.silent_rounds = 0;
         if !self.expiry.is_verified() {
             *audit = Audit { peer: audit.peer, retry_at: audit.retry_at, ..Audit::default() };
@@ -308,9 +367,26 @@ impl Kv {
         Audit { peer, queue: self.sample(), is_sample: true, ..audit }
     }
 
+    /// Confirmations wait for the end of a copy, which they would slow down.
+    fn next_confirmation(&self) -> Option<Time> {
+        self.table().unconfirmed.due().filter(|_| self.state().is_readable())
+    }
+
+    fn start_confirmation(&mut self, now: Time) -> Audit {
+        Audit {
+            queue: self.table_mut().unconfirmed.start_batch(WINDOW),
+            is_confirmation: true,
+            retry_at: now + RETRY_INTERVAL,
+            ..Audit::default()
+        }
+    }
+
     /// Returns the entries that expire last, since only an entry that is still live somewhere can
     /// reveal a difference.
-    fn sample(&self) -> Vec<KeyHash> {
+    fn sample(&mut self) -> Vec<KeyHash> {
+        // An entry that has been replaced since the downtime would agree, whatever the clock.
+        let table = self.repair.ledger();
+        self.expiry.unverified.retain(|hash| table.is_unverified(*hash));
         match self.expiry.unverified.as_slice() {
             [] => self.table().expiring().rev().take(SAMPLE).collect(),
             unverified => unverified.iter().rev().take(SAMPLE).copied().collect(),
@@ -326,6 +402,8 @@ impl Kv {
     }
 
     fn send_audit_requests(&self, cx: Cx<'_, '_>, audit: &mut Audit, is_retry: bool) {
+        // Fetching values again would cause the delay that a confirmation is meant to remove.
+        let may_fetch = !audit.is_confirmation;
         let mut bytes: usize = audit.pending.values().map(|pending| pending.size).sum();
         while audit.pending.len() < WINDOW
             && bytes < WINDOW_BYTES
@@ -334,7 +412,8 @@ impl Kv {
             if !audit.pending.contains_key(&hash)
                 && let Some(version) = self.table().version_of(hash)
             {
-                let size = self.table().size_of(hash);
+                let row = self.table().auditable_row(hash).filter(|_| may_fetch);
+                let size = row.map_or(0, |row| row.key().len() + row.value().len());
                 bytes += size;
                 audit.pending.insert(
                     hash,
@@ -369,7 +448,13 @@ impl Kv {
             // The writer's deadline includes no delay.
             let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
             let peer = preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any);
-            self.send_audit_request(cx, peer, pending, audit.answered);
+            // After a restart, a peer's handshake can precede the announcement of its revision.
+            // Waiting a round for that is cheaper than fetching a large value.
+            let awaits_revision = pending.attempts == 0
+                && !audit.answered
+                && pending.size >= self.config.repair.packet
+                && !cx.peers.supports(peer, REVISION);
+            self.send_audit_request(cx, peer, pending, may_fetch && !awaits_revision);
         }
     }
 
@@ -378,23 +463,18 @@ impl Kv {
         cx: Cx<'_, '_>,
         peer: PeerId,
         pending: &mut AuditRequest,
-        has_answers: bool,
+        may_fetch: bool,
     ) {
-        let is_expiring = (1..u64::MAX).contains(&self.table().remaining(pending.version.key));
-        pending.is_fetch = !is_expiring || !cx.peers.supports(peer, LIFETIME_REVISION);
-        let request = if pending.is_fetch {
-            fetch_request(pending.version)
-        } else {
-            ExtendedMessage::LifetimeRequest(pending.version).into_message()
-        };
-        // After a restart, a peer's handshake can precede the announcement of its revision.
-        // Waiting a round for that is cheaper than fetching a large value.
-        let awaits_revision = pending.attempts == 0
-            && !has_answers
-            && pending.size >= self.config.repair.packet
-            && !cx.peers.supports(peer, REVISION);
-        if !awaits_revision {
-            self.tunnels.send(cx, peer, request);
+        let version = pending.version;
+        pending.is_fetch = false;
+        if self.table().auditable_row(version.key).is_some()
+            && cx.peers.supports(peer, LIFETIME_REVISION)
+        {
+            let request = ExtendedMessage::LifetimeRequest { version, id: pending.id() };
+            self.tunnels.send(cx, peer, request.into_message());
+        } else if may_fetch {
+            pending.is_fetch = true;
+            self.tunnels.send(cx, peer, fetch_request(version));
         }
         pending.attempts += 1;
         pending.expected_by = cx.now + cx.peers.round_trip(peer) * (1 << pending.attempts);
@@ -408,6 +488,7 @@ impl Kv {
         }
         audit.answered = true;
         self.table_mut().clear_doubt(version.key);
+        self.table_mut().unverified.remove(&version.key);
         let mine = self.table().remaining(version.key);
         let sent = theirs.remaining();
         let at_most = sent.saturating_sub(self.table().transit);
@@ -417,10 +498,6 @@ impl Kv {
             || (is_unverified && mine.saturating_add(TOLERANCE_MS) < at_least)
         {
             self.table_mut().correct(theirs);
-            if mine == 0 && at_most.saturating_sub(at_least) > TOLERANCE_MS {
-                // The restored value may have waited behind others, like a late update.
-                self.expiry.audit_later(version.key);
-            }
             if std::mem::take(&mut audit.is_sample) {
                 audit.queue = if is_unverified {
                     self.expiry.unverified.clone()

@@ -155,7 +155,7 @@ impl Kv {
                 self.dissemination.early_sync.with_any = true;
             } else if self.table_mut().insert(item) {
                 if expires {
-                    self.expiry.on_update(version, self.repair.ledger().clock.wall());
+                    self.audit_if_late(version);
                 }
                 self.counters.heard += 1;
             } else {

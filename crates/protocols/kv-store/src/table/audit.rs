@@ -4,7 +4,7 @@ use super::Table;
 use super::entry::Entry;
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
-use crate::row::Lifetime;
+use crate::row::Row;
 use std::collections::BTreeSet;
 
 impl Table {
@@ -23,6 +23,16 @@ impl Table {
             .filter(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_some()))
     }
 
+    pub(super) fn has_ttl(&self, hash: KeyHash) -> bool {
+        self.entry(hash).and_then(Entry::row).is_some_and(|row| row.lifetime().is_some())
+    }
+
+    /// Returns the value to which a peer's lifetime applies, even if it has expired provisionally.
+    pub(crate) fn auditable_row(&self, hash: KeyHash) -> Option<&Row> {
+        let row = self.entry(hash).and_then(Entry::row).or(self.provisionally_expired.get(&hash));
+        row.filter(|row| row.lifetime().is_some())
+    }
+
     /// Starts retaining the first duplicate that arrives of the current version of each of these
     /// keys.
     pub(crate) fn collect_duplicates(&mut self, hashes: BTreeSet<KeyHash>) {
@@ -36,24 +46,18 @@ impl Table {
             && self.audited.remove(&id.key)
     }
 
-    /// Builds an awaited duplicate from the local value and a peer's remaining lifetime.
-    pub(crate) fn collect_lifetime(&mut self, id: KeyVersion, lifetime: Lifetime) {
-        if self.end_wait_for(id)
-            && let Some(row) = self.entry(id.key).and_then(Entry::row)
-        {
-            self.duplicates.push(Item::Value(row.with_lifetime(Some(lifetime))));
-        }
-    }
-
     pub(crate) fn take_duplicates(&mut self) -> Vec<Item> {
         std::mem::take(&mut self.duplicates)
     }
 
     /// Replaces an entry with a peer's copy of the same version, in order to adopt the peer's
-    /// deadline.
+    /// deadline. That copy may have been delayed too.
     pub(crate) fn correct(&mut self, item: Item) {
         let hash = item.version().key;
         self.set(hash, Some(self.entry_from_wire(item)));
+        if self.has_ttl(hash) {
+            self.unconfirmed.add_delayed(hash);
+        }
         self.unsaved.add(hash);
     }
 }

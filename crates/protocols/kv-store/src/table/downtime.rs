@@ -58,13 +58,23 @@ impl Table {
         }
     }
 
-    /// Keeps the values that are due by `now` in the log as they are. A fast clock may have measured
-    /// that time, and the next process could not tell their tombstones from verified ones.
-    pub(crate) fn expire_provisionally(&mut self, now: u64) {
+    /// Marks all deadlines as unverified, because a wrong clock may have measured `now`. The values
+    /// that are due stay in the log as they are, or the next process could not tell their tombstones
+    /// from verified ones.
+    pub(crate) fn distrust_deadlines(&mut self, now: u64) {
+        self.unverified = self.expiring().collect();
         let due = self.deadlines.iter().take_while(|(until, _)| *until <= now);
         let rows: Vec<(KeyHash, Row)> =
             due.filter_map(|(_, hash)| Some((*hash, self.entry(*hash)?.row()?.clone()))).collect();
         self.provisionally_expired.extend(rows);
+    }
+
+    pub(crate) fn is_unverified(&self, hash: KeyHash) -> bool {
+        self.unverified.contains(&hash) && self.entry(hash).is_some()
+    }
+
+    pub(crate) fn has_provisional_expiries(&self) -> bool {
+        !self.provisionally_expired.is_empty()
     }
 
     /// Lets the tombstones of provisionally expired values into the log.
@@ -76,9 +86,7 @@ impl Table {
 
     /// Records a key's entry as inherited, if it is a value with a TTL.
     pub(super) fn inherit(&mut self, hash: KeyHash) {
-        if self.inherited.is_open
-            && self.entry(hash).and_then(Entry::row).is_some_and(|row| row.lifetime().is_some())
-        {
+        if self.inherited.is_open && self.has_ttl(hash) {
             self.inherited.missed.insert(hash, 0);
         }
     }
