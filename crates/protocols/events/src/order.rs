@@ -10,8 +10,8 @@
 //! | after a restart, for the replay of its predecessor, unless it is old | the first peer that has nothing more to send may itself lack a young event |
 //! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the other rules do not show that a backlog is complete |
 //!
-//! The first three waits end early if the origin has nothing more to send, and all end after
-//! [`MAX_ORDER_WAIT`].
+//! The first three waits end early if the origin has nothing more to send, except for the
+//! predecessors of a young event in a backlog. All end after [`MAX_ORDER_WAIT`].
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
@@ -244,16 +244,21 @@ impl Order {
             let has_lower_times = stamp.ltime <= self.frontier.saturating_add(1);
             let stored = &queue.events[stamp].stored;
             let is_old = stored.arrival.age >= MAX_ORDER_WAIT;
-            let has_no_gap = match self.serials_since_last(stamp) {
-                _ if !is_old && self.awaits_replay(stored) => false,
-                Some(1) => has_lower_times || (is_under_load && catch_up.is_none()),
-                Some(_) => false,
+            let serials = self.serials_since_last(stamp);
+            let lacks_predecessor = match serials {
+                _ if !is_old && self.awaits_replay(stored) => true,
+                Some(serials) => serials != 1,
                 // The first events of a process in a backlog have often left all windows. Those
                 // before a young event may still be on their way.
-                None => has_lower_times && (is_old || self.serials_since_start(stamp) <= Some(1)),
+                None => !is_old && self.serials_since_start(stamp) > Some(1),
             };
-            if catch_up <= Some(self.catch_ups) && (has_no_gap || Some(*stamp) <= queue.complete_to)
-            {
+            let ignores_times = is_under_load && catch_up.is_none() && serials.is_some();
+            let has_no_gap = !lacks_predecessor && (has_lower_times || ignores_times);
+            // A backlog may be from an earlier process of the origin. The current one has then got
+            // those events from others, and may lack the same young ones as this node.
+            let origin_may_lack_it = lacks_predecessor && catch_up.is_some() && !is_old;
+            let is_complete = Some(*stamp) <= queue.complete_to && !origin_may_lack_it;
+            if catch_up <= Some(self.catch_ups) && (has_no_gap || is_complete) {
                 return Some(*stamp);
             }
             if catch_up.is_some() {
