@@ -472,6 +472,7 @@ impl Protocol for Swim {
             }
             Message::Nack { seq } => self.on_nack(cx, from, seq),
             Message::Update(update) => self.on_update(cx, from, update),
+            Message::Who if from.path.stream().is_some() => self.on_stream_who(cx, from),
             Message::Who => self.on_who(cx, from),
             Message::Check { seq, session } => self.on_check(cx, from, seq, session),
             Message::Here { seq } => self.on_here(cx, from, seq),

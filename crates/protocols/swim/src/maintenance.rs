@@ -165,8 +165,8 @@ impl Swim {
     }
 
     /// Updates the isolation flag. A node is isolated if its probes keep failing, or if it has no
-    /// live peers and at least one peer is dead rather than left. Isolation ends when a probe
-    /// succeeds or an operator force-leaves the dead members.
+    /// live peers and at least one peer is dead rather than left. Isolation ends when a member
+    /// answers a ping or an operator force-leaves the dead members.
     fn update_isolation(&mut self, cx: &mut Context<'_, Self>) {
         let alone = self.members.live_count() == 0;
         let lost =

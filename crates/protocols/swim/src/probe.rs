@@ -399,6 +399,7 @@ impl Swim {
                 if let Some(active) = self.active.get_mut() {
                     active.visit = Visit::Received;
                 }
+                self.ask_unknown_peer_over_tcp(cx, from);
                 self.write_leave_update(cx, stream);
                 cx.close(stream);
             }
@@ -442,6 +443,10 @@ impl Swim {
             if digest == self.advertised_digest() {
                 self.on_digest_match(cx, seq);
             }
+        }
+        // The failed probes may all have gone to members that are in fact dead.
+        if from.peer.and_then(|peer| self.members.status(peer)).is_some_and(|it| it.is_live()) {
+            self.end_isolation(cx);
         }
         self.on_confirmation_ack(seq);
         self.on_survey_ack(cx, from, seq);
@@ -487,7 +492,7 @@ impl Swim {
         }
     }
 
-    /// Clears the isolation state after a peer has responded to a probe, even if late.
+    /// Clears the isolation state after a peer has responded to a ping, even if late.
     pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_, Self>) {
         self.probe.unanswered = 0;
         if self.active.isolation.isolated {

@@ -3,6 +3,7 @@
 //!
 //! * A probe over TCP carries the suspicion of its target, and a digest mismatch in its ack starts
 //!   a delta sync.
+//! * A node that does not know the sender of a ping says so, and the sender starts a delta sync.
 //! * The stack is told of the peer, so that its other protocols can catch up too
 //!   ([`Swim::take_tcp_answer`]).
 //! * The peer is pinged by datagram in every period until it answers, which distinguishes a
@@ -167,6 +168,22 @@ impl Swim {
         if digest == self.advertised_digest() {
             self.on_equal_view(peer);
         } else {
+            self.start_delta(cx, peer);
+        }
+    }
+
+    /// Answers a ping over TCP with `Who` if its sender is unknown, as [`compare`](Swim::compare)
+    /// does for a datagram. A rebuilt node may have no other way to find its cluster.
+    pub(crate) fn ask_unknown_peer_over_tcp(&self, cx: &mut Context<'_, Self>, from: Origin) {
+        let is_unknown = from.peer.is_some_and(|peer| self.members.get(peer).is_none());
+        if is_unknown && self.catches_up_over_tcp() {
+            cx.reply(from.path, Message::Who);
+        }
+    }
+
+    /// Handles `Who` on the stream of a ping. That stream is closing, so a sync carries the answer.
+    pub(crate) fn on_stream_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        if let Some(peer) = from.peer.filter(|peer| self.contains(*peer)) {
             self.start_delta(cx, peer);
         }
     }

@@ -228,6 +228,16 @@ fn scenarios_that_need_more_than_two_factors_pass() {
     }
 }
 
+#[test]
+fn sole_survivor_without_udp_keeps_its_cluster() {
+    let scenario = "seeds=none,n0=kill:none:1,n1=runs,n2=kill:never,udp=n1,joiner,remove";
+    // With 1 and 49, the rebuilt seed refutes a suspicion, which ends the probe before its ack.
+    // With 94, five probes in a row go to dead members.
+    for seed in [1, 49, 94] {
+        assert_pass(&[scenario.parse().unwrap()], seed);
+    }
+}
+
 fn assert_fleets_pass(first_seed: u64, count: u64) {
     let failures = fleet::run(first_seed, count, 2, |_, _| {}).failures;
     let line = |it: &fleet::Failure| {
