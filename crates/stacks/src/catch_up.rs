@@ -6,7 +6,7 @@ use crate::composite::TurnHook;
 use bruit_proto::Context;
 use bruit_swim::Unreachable;
 
-/// Acts at most once per probe, and only after its datagrams have failed.
+/// Acts after a probe whose datagrams have failed, and again if that has caused a sync of members.
 pub(crate) struct CatchUp;
 
 impl TurnHook<Full> for CatchUp {

@@ -348,6 +348,7 @@ impl Swim {
             cx.close(stream);
         }
         self.active.sync.initiated = None;
+        self.repeat_tcp_answer(from.peer);
         self.schedule_settling(cx);
     }
 

@@ -65,6 +65,8 @@ pub(crate) struct TcpFallback {
     /// The stream on which the target of a probe has last confirmed that it has them too.
     confirmed_on: Option<StreamId>,
     answer: Option<TcpAnswer>,
+    /// The last answer whose digest differed, until a sync with its sender has ended.
+    unsynced: Option<TcpAnswer>,
     /// The peers that have answered a probe over TCP, each with the number of datagram pings that
     /// it has not answered since.
     watched: Vec<(PeerId, u32)>,
@@ -74,6 +76,7 @@ bruit_kit::idle!(TcpFallback {
     has_state_streams: false,
     confirmed_on: None,
     answer: None,
+    unsynced: None,
     watched: Vec::new()
 });
 
@@ -168,7 +171,17 @@ impl Swim {
         if digest == self.advertised_digest() {
             self.on_equal_view(peer);
         } else {
+            self.active.tcp_fallback.unsynced = self.active.tcp_fallback.answer;
             self.start_delta(cx, peer);
+        }
+    }
+
+    /// Reports the answer of `peer` again after the sync that it has caused. Until then, both sides
+    /// have ignored the state of members that they did not know.
+    pub(crate) fn repeat_tcp_answer(&mut self, peer: Option<PeerId>) {
+        let fallback = &mut self.active.tcp_fallback;
+        if let Some(answer) = fallback.unsynced.take_if(|answer| Some(answer.peer) == peer) {
+            fallback.answer = Some(answer);
         }
     }
 

@@ -27,7 +27,7 @@ const ASK_INTERVAL: Duration = LISTEN_TIME;
 /// After this many probes without progress, a node also uses TCP, and starts a sync instead of
 /// leaving that to membership.
 const ESCALATION_THRESHOLD: u32 = 2;
-/// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 17 are opened in that time.
+/// The deadline of a probe over TCP. At most twice [`MAX_CALLS`] + 19 are opened in that time.
 pub(super) const STREAM_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of peers that are told of a change. The others learn of it with their next
 /// probe.
@@ -50,7 +50,8 @@ pub(super) struct Probes {
     /// The number of times that the node has asked since it last was a member or got an answer that
     /// does not count.
     attempts: u32,
-    /// The number of times that the node has asked since any peer last answered in a datagram.
+    /// The number of times that the node has asked, or called a listed seed, since any peer last
+    /// answered in a datagram.
     unanswered: u32,
     /// The same for each consulted seed.
     unanswered_by_seed: BTreeMap<PeerId, u32>,
@@ -331,7 +332,9 @@ impl Lifecycle {
         if swim.slowdown() <= 1.0
             && let Some(seed) = self.seeds.listed().nth(turn)
         {
-            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: true }, false);
+            let probe = Probe { token: seed.token, knows_cluster: true };
+            send(cx, seed.contact, probe, self.probes.unanswered >= ESCALATION_THRESHOLD);
+            self.probes.unanswered = self.probes.unanswered.saturating_add(1);
         }
     }
 

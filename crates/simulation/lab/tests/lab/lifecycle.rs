@@ -231,9 +231,13 @@ fn scenarios_that_need_more_than_two_factors_pass() {
 #[test]
 fn sole_survivor_without_udp_keeps_its_cluster() {
     let scenario = "seeds=none,n0=kill:none:1,n1=runs,n2=kill:never,udp=n1,joiner,remove";
-    // With 1 and 49, the rebuilt seed refutes a suspicion, which ends the probe before its ack.
-    // With 94, five probes in a row go to dead members.
-    for seed in [1, 49, 94] {
+    let seeds = [
+        1,   // The rebuilt seed refutes a suspicion, which ends the probe before its ack.
+        94,  // Five probes in a row go to dead members.
+        377, // The seed is rebuilt before the survivor suspects it.
+        443, // The joiner offers its services before the survivor knows it.
+    ];
+    for seed in seeds {
         assert_pass(&[scenario.parse().unwrap()], seed);
     }
 }
