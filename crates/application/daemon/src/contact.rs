@@ -128,8 +128,8 @@ impl Report {
             }
             Wait::SeedsSearching => {
                 format!(
-                    "{NOT_FOUND}: neither have its seeds; `bruit health` on them shows what they \
-                     wait for"
+                    "{NOT_FOUND}: neither have its seeds or peers; `bruit health` on them shows \
+                     what they wait for"
                 )
             }
             Wait::Nodes { met, expected } => format!(

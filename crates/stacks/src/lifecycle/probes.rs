@@ -50,11 +50,10 @@ pub(super) struct Probes {
     /// The number of times that the node has asked since it last was a member or got an answer that
     /// does not count.
     attempts: u32,
-    /// The number of times that the node has asked, or called a listed seed, since any peer last
-    /// answered in a datagram.
+    /// The number of times that the node has asked since any peer last answered in a datagram.
     unanswered: u32,
-    /// The same for each consulted seed.
-    unanswered_by_seed: BTreeMap<PeerId, u32>,
+    /// The same for each live peer that it has asked.
+    unanswered_by_peer: BTreeMap<PeerId, u32>,
     pub(super) next_call: Time,
     calls: usize,
     listed_calls: usize,
@@ -71,6 +70,12 @@ impl Probes {
     pub(super) fn ask_now(&mut self) {
         self.next_ask = Time::ZERO;
         self.attempts = 0;
+    }
+
+    /// Counts a probe to `peer`, and returns how many earlier ones no datagram has answered.
+    fn count_ask(&mut self, peer: PeerId) -> u32 {
+        let unanswered = self.unanswered_by_peer.entry(peer).or_default();
+        std::mem::replace(unanswered, unanswered.saturating_add(1))
     }
 
     /// Lets a join finish before the node asks. Its first peer may not know it yet, unlike the
@@ -107,7 +112,7 @@ impl Lifecycle {
             Some(stream) => cx.close(stream),
             None => {
                 self.probes.unanswered = 0;
-                self.probes.unanswered_by_seed.retain(|seed, _| Some(*seed) != from.peer);
+                self.probes.unanswered_by_peer.retain(|peer, _| Some(*peer) != from.peer);
             }
         }
         self.probes.answers.extend(from.peer.map(|peer| (peer, answer)));
@@ -304,18 +309,17 @@ impl Lifecycle {
         };
         let seeds: BTreeSet<PeerId> =
             self.seeds.consulted().map(|(peer, _)| peer).take(wanted).collect();
-        probes.unanswered_by_seed.retain(|seed, _| seeds.contains(seed));
+        probes.unanswered_by_peer.retain(|peer, _| swim.contains(*peer));
         for seed in &seeds {
-            let unanswered = probes.unanswered_by_seed.entry(*seed).or_default();
-            send(cx, *seed, probe, *unanswered >= ESCALATION_THRESHOLD);
-            *unanswered = unanswered.saturating_add(1);
+            send(cx, *seed, probe, probes.count_ask(*seed) >= ESCALATION_THRESHOLD);
         }
         // A seed that is silent or still searching must not hide the other members.
         let was_turned_away = std::mem::take(&mut probes.was_turned_away);
         if (seeds.is_empty() || was_turned_away || probes.attempts > 0 || probes.is_clear)
             && let Some(peer) = cx.pick_one(&|peer| seeds.contains(&peer))
         {
-            send(cx, peer, probe, probes.unanswered >= ESCALATION_THRESHOLD);
+            let unanswered = probes.count_ask(peer).max(probes.unanswered);
+            send(cx, peer, probe, unanswered >= ESCALATION_THRESHOLD);
         }
         self.probes.next_ask =
             cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.slowdown());
@@ -325,16 +329,14 @@ impl Lifecycle {
 
     /// Calls the address of one seed that is listed as live, unless the network is congested. A
     /// sole survivor takes minutes to probe all members, while replacements at the addresses of its
-    /// seeds listen only for seconds.
+    /// seeds listen only for seconds. That leaves no time to try one transport after the other.
     fn call_listed_seed(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let turn = self.probes.listed_calls % self.seeds.listed().count();
         self.probes.listed_calls += 1;
         if swim.slowdown() <= 1.0
             && let Some(seed) = self.seeds.listed().nth(turn)
         {
-            let probe = Probe { token: seed.token, knows_cluster: true };
-            send(cx, seed.contact, probe, self.probes.unanswered >= ESCALATION_THRESHOLD);
-            self.probes.unanswered = self.probes.unanswered.saturating_add(1);
+            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: true }, true);
         }
     }
 

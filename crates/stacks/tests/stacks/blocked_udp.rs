@@ -1,13 +1,14 @@
 //! A node whose UDP is blocked catches up over TCP, and its peers name it.
 #![cfg(feature = "state")]
 
-use crate::cluster::SECOND;
-use crate::cluster::world::lossy_udp;
+use crate::cluster::world::{Hosts, lossy_udp, until};
+use crate::cluster::{MS, SECOND};
 use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Change, Peers, plant};
 use bruit_sim::{Direction, World, id};
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
+use bruit_stacks::lifecycle::{self, Bootstrap, Phase};
 use bruit_stacks::service::Status;
 use bruit_stacks::{Event, Full, FullEvent};
 
@@ -193,5 +194,55 @@ fn packet_loss_names_no_member_and_costs_little() {
         assert_eq!(world.run_until(600 * SECOND, names_one), None);
         let dials = (world.total_traffic() - before).dials;
         assert!(dials < u64::from(n) * 600, "{dials} connections");
+    }
+}
+
+/// Leaves node 1 as the only survivor of three, without UDP. Its seed returns at once with an empty
+/// disk, together with a joiner.
+fn with_rebuilt_seed(seed: u64, bootstrap: Bootstrap) -> World<Full> {
+    let mut world = Hosts::encrypted(4, seed).build(move |process| {
+        let mut config = lifecycle::Config::default();
+        config.has_seeds = process.index != 0;
+        config.may_be_seed = true;
+        config.bootstrap = bootstrap;
+        process.agent(config, |_| {})
+    });
+    for i in 0..3 {
+        start(&mut world, i);
+    }
+    if bootstrap == Bootstrap::Manual {
+        world.command(0, |full, cx| full.init(cx, false, Box::new(Result::unwrap)));
+    }
+    let is_ready =
+        |world: &mut World<Full>| world.protocol(1).readiness(world.monotonic(1)).is_ok();
+    until(&mut world, 100 * MS, 10 * SECOND, is_ready).unwrap();
+    world.block_udp(1, Direction::Both);
+    world.kill(0);
+    world.kill(2);
+    world.wipe(0);
+    start(&mut world, 0);
+    start(&mut world, 3);
+    world
+}
+
+fn is_member(world: &World<Full>, i: u32) -> bool {
+    world.protocol(i).lifecycle().status().phase == Phase::Member
+}
+
+#[test]
+fn survivor_reaches_a_rebuilt_seed_before_that_founds_a_cluster() {
+    for seed in 0..40 {
+        let mut world = with_rebuilt_seed(seed, Bootstrap::Auto);
+        until(&mut world, 10 * MS, 60 * SECOND, |world| is_member(world, 0)).unwrap();
+        assert!(world.protocol(0).swim().contains(id(1)), "seed {seed}");
+    }
+}
+
+#[test]
+fn answers_of_another_joiner_do_not_hide_a_member_without_udp() {
+    for seed in 0..40 {
+        let mut world = with_rebuilt_seed(seed, Bootstrap::Manual);
+        let elapsed = until(&mut world, SECOND, 30 * SECOND, |world| is_member(world, 0));
+        assert!(elapsed.is_some(), "seed {seed}");
     }
 }
