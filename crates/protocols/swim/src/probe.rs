@@ -445,7 +445,9 @@ impl Swim {
             }
         }
         // The failed probes may all have gone to members that are in fact dead.
-        if from.peer.and_then(|peer| self.members.status(peer)).is_some_and(|it| it.is_live()) {
+        if from.peer.and_then(|peer| self.members.status(peer)).is_some_and(|it| it.is_live())
+            && !mutant("outdated probes cut a joiner off")
+        {
             self.end_isolation(cx);
         }
         self.on_confirmation_ack(seq);
