@@ -10,8 +10,6 @@ use std::time::Duration;
 /// How long nodes that served apart may take to notice each other. They call absent members and
 /// seeds every few seconds.
 const REUNION_TIME: Duration = Duration::from_secs(10);
-/// How long a removal may take to end the wait of another node, which asks its peers every second.
-const REMOVAL_TIME: Duration = Duration::from_secs(2);
 
 /// How long a node that has just become reachable may take to call a seed over both transports.
 const CALL_TIME: Duration = Duration::from_millis(750);
@@ -279,8 +277,6 @@ impl Truth {
         let is_missing = |member: &u32| {
             self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME)
         };
-        let host = self.host(node);
-        host.members.keys().any(is_missing)
-            || host.remote_removal_at.is_some_and(|at| now < at + REMOVAL_TIME)
+        self.host(node).members.keys().any(is_missing)
     }
 }

@@ -187,13 +187,6 @@ impl Run {
     }
 
     fn record_removal(&mut self, node: u32, member: u32) {
-        let now = self.now();
-        for other in self.truth.contacts(node).collect::<Vec<_>>() {
-            let host = self.truth.host_mut(other);
-            if host.members.contains_key(&member) {
-                host.remote_removal_at = Some(now);
-            }
-        }
         self.truth.remove_member(node, member);
         self.truth.removed.insert(member);
         self.record_change(|| format!("the operator removes n{member} on n{node}"));

@@ -121,8 +121,6 @@ pub(super) struct Host {
     pub(super) inherited: BTreeSet<u32>,
     /// The members that it could not reach while it was in service together with another node.
     pub(super) witnessed: BTreeSet<u32>,
-    /// When the operator last removed one of its members on another node.
-    pub(super) remote_removal_at: Option<Duration>,
     /// The members that it already suspected when the last partition began.
     pub(super) earlier_suspects: BTreeSet<u32>,
     /// The writes that its replica has had.
