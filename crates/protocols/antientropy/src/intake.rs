@@ -7,6 +7,8 @@
 //!   difference *offers* a sample of it, and a request for half of the sample accepts all.
 //! * A node is *busy* while it awaits items on one stream. It then requests none on the others, and
 //!   takes part only in comparisons that a single packet resolves.
+//! * During a large comparison, a node starts no other. Two that have crossed both continue: their
+//!   ends do not agree on which came first, so each would abandon the other's.
 //!
 //! An offer is an ordinary list of versions, so earlier releases answer it.
 
@@ -96,16 +98,18 @@ where
             .filter(|session| session.awaits_items || self.is_fetching_on(session.stream))
     }
 
-    /// Returns `true` if bulk data is arriving in any other way than on `stream`.
+    /// Returns `true` if bulk data is arriving in any other way than on `stream`, or if an exchange
+    /// without a stream would start a second large comparison.
     pub(crate) fn is_busy_beside(&self, stream: Option<StreamId>) -> bool {
-        self.is_busy_elsewhere || self.sources().any(|session| Some(session.stream) != stream)
+        self.is_busy_elsewhere
+            || self.sources().any(|session| Some(session.stream) != stream)
+            || (stream.is_none() && self.has_earlier_comparison(None))
     }
 
-    /// Returns `true` if a large comparison runs on a stream that is older than that of `turn`, if
-    /// any. Its sketch is bulk data too.
-    pub(crate) fn has_earlier_comparison(&self, turn: &Turn<'_, '_, L>) -> bool {
-        let mut earlier =
-            self.sessions.iter().take_while(|session| Some(session.stream) != turn.stream());
+    /// Returns `true` if a large comparison runs on a stream that is older than `stream`, if any.
+    /// Its sketch is bulk data too.
+    pub(crate) fn has_earlier_comparison(&self, stream: Option<StreamId>) -> bool {
+        let mut earlier = self.sessions.iter().take_while(|session| Some(session.stream) != stream);
         earlier.any(|session| session.is_comparing && session.has_connected())
     }
 

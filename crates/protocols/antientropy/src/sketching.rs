@@ -112,7 +112,7 @@ where
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
         if turn.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
-            if self.has_earlier_comparison(turn) {
+            if self.has_earlier_comparison(turn.stream()) {
                 return;
             }
             turn.by_stream();
@@ -183,9 +183,6 @@ where
             known.tried = cells;
             if let Some(difference) = self.decode_difference(sum, &known.cells) {
                 self.counters.told += 1;
-                if turn.stream().is_some() && self.has_earlier_comparison(turn) {
-                    return;
-                }
                 return self.reconcile_difference(turn, flow, difference);
             }
             self.counters.untold += 1;
