@@ -27,6 +27,8 @@ pub(crate) struct Progress {
 struct Attempt {
     /// When a session last broke or timed out. A refusal by a busy peer is not a failure.
     failed_at: Option<Time>,
+    /// Whether the peer has refused a session since then. It may be catching up from another node.
+    is_busy: bool,
     /// The oldest event that the peer lacked.
     oldest_lacking: Option<Stamp>,
 }
@@ -37,6 +39,12 @@ impl Progress {
         if !self.stalls.contains(peer) {
             self.attempts.remove(&peer);
             self.stalls.observe(now, peer, &[peer]);
+        }
+    }
+
+    pub(crate) fn on_refusal(&mut self, peer: PeerId) {
+        if let Some(attempt) = self.attempt(peer) {
+            attempt.is_busy = true;
         }
     }
 
@@ -57,9 +65,11 @@ impl<S: Spread> Events<S> {
     /// session with the peer has just failed.
     pub(crate) fn note_mismatch(&mut self, now: Time, peer: PeerId) {
         let is_idle = self.last_new_event.is_none_or(|at| now.since(at) >= BACKLOG_AGE);
-        let failed_at = self.progress.attempt(peer).and_then(|attempt| attempt.failed_at);
+        let attempt = self.progress.attempt(peer);
+        let is_busy = attempt.as_ref().is_some_and(|attempt| attempt.is_busy);
+        let failed_at = attempt.and_then(|attempt| attempt.failed_at);
         if failed_at.is_some_and(|at| now.since(at) < RECHECK_INTERVAL)
-            || (is_idle && self.progress.stalls.has_failure())
+            || (is_idle && !is_busy && self.progress.stalls.has_failure())
         {
             self.progress.stalls.observe(now, peer, &[peer]);
         }
@@ -74,6 +84,7 @@ impl<S: Spread> Events<S> {
     ) {
         let Some(attempt) = self.progress.attempt(peer) else { return };
         attempt.failed_at = Some(cx.now);
+        attempt.is_busy = false;
         self.progress.stalls.on_failure(peer, cause);
         if cx.peers.is_member(peer) {
             cx.send(peer, Message::Check);

@@ -219,15 +219,20 @@ impl<S: Spread> Events<S> {
         if self.sessions.get(stream).is_some() {
             return cx.reject(from, "a second hello");
         }
+        let is_calm = !self.is_under_live_load(cx.now);
         // The hello shows that older events differ, but not which side lacks them.
-        let may_be_behind = !self.is_under_live_load(cx.now)
-            && !self.store.matches_before(hello.since, hello.floor, hello.older);
-        // Of two nodes that ask each other, the one with the lower id answers.
-        let awaits_reply = self.sessions.iter().any(|it| {
-            let has_priority = it.peer != from.peer || from.peer < Some(self.me);
-            it.is_outbound() && !it.is_connecting() && !it.has_peer_responded() && has_priority
-        });
-        let is_busy = self.is_receiving_backlog() || (may_be_behind && awaits_reply);
+        let may_be_behind =
+            is_calm && !self.store.matches_before(hello.since, hello.floor, hello.older);
+        let would_duplicate =
+            self.sessions.iter().filter(|it| it.is_outbound() && !it.is_connecting()).any(|it| {
+                if it.peer == from.peer {
+                    // Of two nodes that ask each other, the one with the lower id answers.
+                    is_calm && from.peer < Some(self.me)
+                } else {
+                    may_be_behind && !it.has_peer_responded()
+                }
+            });
+        let is_busy = self.is_receiving_backlog() || would_duplicate;
         if is_busy || !self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
             self.counters.turned_away += 1;
             cx.reply(from.path, Message::Busy);
@@ -379,6 +384,8 @@ impl<S: Spread> Events<S> {
                 self.progress.stalls.close(peer);
             } else if let Some(cause) = StallCause::of_stream(!session.is_connecting(), reason) {
                 self.note_failure(cx, peer, cause);
+            } else {
+                self.progress.on_refusal(peer);
             }
         }
         // The peer may have sent further events meanwhile, so the session does not show that its
