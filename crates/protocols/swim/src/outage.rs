@@ -56,13 +56,16 @@ impl Swim {
         }
     }
 
-    /// Returns the floor if several members were suspect and acks have been late. Their
+    /// Returns the floor if there were several suspicions and acks have been late. Their
     /// refutations then compete for one queue, so another member's verdict does not shorten it.
     pub(crate) fn congestion_floor(&self, peer: PeerId) -> Duration {
         if self.active.outage_tolerance.is_zero() {
             return Duration::ZERO;
         }
-        (self.late_round_trip() * self.other_suspects(peer)).min(MAX_ROUND_TRIP) * ROUND_TRIPS
+        let late = self.active.suspicions.get(peer).map_or(Duration::ZERO, |it| it.longest_delay);
+        let limit = MAX_ROUND_TRIP * ROUND_TRIPS;
+        // If one refutation has taken almost as long as the limit, the next will take longer.
+        (late * self.other_suspects(peer) * ROUND_TRIPS).min(limit + late.min(limit))
     }
 
     fn other_suspects(&self, peer: PeerId) -> u32 {

@@ -100,6 +100,7 @@ impl Swim {
     pub(crate) fn note_delay(&mut self, now: Time, delay: Duration) {
         if delay > self.config.probe_timeout {
             self.active.pacing.late = (delay, now);
+            self.active.suspicions.note_delay(delay);
         }
     }
 

@@ -4,8 +4,8 @@ use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::{Event, Message, Order, Swim, Timer};
 use bruit_kit::Permutation;
 use bruit_proto::{
-    Class, CloseReason, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time, Wall, mix,
-    mutant,
+    Class, CloseReason, Context, Duration, Origin, PeerId, Peers, StreamEvent, StreamId, Time,
+    Wall, mix, mutant,
 };
 
 /// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
@@ -445,7 +445,7 @@ impl Swim {
             }
         }
         // The failed probes may all have gone to members that are in fact dead.
-        if from.peer.and_then(|peer| self.members.status(peer)).is_some_and(|it| it.is_live())
+        if from.peer.is_some_and(|peer| self.contains(peer))
             && !mutant("outdated probes cut a joiner off")
         {
             self.end_isolation(cx);

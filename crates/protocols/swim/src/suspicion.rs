@@ -33,13 +33,16 @@ pub(crate) struct Suspicion {
     /// calls.
     pub(crate) is_surveyed: bool,
     /// The highest number of other suspects so far. The last refutation of many is the slowest.
+    /// A recent suspicion of the same member counts as one, since it points to a full queue too.
     pub(crate) most_others: u32,
+    /// The longest that any member's ack or refutation has taken since just before the suspicion.
+    pub(crate) longest_delay: Duration,
     /// Whether a sync has reported the member as dead.
     pub(crate) is_dead_elsewhere: bool,
 }
 
-/// The number of last calls: direct pings sent one probe timeout, and half a probe timeout, before
-/// a suspicion expires.
+/// The number of last calls: direct pings sent one probe timeout for the suspect, and half of one,
+/// before a suspicion expires.
 const LAST_CALLS: u32 = 2;
 /// The maximum number of suspicions that expire in one turn; the rest follow immediately in the
 /// next. Each produces three of the 10,000 effects that a turn allows.
@@ -60,6 +63,12 @@ impl Suspicions {
 
     pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
         self.by_peer.get(&peer)
+    }
+
+    pub(crate) fn note_delay(&mut self, delay: Duration) {
+        for suspicion in self.by_peer.values_mut() {
+            suspicion.longest_delay = suspicion.longest_delay.max(delay);
+        }
     }
 
     pub(crate) fn note_synced_death(&mut self, peer: PeerId, incarnation: u64) {
@@ -244,6 +253,7 @@ impl Swim {
             return false;
         }
         if begins {
+            let is_repeated = !self.was_in_contact(peer, cx.now);
             // A dead or left member that is suspected at a higher incarnation has returned,
             // although an accuser cannot reach it.
             let returned = (!held.is_live()).then(|| held.record.clone());
@@ -268,7 +278,8 @@ impl Swim {
                 host: Host::Unknown,
                 pause_checks: 0,
                 is_surveyed: false,
-                most_others: 0,
+                most_others: u32::from(is_repeated),
+                longest_delay: self.late_round_trip(),
                 is_dead_elsewhere: false,
             };
             self.active.suspicions.begin(suspicion);
@@ -312,7 +323,7 @@ impl Swim {
         if !self.has_last_call() || suspicion.last_calls >= LAST_CALLS {
             return end;
         }
-        end - self.probe_timeout() / (suspicion.last_calls + 1)
+        end - self.probe_timeout_for(suspicion.peer) / (suspicion.last_calls + 1)
     }
 
     pub(crate) fn schedule_suspicion_timer(&mut self, cx: &mut Context<'_, Self>) {

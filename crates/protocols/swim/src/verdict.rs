@@ -41,7 +41,7 @@ impl Swim {
         incarnation: u64,
         by: PeerId,
     ) {
-        let timeout = self.probe_timeout();
+        let timeout = self.probe_timeout_for(peer);
         let is_credible = [Some(by), from.peer]
             .into_iter()
             .flatten()
@@ -97,7 +97,7 @@ impl Swim {
     }
 
     /// Returns whether `member` is alive, and has not been suspect or dead recently.
-    fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
+    pub(crate) fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
         let window = self.paced(self.config.probe_every) * RETURN_PERIODS;
         self.members.get(member).is_some_and(|m| {
             m.status == Status::Alive && (m.incarnation == 0 || now.since(m.since) >= window)

@@ -259,7 +259,8 @@ fn copy_resumes_after_an_outage() {
 
 #[test]
 fn missed_writes_are_repaired_by_one_peer() {
-    for seed in SEEDS {
+    // Several peers send sketches (4), a suspicion follows another (8), and comparisons cross (11).
+    for seed in SEEDS.chain([4, 8, 11]) {
         for (count, size) in [(400, 500), (2, 100_000)] {
             let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 0);
             sites.write(1_000, 1);
@@ -310,7 +311,8 @@ fn backlog_of_events_is_repaired_by_one_peer() {
 
 #[test]
 fn backlog_of_events_crosses_once_per_agent() {
-    for seed in SEEDS {
+    // Sessions cross (11), a survey suspects a member (24), and refusals follow a timeout (97).
+    for seed in SEEDS.chain([11, 24, 97]) {
         let mut sites = Setup { far: 3, ..DEVICE }.start(seed, 0);
         sites.world.partition(&[3, 4, 5]);
         sites.world.run(20 * SECOND);
@@ -355,7 +357,8 @@ fn sites_start_together_with_a_catalog() {
 
 #[test]
 fn cold_start_settles_within_a_minute() {
-    for seed in SEEDS {
+    // Refutations take more than 15 s (5), and a verdict overtakes one (6).
+    for seed in SEEDS.chain([5, 6]) {
         let mut sites = TWO_SITES.start(seed, 20);
         sites.limit(64, SECOND);
         for i in 0..20 {
