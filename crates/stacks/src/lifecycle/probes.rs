@@ -52,7 +52,7 @@ pub(super) struct Probes {
     attempts: u32,
     /// The number of times that the node has asked since any peer last answered in a datagram.
     unanswered: u32,
-    /// The same for each live peer that it has asked as a new node.
+    /// The same for each live peer that it has asked.
     unanswered_by_peer: BTreeMap<PeerId, u32>,
     pub(super) next_call: Time,
     calls: usize,
@@ -318,9 +318,7 @@ impl Lifecycle {
         if (seeds.is_empty() || was_turned_away || probes.attempts > 0 || probes.is_clear)
             && let Some(peer) = cx.pick_one(&|peer| seeds.contains(&peer))
         {
-            // The answers of other joiners must not hide that a member ignores datagrams.
-            let by_peer = if self.link.knows_cluster() { 0 } else { probes.count_ask(peer) };
-            let unanswered = by_peer.max(probes.unanswered);
+            let unanswered = probes.count_ask(peer).max(probes.unanswered);
             send(cx, peer, probe, unanswered >= ESCALATION_THRESHOLD);
         }
         self.probes.next_ask =
