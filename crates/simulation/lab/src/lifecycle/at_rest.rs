@@ -3,6 +3,7 @@
 use super::excuses::Excuse;
 use super::hosts::Ports;
 use super::run::{Run, Step};
+use super::scenario::Block;
 use super::truth::{Origin, Truth};
 use super::writes::Write;
 use crate::check::Invariant::{N1, N2, N3};
@@ -66,15 +67,26 @@ impl Run {
         Ok(())
     }
 
+    /// Returns whether a node may not stay cut off. A member confirms it over TCP too.
+    fn must_be_current(&self, node: u32) -> bool {
+        let is_current = |other: u32| {
+            self.clients[other as usize].answers.catalog.as_ref().is_some_and(|it| !it.is_stale)
+        };
+        match self.truth.fault {
+            None => self.truth.must_be_ready(node),
+            Some(fault) => fault.block == Block::Udp && self.truth.contacts(node).any(is_current),
+        }
+    }
+
     fn check_catalog_is_current(&self, node: u32) -> Step {
         let answers = &self.clients[node as usize].answers;
         let Some(catalog) = &answers.catalog else { return Ok(()) };
         if catalog.is_stale {
-            if self.truth.fault.is_none() && self.truth.must_be_ready(node) {
+            if self.must_be_current(node) {
                 return Err(self.violation(
                     N3,
                     node,
-                    "marks its services as stale in a working network".into(),
+                    "marks its services as stale, although it reaches its cluster".into(),
                 ));
             }
             return Ok(());

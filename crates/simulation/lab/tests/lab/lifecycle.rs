@@ -233,7 +233,9 @@ fn sole_survivor_without_udp_keeps_its_cluster() {
     let scenario = "seeds=none,n0=kill:none:1,n1=runs,n2=kill:never,udp=n1,joiner,remove";
     let seeds = [
         1,   // The rebuilt seed refutes a suspicion, which ends the probe before its ack.
+        15,  // The survivor declares a death before the others, and is cut off until they do.
         94,  // Five probes in a row go to dead members.
+        293, // The survivor is cut off, and only the rebuilt seed can confirm it.
         377, // The seed is rebuilt before the survivor suspects it.
         443, // The joiner offers its services before the survivor knows it.
     ];
