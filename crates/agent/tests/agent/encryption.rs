@@ -12,7 +12,7 @@ pub(crate) fn first_key(path: &str) -> String {
 
 /// Generates a key that a receiver can tell from the one in `path`. A stream carries only five bits
 /// of the key id, so one in 32 random keys cannot be told from the same key with another label.
-fn distinct_key(machine: &Machine, path: &str) -> String {
+pub(crate) fn distinct_key(machine: &Machine, path: &str) -> String {
     let wire_bits = |path: &str| {
         bruit::read_keys(path).expect("a key file").ids().next().expect("a key").0 & 0x1F
     };

@@ -1,5 +1,6 @@
 //! During an incident, `bruit why`, `bruit health` and the logs name the cause.
 
+use crate::encryption::distinct_key;
 use crate::kv_faults::start_with_clock_offset;
 use crate::machine::{Machine, assert_exit, assert_stderr, start_one, start_three, text};
 use crate::metrics::wait_for_metrics;
@@ -112,7 +113,7 @@ fn a_member_that_returns_with_another_key_is_explained() {
     let (b, address) = machine.start("b", &["--key-file", &key, "--join", &seed]);
     machine.wait_for_members(&["a"], 2);
     drop(b);
-    let retired = machine.key("retired.key");
+    let retired = distinct_key(&machine, &key);
     let _b = machine.start_at("b", &address, &["--key-file", &retired, "--join", &seed]);
     until_shown(&machine, "why b --agent a", "key file on both nodes");
     until_shown(&machine, "why b --agent b", "the keys or cluster labels differ");
