@@ -98,12 +98,15 @@ where
             .filter(|session| session.awaits_items || self.is_fetching_on(session.stream))
     }
 
-    /// Returns `true` if bulk data is arriving in any other way than on `stream`, or if an exchange
-    /// without a stream would start a second large comparison.
+    /// Returns `true` if bulk data is arriving in any other way than on `stream`.
+    fn is_receiving_beside(&self, stream: Option<StreamId>) -> bool {
+        self.is_busy_elsewhere || self.sources().any(|session| Some(session.stream) != stream)
+    }
+
+    /// Returns `true` if an exchange on `stream`, or in datagrams, would duplicate the bulk data or
+    /// the large comparison of another.
     pub(crate) fn is_busy_beside(&self, stream: Option<StreamId>) -> bool {
-        self.is_busy_elsewhere
-            || self.sources().any(|session| Some(session.stream) != stream)
-            || (stream.is_none() && self.has_earlier_comparison(None))
+        self.is_receiving_beside(stream) || (stream.is_none() && self.has_earlier_comparison(None))
     }
 
     /// Returns `true` if a large comparison runs on a stream that is older than `stream`, if any.
@@ -113,13 +116,13 @@ where
         earlier.any(|session| session.is_comparing && session.has_connected())
     }
 
-    /// Ends a comparison if this node is busy, and returns whether it has. The peer gets an empty
-    /// request, so that it does not take the silence for a fault.
+    /// Ends a comparison if this node is busy, and returns whether it has. While data is arriving,
+    /// the peer gets an empty request, so that it does not take the silence for a fault. Another
+    /// comparison is no such assurance, because its sketch may never arrive.
     pub(crate) fn decline_if_busy(&self, turn: &mut Turn<'_, '_, L>) -> bool {
-        let is_busy = self.is_busy_beside(turn.stream());
-        if is_busy {
+        if self.is_receiving_beside(turn.stream()) {
             turn.send(Message::Places(Vec::new()));
         }
-        is_busy
+        self.is_busy_beside(turn.stream())
     }
 }

@@ -191,6 +191,21 @@ fn difference_too_large_to_list_is_reported() {
 }
 
 #[test]
+fn comparison_whose_sketch_cannot_pass_is_reported() {
+    for seed in 1..=5 {
+        let mut world = cluster(4, seed, Setup::Default);
+        for (size, keys) in [(10, 1_000), (1_100, 400)] {
+            for key in 0..keys {
+                put(&mut world, 1, &format!("k{key}"), size);
+            }
+            world.run(5 * SECOND);
+            world.set_path_mtu(VICTIM, 1_100);
+        }
+        assert_stalls(&mut world, idle_second, DataSet::Keys, StallCause::TransfersStall);
+    }
+}
+
+#[test]
 fn members_name_the_node_whose_write_cannot_leave_until_it_dies() {
     let mut world = cluster(4, 1, Setup::Default);
     world.set_path_mtu(VICTIM, 1_400);
