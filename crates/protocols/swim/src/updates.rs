@@ -113,7 +113,7 @@ impl Swim {
         }
         if self.active.suspicions.end(peer) {
             self.active.counters.refuted += 1;
-            if !replaced && self.has_suspects() {
+            if !replaced && self.has_suspects() && self.pause_evidence(peer).is_none() {
                 self.note_delay(cx.now, cx.now.since(since));
             }
             let end = SuspicionEnd { at: cx.now, how: SuspicionOutcome::Refuted, from: from.peer };

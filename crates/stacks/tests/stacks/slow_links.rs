@@ -430,3 +430,17 @@ fn acks_of_a_paused_member_are_not_taken_for_congestion() {
         }
     }
 }
+
+#[test]
+fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
+    for seed in SEEDS {
+        let mut sites = Setup { near: 4, ..DEVICE }.start(seed, 0);
+        sites.world.pause(0, 8 * SECOND);
+        sites.world.run(2 * SECOND);
+        sites.world.partition(&sites.far);
+        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
+            (1..4).all(|i| world.protocol(i).swim().members().any(|it| !it.is_live()))
+        });
+        assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
+    }
+}
