@@ -7,6 +7,7 @@
 use crate::compare::{RangeChecksums, Repair};
 use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
 use crate::item::KeyVersion;
+use crate::key_hash::KeyHash;
 use crate::message::{Message, take_bool};
 use crate::origin::Origin;
 use crate::row::Lifetime;
@@ -57,9 +58,9 @@ pub(crate) enum ExtendedMessage {
 
 #[derive(Debug, PartialEq)]
 pub(crate) struct LifetimeAnswer {
-    pub version: KeyVersion,
+    pub key: KeyHash,
     pub lifetime: Lifetime,
-    /// The id of the request.
+    /// The id of the request, which names the version.
     pub id: u16,
     /// Whether the sender's own deadline is known to include no delay.
     pub is_confirmed: bool,
@@ -181,9 +182,9 @@ impl ExtendedMessage {
                 version.encode(&mut out);
                 out.extend(id.to_be_bytes());
             }
-            ExtendedMessage::Lifetime(LifetimeAnswer { version, lifetime, id, is_confirmed }) => {
+            ExtendedMessage::Lifetime(LifetimeAnswer { key, lifetime, id, is_confirmed }) => {
                 out.push(LIFETIME);
-                version.encode(&mut out);
+                key.encode(&mut out);
                 put_varint(&mut out, lifetime.until);
                 put_varint(&mut out, lifetime.horizon);
                 out.extend(id.to_be_bytes());
@@ -232,7 +233,7 @@ impl ExtendedMessage {
                 id: input.u16()?,
             },
             LIFETIME => ExtendedMessage::Lifetime(LifetimeAnswer {
-                version: KeyVersion::decode(input)?,
+                key: KeyHash::decode(input)?,
                 lifetime: Lifetime { until: input.varint()?, horizon: input.varint()? },
                 id: input.u16()?,
                 is_confirmed: take_bool(input)?,

@@ -243,8 +243,9 @@ impl Kv {
             Some(_) if !self.expiry.is_verified() => ExtendedMessage::Verifying.into_message(),
             Some(Item::Value(row)) => {
                 let Some(lifetime) = row.lifetime() else { return };
-                let is_confirmed = !self.table().unconfirmed.contains(version.key);
-                ExtendedMessage::Lifetime(LifetimeAnswer { version, lifetime, id, is_confirmed })
+                let key = version.key;
+                let is_confirmed = !self.table().unconfirmed.contains(key);
+                ExtendedMessage::Lifetime(LifetimeAnswer { key, lifetime, id, is_confirmed })
                     .into_message()
             }
             Some(tombstone) => Message::Repair(antientropy::Message::Give(tombstone)),
@@ -256,17 +257,17 @@ impl Kv {
     /// Handles the answer to a lifetime request. Unlike a whole entry, which may be a repeated
     /// update, it names its request, so its delay is known.
     pub(super) fn on_lifetime(&mut self, now: Time, answer: LifetimeAnswer) {
-        let LifetimeAnswer { version, lifetime, id, is_confirmed } = answer;
+        let LifetimeAnswer { key, lifetime, id, is_confirmed } = answer;
         let Some(mut audit) = self.expiry.audit.take() else { return };
-        if let Some(request) = audit.pending.get(&version.key).filter(|request| request.id() == id)
-            && self.table().version_of(version.key) == Some(version)
-            && let Some(row) = self.table().auditable_row(version.key)
+        if let Some(request) = audit.pending.get(&key).filter(|request| request.id() == id)
+            && self.table().version_of(key) == Some(request.version)
+            && let Some(row) = self.table().auditable_row(key)
         {
             let delay = now.since(request.since).as_millis() as u64;
             self.compare_deadline(now, &mut audit, Item::Value(row.with_lifetime(Some(lifetime))));
             if is_confirmed && delay <= TOLERANCE_MS {
                 audit.has_confirmed = true;
-                self.table_mut().unconfirmed.remove(version.key);
+                self.table_mut().unconfirmed.remove(key);
             }
         }
         self.expiry.audit = Some(audit);
