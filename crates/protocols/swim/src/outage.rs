@@ -62,10 +62,11 @@ impl Swim {
         if self.active.outage_tolerance.is_zero() {
             return Duration::ZERO;
         }
-        let late = self.active.suspicions.get(peer).map_or(Duration::ZERO, |it| it.longest_delay);
+        let Some(suspicion) = self.active.suspicions.get(peer) else { return Duration::ZERO };
+        let late = suspicion.longest_delay.max(self.late_round_trip());
         let limit = MAX_ROUND_TRIP * ROUND_TRIPS;
-        // If one refutation has taken almost as long as the limit, the next will take longer.
-        (late * self.other_suspects(peer) * ROUND_TRIPS).min(limit + late.min(limit))
+        // Only the delay itself can exceed the limit, not the number of suspects.
+        (late * suspicion.most_others * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
     }
 
     fn other_suspects(&self, peer: PeerId) -> u32 {

@@ -35,7 +35,7 @@ pub(crate) struct Suspicion {
     /// The highest number of other suspects so far. The last refutation of many is the slowest.
     /// A recent suspicion of the same member counts as one, since it points to a full queue too.
     pub(crate) most_others: u32,
-    /// The longest that any member's ack or refutation has taken since just before the suspicion.
+    /// The longest delay of any member's ack or refutation that arrived during the suspicion.
     pub(crate) longest_delay: Duration,
     /// Whether a sync has reported the member as dead.
     pub(crate) is_dead_elsewhere: bool,
@@ -279,7 +279,7 @@ impl Swim {
                 pause_checks: 0,
                 is_surveyed: false,
                 most_others: u32::from(is_repeated),
-                longest_delay: self.late_round_trip(),
+                longest_delay: Duration::ZERO,
                 is_dead_elsewhere: false,
             };
             self.active.suspicions.begin(suspicion);
