@@ -439,7 +439,7 @@ impl Protocol for Kv {
                 self.on_peer_gone(cx, peer);
             }
             Change::Changed => self.on_peer_changed(cx, peer),
-            Change::Suspected => {}
+            Change::Suspected => self.suspend_offer(peer),
         }
         // In a large cluster, only the neighbours of a new peer speed up anti-entropy.
         if !self.replicas.is_presumed(peer) {

@@ -41,6 +41,18 @@ impl Kv {
         donors.map(|(peer, _)| *peer).collect()
     }
 
+    /// Disregards a suspect donor until its next handshake, unless a copy has begun. Waiting for
+    /// its death would hold up other generations, and the leaves of their replicas.
+    pub(super) fn suspend_offer(&mut self, peer: PeerId) {
+        if let Some(known) = self.generations.get_mut(&peer)
+            && self.follower.awaited_source() == Some(known.source())
+        {
+            known.progress.is_settled = false;
+            self.follower.request_review();
+            self.discovery.reset_backoff();
+        }
+    }
+
     /// Returns `true` if a peer has a generation that this node is about to follow.
     pub(super) fn is_behind(&self) -> bool {
         self.generations.iter().any(|(peer, known)| self.should_follow(*peer, known))

@@ -217,6 +217,11 @@ impl Follower {
         }
     }
 
+    /// Like [`source`](Follower::source), but only until a donor has announced its copy.
+    pub(super) fn awaited_source(&self) -> Option<Source> {
+        self.source().filter(|_| self.verified_stream.is_none())
+    }
+
     pub(super) fn is_copying(&self) -> bool {
         matches!(self.phase, Some(Phase::Copy(_)))
     }
