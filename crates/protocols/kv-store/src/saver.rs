@@ -87,7 +87,7 @@ pub(crate) struct Saver {
     generation_changed: bool,
     /// The position that the log must reach for [`has_passed_barrier`](Saver::has_passed_barrier).
     barrier: u64,
-    /// Whether the most recently completed batch was lost.
+    /// Whether a batch was lost, and none has been stored since the retries began.
     is_failing: bool,
     /// No batch is started until [`resume`](Saver::resume).
     is_paused: bool,
@@ -454,7 +454,8 @@ impl Saver {
         let Some(i) = self.in_flight.iter().position(|batch| batch.receipt == receipt) else {
             return;
         };
-        self.is_failing = !is_stored;
+        // A small batch that was already waiting behind a lost one may fit on a full disk.
+        self.is_failing = !is_stored || self.is_paused;
         if is_stored {
             self.in_flight[i].is_done = true;
         } else if let Some(lost) = self.in_flight.remove(i) {
@@ -511,4 +512,32 @@ fn displaced_key((hash, version): RowId) -> Vec<u8> {
 fn encoded(mut out: Vec<u8>, value: &impl Wire) -> Vec<u8> {
     value.encode(&mut out);
     out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_retry_ends_a_disk_failure() {
+        let mut table = Table::new(1 << 20);
+        let mut saver = Saver::default();
+        let receipt = Receipt::default();
+        let save = |saver: &mut Saver, table: &mut Table, key| {
+            table.unsaved.add(KeyHash::of(key));
+            let origin = Origin { id: 1, age: 0, filled: true, whole: true, merged: Vec::new() };
+            let (_, batch) = saver.next_batch(table, || origin).unwrap();
+            saver.begin(batch, receipt);
+        };
+        save(&mut saver, &mut table, "large");
+        save(&mut saver, &mut table, "small");
+        saver.on_stored(&mut table, receipt, false);
+        saver.on_stored(&mut table, receipt, true);
+        assert!(saver.is_failing());
+
+        saver.resume();
+        save(&mut saver, &mut table, "large");
+        saver.on_stored(&mut table, receipt, true);
+        assert!(!saver.is_failing());
+    }
 }
