@@ -147,13 +147,9 @@ impl Run {
         self.come_to_rest(Duration::ZERO)?;
         self.write_everywhere(founding.writers[0], &[Write::Original, Write::Obsolete])?;
         self.idle(AGEING_TIME / 2);
-        let last_writes = [Write::Delete, Write::Recent];
-        let mut backups: Vec<Backup> = founders.iter().map(|node| self.back_up(*node)).collect();
-        for backup in &mut backups {
-            backup.host.missed_writes = last_writes.to_vec();
-        }
+        let backups = founders.iter().map(|node| self.back_up(*node)).collect();
         self.log(|| "the disks are backed up".into());
-        self.write_everywhere(founding.writers[1], &last_writes)?;
+        self.write_everywhere(founding.writers[1], &[Write::Delete, Write::Recent])?;
         self.idle(AGEING_TIME / 2 + Duration::from_millis(founding.offset_ms.into()));
         Ok(backups)
     }
@@ -209,23 +205,14 @@ impl Run {
         let mut host = Host { process: None, ..self.truth.host(node).clone() };
         let stored = self.hosts.stored_replica(node);
         host.writes.retain(|write| {
-            // A disk with a complete copy has the first writes, unless it is an earlier backup.
+            // The first writes are older than any copy, so a disk that has a complete one has them.
             let is_first =
                 !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_));
-            (is_first && stored.state().is_readable() && !host.missed_writes.contains(write))
+            (is_first && stored.state().is_readable())
                 || host.stored_writes.contains(write)
                 || self.hosts.is_applied(*write, stored.table())
         });
         Backup { disk: self.hosts.disk(node).clone(), host }
-    }
-
-    /// Notes the writes that have reached a restored disk, which no crash may then take from it.
-    pub(super) fn update_missed_writes(&mut self, node: u32) {
-        let host = self.truth.host_mut(node);
-        if host.missed_writes.iter().any(|write| host.writes.contains(write)) {
-            let stored = self.hosts.stored_replica(node);
-            host.missed_writes.retain(|write| !self.hosts.is_applied(*write, stored.table()));
-        }
     }
 
     /// Replaces the disk of a node that does not run.
