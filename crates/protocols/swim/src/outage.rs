@@ -69,6 +69,15 @@ impl Swim {
         (late * suspicion.most_others * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
     }
 
+    /// Returns whether the time that `peer` took to refute a suspicion was spent in the network.
+    ///
+    /// After a short partition, the suspects of a survey learn of their suspicions one by one, as
+    /// they are pinged. Each refutation would otherwise extend the suspicions of the rest.
+    pub(crate) fn refutation_shows_delay(&self, peer: PeerId, is_surveyed: bool) -> bool {
+        let is_slow = Peers::round_trip(self, peer) > self.config.probe_timeout;
+        self.pause_evidence(peer).is_none() && (is_slow || !is_surveyed)
+    }
+
     fn other_suspects(&self, peer: PeerId) -> u32 {
         self.active.suspicions.get(peer).map_or(0, |suspicion| suspicion.most_others)
     }

@@ -444,3 +444,20 @@ fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
         assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
     }
 }
+
+#[test]
+fn short_partition_does_not_delay_a_later_death() {
+    for seed in SEEDS {
+        let mut sites = Setup { near: 14, far: 3, ..DEVICE }.start(seed, 0);
+        sites.world.partition(&sites.far);
+        sites.world.run(4 * SECOND);
+        sites.world.heal();
+        sites.world.run(6 * SECOND);
+        sites.world.partition(&[0]);
+        let silent = sites.world.protocol(0).swim().me().id();
+        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
+            (1..world.len()).all(|i| !world.protocol(i).swim().member(silent).unwrap().is_live())
+        });
+        assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
+    }
+}
