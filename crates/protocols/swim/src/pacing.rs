@@ -266,6 +266,7 @@ impl Swim {
         }
         if !late.0.is_zero() && cx.now.since(late.1) > self.config.probe_every * LATE_LIFETIME {
             self.active.pacing.late.0 = Duration::ZERO;
+            self.schedule_suspicion_timer(cx);
         }
         if samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > lifetime {
             self.active.pacing.samples = [Duration::ZERO; 2];
