@@ -11,7 +11,7 @@
 //! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the other rules do not show that a backlog is complete |
 //!
 //! The first three waits end early if the origin has nothing more to send, except for the
-//! predecessors of a young event in a backlog. All end after [`MAX_ORDER_WAIT`].
+//! predecessors of a young event. All end after [`MAX_ORDER_WAIT`].
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
@@ -254,9 +254,11 @@ impl Order {
             };
             let ignores_times = is_under_load && catch_up.is_none() && serials.is_some();
             let has_no_gap = !lacks_predecessor && (has_lower_times || ignores_times);
-            // A backlog may be from an earlier process of the origin. The current one has then got
-            // those events from others, and may lack the same young ones as this node.
-            let origin_may_lack_it = lacks_predecessor && catch_up.is_some() && !is_old;
+            // The event may be from an earlier process of the origin. The current one has then got
+            // it from others, and may lack the same young predecessors as this node. A process's
+            // first live event here is exempt, since its predecessors have often left all windows.
+            let is_first_live_event = catch_up.is_none() && serials.is_none();
+            let origin_may_lack_it = lacks_predecessor && !is_old && !is_first_live_event;
             let is_complete = Some(*stamp) <= queue.complete_to && !origin_may_lack_it;
             if catch_up <= Some(self.catch_ups) && (has_no_gap || is_complete) {
                 return Some(*stamp);
