@@ -51,6 +51,7 @@ use self::protection::Protection;
 use self::purge::Scan;
 use self::purger::Purger;
 use self::replicate::Dissemination;
+use self::survey::CheckedGenerations;
 use self::transfer::Transfer;
 use crate::changes::Cursor;
 use crate::compare::Comparisons;
@@ -145,6 +146,7 @@ pub struct Kv {
     handover: Option<Handover>,
     generations: PeerGenerations,
     follower: Follower,
+    checked: CheckedGenerations,
     protection: Protection,
     /// The last purge that this process has started.
     purger: Option<Purger>,
@@ -224,6 +226,7 @@ impl Kv {
             progress: Progress::default(),
             handover: None,
             generations: PeerGenerations::new(),
+            checked: CheckedGenerations::default(),
             purger: None,
             protection: Protection::default(),
             deferred_writes: BTreeMap::new(),

@@ -227,7 +227,7 @@ impl Kv {
         if !is_awaited || self.follower.is_copying() {
             return;
         }
-        let Some(kept) = &report.kept else {
+        let Some(kept) = report.kept.as_ref().filter(|_| self.checked.contains(report.id)) else {
             return self.follower.on_report(now, report.wall, Ranges::default());
         };
         let table = self.table();

@@ -1,6 +1,7 @@
 //! The steps by which a replica moves to a later generation.
 //!
-//! 1. **Survey** the settled donors. A replica with the same old values continues at the commit.
+//! 1. **Survey** the settled donors. A replica that the purger has checked, and that still has the
+//!    same old values, continues at the commit.
 //! 2. **Copy** the data of one, and note the keys that it has.
 //! 3. **Drop** the old values of other keys, and save each as lost.
 //! 4. **Commit** the generation.

@@ -148,6 +148,9 @@ impl Kv {
         } else {
             (RangeChecksums::default(), None)
         };
+        if can_follow {
+            self.checked.insert(id);
+        }
         let report =
             Report { id, source: self.source(), wall: cx.wall, can_follow, checksums, kept };
         self.tunnels.send(cx, peer, ExtendedMessage::Report(report).into_message());

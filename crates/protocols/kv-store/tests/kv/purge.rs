@@ -179,6 +179,24 @@ fn a_returning_replica_saves_what_it_drops_and_keeps_its_other_writes() {
 }
 
 #[test]
+fn a_delete_holds_if_only_the_donor_has_overwritten_the_deleted_value() {
+    let base = database(&["job", "key"], 1);
+    let lagging = purged(&base, "job", 4);
+    let donor = changed(&lagging, &[put("key", "new")], 6);
+    let away = changed(&base, &[del("job")], 2);
+    for away in [changed(&away, &[del("key")], 2), purged(&away, "key", 2)] {
+        let mut cluster = boot(&[&donor, &away], 9);
+        let followed = cluster.h.run_until(MINUTE, |h| {
+            h.site(2).generation() == h.site(1).generation() && !h.site(2).is_following()
+        });
+        assert!(followed.is_some());
+        let mut cluster = boot(&[&lagging, cluster.h.disk(2)], 10);
+        assert_settles_with(&mut cluster, 2, &["key"]);
+        assert_eq!(cluster.get(2, "key").unwrap(), "new");
+    }
+}
+
+#[test]
 fn a_replica_may_miss_more_purges_than_a_generation_lists() {
     let away = purged(&database(&["first", "job", "kept"], 1), "first", 2);
     let mut current = away.clone();
