@@ -63,10 +63,14 @@ impl Swim {
             return Duration::ZERO;
         }
         let Some(suspicion) = self.active.suspicions.get(peer) else { return Duration::ZERO };
-        let late = suspicion.longest_delay.max(self.late_round_trip());
         let limit = MAX_ROUND_TRIP * ROUND_TRIPS;
         // Only the delay itself can exceed the limit, not the number of suspects.
-        (late * suspicion.most_others * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
+        let floor = |late: Duration| {
+            (late * suspicion.most_others * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
+        };
+        // A delay from before the suspicion counts until it expires, however long a period lasts.
+        let until_expiry = self.late_round_trip_expiry().since(suspicion.since);
+        floor(suspicion.longest_delay).max(floor(self.late_round_trip()).min(until_expiry))
     }
 
     /// Returns whether the time that `peer` took to refute a suspicion was spent in the network.

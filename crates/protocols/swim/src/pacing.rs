@@ -109,6 +109,11 @@ impl Swim {
         self.active.pacing.late.0
     }
 
+    /// Returns when that round trip stops indicating congestion.
+    pub(crate) fn late_round_trip_expiry(&self) -> Time {
+        self.active.pacing.late.1 + self.config.probe_every * LATE_LIFETIME
+    }
+
     /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts
     /// and intervals.
     pub fn slowdown(&self) -> f64 {
@@ -264,7 +269,7 @@ impl Swim {
         if !far.0.is_zero() && cx.now.since(far.1) > lifetime {
             self.active.pacing.far.0 = Duration::ZERO;
         }
-        if !late.0.is_zero() && cx.now.since(late.1) > self.config.probe_every * LATE_LIFETIME {
+        if !late.0.is_zero() && cx.now > self.late_round_trip_expiry() {
             self.active.pacing.late.0 = Duration::ZERO;
             self.schedule_suspicion_timer(cx);
         }

@@ -69,3 +69,22 @@ fn a_sample_ages_while_direct_pings_are_lost_and_ends_with_its_process() {
     c.h.run(secs(20));
     assert_eq!(rtt(&c, 3), None);
 }
+
+/// The late acks of the pause make a probe of that member last for more than 20 s.
+#[test]
+fn a_delay_expires_during_a_long_probe() {
+    for seed in 0..20 {
+        let mut world = idle(12, seed, Links::default());
+        for i in 0..world.len() {
+            world.command(i, |swim, _| {
+                swim.set_outage_tolerance(swim.default_outage_tolerance());
+                swim.set_pause_tolerance(secs(0));
+            });
+        }
+        world.pause(1, secs(13));
+        world.run(secs(14));
+        world.unplug(1);
+        let took = detection_time(&mut world, 1);
+        assert!(took < secs(20), "seed {seed}: {took:?}");
+    }
+}
