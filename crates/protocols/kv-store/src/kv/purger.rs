@@ -1,8 +1,8 @@
 //! The stages of the operator's purge: it checks the live replicas, starts a generation, and waits
 //! until they have [followed](super::follower).
 //!
-//! No guarantee depends on the checks. They spare the replicas from having to drop and save values
-//! that this node merely has not received yet.
+//! The checks let the replicas [follow without a copy](super::survey), and spare them from having to
+//! drop and save values that this node merely has not received yet.
 
 use crate::compare::{RangeChecksums, Ranges};
 use crate::extended::Report;
