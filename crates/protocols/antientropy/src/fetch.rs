@@ -181,7 +181,9 @@ where
         self.fetch(cx, next.unwrap_or(donor));
     }
 
-    pub(crate) fn is_fetching_on(&self, stream: StreamId) -> bool {
+    /// Returns `true` if `stream` carries the transfer in progress. The stream of an abandoned one
+    /// may still deliver what its donor has sent.
+    pub fn is_fetching_on(&self, stream: StreamId) -> bool {
         self.fetching.is_some_and(|fetching| fetching.stream == Some(stream))
     }
 }

@@ -347,7 +347,7 @@ impl Kv {
         peer: Option<PeerId>,
         source: Source,
     ) {
-        if !self.repair.has_stream(stream) || !self.repair.is_fetching() {
+        if !self.repair.is_fetching_on(stream) {
             return;
         }
         if source == self.follower.source().unwrap_or(self.source()) {
@@ -381,7 +381,7 @@ impl Kv {
                 let is_open = path.stream().is_some_and(|stream| self.repair.has_stream(stream));
                 let is_verified = self.follower.is_verified(path)
                     || !self.table().target_generation().is_purged();
-                if is_open && !is_verified && self.repair.is_fetching() {
+                if !is_verified && path.stream().is_some_and(|it| self.repair.is_fetching_on(it)) {
                     self.reject_donor(cx, peer);
                 }
                 is_open && is_verified

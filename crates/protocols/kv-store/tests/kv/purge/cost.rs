@@ -1,6 +1,9 @@
 //! What following a purge takes, and what becomes of a follower's own writes.
 
 use super::*;
+use bruit_kv::Kv;
+use bruit_proto::harness::Harness;
+use bruit_proto::{Change, Protocol};
 
 #[test]
 fn replicas_in_sync_copy_nothing_while_old_keys_are_overwritten() {
@@ -109,4 +112,18 @@ fn a_follower_leaves_while_its_donor_is_silent() {
     cluster.h.run(millis(3_000));
     assert!(cluster.h.site(2).is_following());
     assert_eq!(cluster.h.site(2).handover(), Some(HandoverState::Complete));
+}
+
+#[test]
+fn the_rest_of_an_abandoned_copy_does_not_end_the_next_one() {
+    let puts: Vec<_> = (0..1000).map(|i| put(&format!("old/{i}"), &"x".repeat(900))).collect();
+    let away = changed(&database(&["job"], 1), &puts, 2);
+    let current = purged(&away, "job", 3);
+    let mut cluster = boot(&[&away, &current, &current], 9);
+    let served = |h: &Harness<Kv>, site| h.site(site).repairs().served;
+    assert!(cluster.h.run_until(MINUTE, |h| served(h, 2) + served(h, 3) > 0).is_some());
+    let donor = PeerId(if served(&cluster.h, 2) > 0 { 2 } else { 3 });
+    cluster.h.turn(1, |kv, cx| kv.on_peer(cx, donor, Change::Suspected));
+    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).repairs().whole == 1).is_some());
+    assert_eq!(cluster.h.site(1).repairs().opened, 2, "one stream to each donor");
 }
