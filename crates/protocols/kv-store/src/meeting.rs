@@ -18,10 +18,19 @@ pub(crate) struct Meeting<'a> {
     pub(crate) has_diverged: bool,
     /// The database identifies the node's cluster, so it only completes earlier merges.
     pub(crate) is_pinned: bool,
-    /// The operator has requested a merge.
-    pub(crate) is_merge_requested: bool,
+    pub(crate) merge_request: Option<MergeRequest>,
     /// The node has just adopted a database, or is following a generation.
     pub(crate) is_busy: bool,
+}
+
+/// The merge that the operator has agreed to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum MergeRequest {
+    /// With the next other database that the node meets.
+    OtherDatabase,
+    /// With the replicas that have diverged from the node's current generation. That undoes purged
+    /// deletes, so a later divergence needs a request of its own.
+    Diverged,
 }
 
 /// What a node does about the database of a peer.
@@ -59,7 +68,7 @@ impl Meeting<'_> {
         let decision = if self.has_diverged { Decision::Conflict } else { self.compare() };
         // Parts of one database belong to one cluster, so even a pinned node may reunite them.
         let reunites = decision == Decision::Conflict
-            && self.is_merge_requested
+            && self.merge_request == Some(MergeRequest::Diverged)
             && self.is_purged()
             && self.mine.origin.whole
             && self.mine.origin.is_related_to(self.theirs.origin);
@@ -127,6 +136,7 @@ impl Meeting<'_> {
         let can_adopt = !self.is_busy && is_supplied && has_donor && !must_follow;
         let can_unite = is_purged && mine.whole;
         let keeps_identity = is_theirs_first == Some(false) && lead == Decision::Lead;
+        let is_requested = self.merge_request == Some(MergeRequest::OtherDatabase);
 
         match is_theirs_first {
             _ if self.is_pinned && !was_merged && !keeps_identity => Decision::Conflict,
@@ -134,8 +144,8 @@ impl Meeting<'_> {
             Some(true) if may_follow && must_follow => Decision::Follow(Join::Adopt),
             Some(true) if may_follow => Decision::Defer,
             Some(false) if may_lead => lead,
-            _ if self.is_merge_requested && can_adopt => Decision::Merge { yields },
-            _ if self.is_merge_requested && can_unite => Decision::Follow(Join::Unite),
+            _ if is_requested && can_adopt => Decision::Merge { yields },
+            _ if is_requested && can_unite => Decision::Follow(Join::Unite),
             Some(true) if !theirs.filled && can_unite => Decision::Follow(Join::Unite),
             _ => Decision::Conflict,
         }
@@ -164,7 +174,8 @@ mod tests {
                 "has-absorbed" => origin.absorb(&Origin { id: other, ..Origin::NONE }),
                 "purged" => generation = generation.next(id, Hlc(1)),
                 _ => assert!(
-                    ["copied", "requests", "busy", "pinned", "diverged"].contains(&fact),
+                    ["copied", "requests", "reunites", "busy", "pinned", "diverged"]
+                        .contains(&fact),
                     "{fact}"
                 ),
             }
@@ -183,7 +194,11 @@ mod tests {
             theirs: Part { origin: &theirs.0, generation: &theirs.1 },
             admission: Admission { owner: PeerId(1), standing, is_replicated: !is_copied },
             has_data: mine.0.filled,
-            is_merge_requested: facts.contains("requests"),
+            merge_request: facts.split_whitespace().find_map(|fact| match fact {
+                "requests" => Some(MergeRequest::OtherDatabase),
+                "reunites" => Some(MergeRequest::Diverged),
+                _ => None,
+            }),
             has_diverged: facts.contains("diverged"),
             is_pinned: facts.contains("pinned"),
             is_busy: facts.contains("busy"),
@@ -219,7 +234,8 @@ mod tests {
             ("", "purged has-merged", [Follow(Join::Adopt), Lead]),
             ("diverged", "purged has-merged diverged", [Conflict, Conflict]),
             ("purged", "has-merged", [Conflict, Conflict]),
-            ("purged requests pinned", "has-merged", [Follow(Join::Unite), Conflict]),
+            ("purged reunites pinned", "has-merged", [Follow(Join::Unite), Conflict]),
+            ("purged reunites", "", [Conflict, Conflict]),
             ("purged requests pinned", "", [Conflict, Conflict]),
         ] {
             let actual = [decide((10, low), (20, high)), decide((20, high), (10, low))];

@@ -9,7 +9,7 @@ use super::downtime::Downtime;
 use super::{Cx, Event, Kv, TICK};
 use crate::admission::{Admission, Standing};
 use crate::generation::{Generation, Part};
-use crate::meeting::{Decision, Join, Meeting};
+use crate::meeting::{Decision, Join, Meeting, MergeRequest};
 use crate::message::Message;
 use crate::origin::{Claim, Origin};
 use crate::replicas::Role;
@@ -60,8 +60,7 @@ pub(super) struct Discovery {
     has_met_replica: bool,
     /// Whether the node has set a provisional database aside on joining a cluster.
     has_joined: bool,
-    /// Whether the operator has requested a merge with the next independently created database.
-    merge_requested: bool,
+    merge_request: Option<MergeRequest>,
     /// Whether only the operator creates a database, which then never gives way to another.
     is_manual: bool,
     /// The only database that such a node may take, once it has chosen a cluster.
@@ -117,7 +116,7 @@ impl Discovery {
             provisional: false,
             has_met_replica: false,
             has_joined: false,
-            merge_requested: false,
+            merge_request: None,
             is_manual: false,
             cluster: None,
             adopted_at: None,
@@ -155,7 +154,11 @@ impl Discovery {
     }
 
     pub(super) fn end_merge_request(&mut self) {
-        self.merge_requested = false;
+        self.merge_request = None;
+    }
+
+    pub(super) fn on_generation_changed(&mut self) {
+        self.merge_request.take_if(|request| *request == MergeRequest::Diverged);
     }
 
     pub(super) fn set_aside(&mut self) {
@@ -349,7 +352,7 @@ impl Kv {
             has_data: self.has_data(),
             has_diverged: self.has_diverged_from(peer),
             is_pinned: self.discovery.is_manual,
-            is_merge_requested: self.discovery.merge_requested,
+            merge_request: self.discovery.merge_request,
             is_busy: has_just_adopted || self.is_following(),
         };
         let conflicting = Role::Conflicting { database: theirs.id, readable: theirs.whole };

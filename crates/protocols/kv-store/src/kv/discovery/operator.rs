@@ -2,6 +2,7 @@
 
 use crate::admission::Admission;
 use crate::kv::Kv;
+use crate::meeting::MergeRequest;
 use crate::sync::{Awaiting, Input};
 use bruit_proto::{Context, Time, mutant};
 
@@ -51,7 +52,11 @@ impl Kv {
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         match self.merge_effect(cx.now) {
             MergeEffect::Merge | MergeEffect::MergeLater => {
-                self.discovery.merge_requested = true;
+                let request = match self.diverged_peers().next() {
+                    Some(_) => MergeRequest::Diverged,
+                    None => MergeRequest::OtherDatabase,
+                };
+                self.discovery.merge_request = Some(request);
                 for peer in self.conflicting_peers().collect::<Vec<_>>() {
                     self.send_handshake(cx, peer);
                 }

@@ -64,6 +64,18 @@ fn a_running_cluster_stays_apart_until_a_merge_on_any_side() {
 }
 
 #[test]
+fn an_earlier_merge_command_does_not_end_a_divergence() {
+    let (running, outsider) = cluster_and_outsider();
+    let mut cluster = boot(&[&running; 3], 9);
+    cluster.h.run(MINUTE);
+    cluster.h.turn(1, |kv, cx| kv.merge(cx));
+    cluster.restart_with(3, Restored::new(outsider));
+    assert_sides(&mut cluster, &[ALL, ALL, &["old"]]);
+    cluster.h.turn(1, |kv, cx| kv.merge(cx));
+    assert_sides(&mut cluster, &[ALL; 3]);
+}
+
+#[test]
 fn an_emptied_side_takes_the_data_of_the_other() {
     let (running, outsider) = cluster_and_outsider();
     for (emptied, expected) in [(2, ALL), (1, &["old"])] {

@@ -86,10 +86,10 @@ pub(super) async fn preview(
              (keys: {}) as complete",
             agent.node.kv().status().await?.keys
         ),
-        Plan::Apply(_, Merged { with, diverged, .. }) if !diverged.is_empty() => format!(
+        Plan::Apply(_, Merged { diverged, .. }) if !diverged.is_empty() => format!(
             "this agent would merge its data with that of {}, and keep the keys of both sides, so \
              deleted keys may return; the last write to each key wins",
-            name_some(&with, MAX_NAMES)
+            name_some(&diverged, MAX_NAMES)
         ),
         Plan::Apply(_, Merged { with, .. }) => format!(
             "this agent would merge its database with that of {}; the last write to each key \
