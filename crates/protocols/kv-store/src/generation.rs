@@ -39,6 +39,10 @@ pub(crate) struct Part<'a> {
 }
 
 impl Part<'_> {
+    pub(crate) fn source(self) -> Source {
+        Source { database: self.origin.id, generation: self.generation.id() }
+    }
+
     /// Returns the id of the generation or, before the first purge, those of all the databases
     /// that the data comes from.
     fn ids(self) -> Vec<u64> {

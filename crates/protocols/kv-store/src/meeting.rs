@@ -3,8 +3,9 @@
 //! The two sides reach matching decisions, at the latest in the next handshake.
 
 use crate::admission::{Admission, Standing};
-use crate::generation::Part;
+use crate::generation::{Part, Source};
 use crate::origin::{Origin, protects_established};
+use std::collections::BTreeSet;
 
 /// What a node knows when a handshake arrives.
 #[derive(Clone, Copy)]
@@ -18,19 +19,22 @@ pub(crate) struct Meeting<'a> {
     pub(crate) has_diverged: bool,
     /// The database identifies the node's cluster, so it only completes earlier merges.
     pub(crate) is_pinned: bool,
-    pub(crate) merge_request: Option<MergeRequest>,
+    pub(crate) merge_request: Option<&'a MergeRequest>,
     /// The node has just adopted a database, or is following a generation.
     pub(crate) is_busy: bool,
 }
 
-/// The merge that the operator has agreed to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The merge that the operator has agreed to. It waits for the other side without a deadline and
+/// cannot be undone, so it names what the operator has seen.
+#[derive(Clone, Debug)]
 pub(crate) enum MergeRequest {
     /// With the next other database that the node meets.
-    OtherDatabase,
-    /// With the replicas that have diverged from the node's current generation. That undoes purged
-    /// deletes, so a later divergence needs a request of its own.
-    Diverged,
+    NextDatabase,
+    /// With one of these databases.
+    Databases(BTreeSet<u64>),
+    /// With one of these parts of the local database. A further purge on either side voids the
+    /// request, because the merge would undo its deletes too.
+    Diverged { mine: Source, theirs: Vec<Source> },
 }
 
 /// What a node does about the database of a peer.
@@ -68,11 +72,28 @@ impl Meeting<'_> {
         let decision = if self.has_diverged { Decision::Conflict } else { self.compare() };
         // Parts of one database belong to one cluster, so even a pinned node may reunite them.
         let reunites = decision == Decision::Conflict
-            && self.merge_request == Some(MergeRequest::Diverged)
+            && self.is_reunion_requested()
             && self.is_purged()
             && self.mine.origin.whole
             && self.mine.origin.is_related_to(self.theirs.origin);
         if reunites { Decision::Follow(Join::Unite) } else { decision }
+    }
+
+    fn is_reunion_requested(&self) -> bool {
+        let Some(MergeRequest::Diverged { mine, theirs }) = self.merge_request else {
+            return false;
+        };
+        *mine == self.mine.source() && theirs.contains(&self.theirs.source())
+    }
+
+    fn is_merge_requested(&self) -> bool {
+        match self.merge_request {
+            Some(MergeRequest::NextDatabase) => true,
+            Some(MergeRequest::Databases(ids)) => {
+                ids.iter().any(|id| self.theirs.origin.includes(*id))
+            }
+            Some(MergeRequest::Diverged { .. }) | None => false,
+        }
     }
 
     fn is_purged(&self) -> bool {
@@ -136,7 +157,6 @@ impl Meeting<'_> {
         let can_adopt = !self.is_busy && is_supplied && has_donor && !must_follow;
         let can_unite = is_purged && mine.whole;
         let keeps_identity = is_theirs_first == Some(false) && lead == Decision::Lead;
-        let is_requested = self.merge_request == Some(MergeRequest::OtherDatabase);
 
         match is_theirs_first {
             _ if self.is_pinned && !was_merged && !keeps_identity => Decision::Conflict,
@@ -144,8 +164,8 @@ impl Meeting<'_> {
             Some(true) if may_follow && must_follow => Decision::Follow(Join::Adopt),
             Some(true) if may_follow => Decision::Defer,
             Some(false) if may_lead => lead,
-            _ if is_requested && can_adopt => Decision::Merge { yields },
-            _ if is_requested && can_unite => Decision::Follow(Join::Unite),
+            _ if self.is_merge_requested() && can_adopt => Decision::Merge { yields },
+            _ if self.is_merge_requested() && can_unite => Decision::Follow(Join::Unite),
             Some(true) if !theirs.filled && can_unite => Decision::Follow(Join::Unite),
             _ => Decision::Conflict,
         }
@@ -189,16 +209,21 @@ mod tests {
         let theirs = database(other, id, &other_facts.replace("copied", "incomplete"));
         let is_copied = facts.contains("copied");
         let standing = if is_copied { Standing::Copied } else { Standing::Admitted };
+        let mine = Part { origin: &mine.0, generation: &mine.1 };
+        let theirs = Part { origin: &theirs.0, generation: &theirs.1 };
+        let request = facts.split_whitespace().find_map(|fact| match fact {
+            "requests" => Some(MergeRequest::NextDatabase),
+            "reunites" => {
+                Some(MergeRequest::Diverged { mine: mine.source(), theirs: vec![theirs.source()] })
+            }
+            _ => None,
+        });
         let meeting = Meeting {
-            mine: Part { origin: &mine.0, generation: &mine.1 },
-            theirs: Part { origin: &theirs.0, generation: &theirs.1 },
+            mine,
+            theirs,
             admission: Admission { owner: PeerId(1), standing, is_replicated: !is_copied },
-            has_data: mine.0.filled,
-            merge_request: facts.split_whitespace().find_map(|fact| match fact {
-                "requests" => Some(MergeRequest::OtherDatabase),
-                "reunites" => Some(MergeRequest::Diverged),
-                _ => None,
-            }),
+            has_data: mine.origin.filled,
+            merge_request: request.as_ref(),
             has_diverged: facts.contains("diverged"),
             is_pinned: facts.contains("pinned"),
             is_busy: facts.contains("busy"),

@@ -106,7 +106,10 @@ pub(in crate::client) fn merged(Merged { with, diverged, unmergeable, purged }: 
     if with.is_empty() {
         println!("this agent's copy is accepted as complete");
     } else if !diverged.is_empty() {
-        println!("merging with {}, which `bruit kv status` lists until that is done", names(with));
+        println!(
+            "merging with {}, which `bruit kv status` lists until that is done",
+            names(diverged)
+        );
         eprintln!("bruit: warning: the keys of both sides are kept, so deleted keys may return");
     } else if *purged {
         println!(
@@ -117,10 +120,10 @@ pub(in crate::client) fn merged(Merged { with, diverged, unmergeable, purged }: 
     } else {
         println!("merging with the database of {}", names(with));
     }
-    if with.len() > diverged.len().max(1) {
+    if with.len() > 1 {
         println!(
-            "if they have several databases, this merges one: repeat the command while `bruit kv \
-             status` lists conflicting members"
+            "if there are several other sides, this merges one: repeat the command while `bruit kv \
+             status` lists conflicting or diverged members"
         );
     }
 }

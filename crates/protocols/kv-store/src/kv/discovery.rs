@@ -157,10 +157,6 @@ impl Discovery {
         self.merge_request = None;
     }
 
-    pub(super) fn on_generation_changed(&mut self) {
-        self.merge_request.take_if(|request| *request == MergeRequest::Diverged);
-    }
-
     pub(super) fn set_aside(&mut self) {
         self.set_aside = Some(self.origin.take_id());
     }
@@ -352,7 +348,7 @@ impl Kv {
             has_data: self.has_data(),
             has_diverged: self.has_diverged_from(peer),
             is_pinned: self.discovery.is_manual,
-            merge_request: self.discovery.merge_request,
+            merge_request: self.discovery.merge_request.as_ref(),
             is_busy: has_just_adopted || self.is_following(),
         };
         let conflicting = Role::Conflicting { database: theirs.id, readable: theirs.whole };

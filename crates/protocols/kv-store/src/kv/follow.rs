@@ -318,7 +318,6 @@ impl Kv {
             self.set_origin(cx.now, origin);
         }
         // These decisions were made for the previous generation.
-        self.discovery.on_generation_changed();
         self.saver.set_refusals(Vec::new());
         for known in self.generations.values_mut() {
             known.join = None;

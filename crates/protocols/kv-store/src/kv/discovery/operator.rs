@@ -3,8 +3,10 @@
 use crate::admission::Admission;
 use crate::kv::Kv;
 use crate::meeting::MergeRequest;
+use crate::replicas::Role;
 use crate::sync::{Awaiting, Input};
 use bruit_proto::{Context, Time, mutant};
+use std::collections::BTreeSet;
 
 /// What [`Kv::merge`] does to a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +54,7 @@ impl Kv {
     pub fn merge(&mut self, cx: &mut Context<'_, Self>) {
         match self.merge_effect(cx.now) {
             MergeEffect::Merge | MergeEffect::MergeLater => {
-                let request = match self.diverged_peers().next() {
-                    Some(_) => MergeRequest::Diverged,
-                    None => MergeRequest::OtherDatabase,
-                };
-                self.discovery.merge_request = Some(request);
+                self.discovery.merge_request = Some(self.merge_request());
                 for peer in self.conflicting_peers().collect::<Vec<_>>() {
                     self.send_handshake(cx, peer);
                 }
@@ -72,6 +70,21 @@ impl Kv {
             }
             MergeEffect::RefusedWhileCopying | MergeEffect::RefusedWhileManual => {}
         }
+    }
+
+    /// Returns a request for the peers that conflict now. Diverged ones come first.
+    fn merge_request(&self) -> MergeRequest {
+        let diverged = self.diverged_peers().filter_map(|peer| self.generations.get(&peer));
+        let theirs: Vec<_> = diverged.map(|known| known.source()).collect();
+        if !theirs.is_empty() {
+            return MergeRequest::Diverged { mine: self.source(), theirs };
+        }
+        let database = |peer| match self.replicas.role(peer) {
+            Some(Role::Conflicting { database, .. }) => Some(database),
+            _ => None,
+        };
+        let ids: BTreeSet<u64> = self.conflicting_peers().filter_map(database).collect();
+        if ids.is_empty() { MergeRequest::NextDatabase } else { MergeRequest::Databases(ids) }
     }
 
     /// Leaves the creation of a database to [`found`](Kv::found). If the node has chosen a

@@ -75,6 +75,35 @@ fn an_earlier_merge_command_does_not_end_a_divergence() {
     assert_sides(&mut cluster, &[ALL; 3]);
 }
 
+/// Requests a merge of two sites while the second is down, and restarts that one with `returning`.
+fn interrupted_merge(disks: [&Disk; 2], returning: Disk) -> Cluster {
+    let mut cluster = boot(&disks, 9);
+    cluster.h.run(MINUTE);
+    cluster.h.kill(2);
+    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
+    cluster.h.turn(1, |kv, cx| kv.merge(cx));
+    cluster.h.run(MINUTE);
+    cluster.restart_with(2, Restored::new(returning));
+    cluster.h.run(MINUTE);
+    cluster
+}
+
+#[test]
+fn an_interrupted_merge_does_not_undo_a_later_purge() {
+    let (running, outsider) = cluster_and_outsider();
+    let disks = [&running, &outsider];
+    assert_sides(&mut interrupted_merge(disks, outsider.clone()), &[ALL, ALL]);
+    assert_sides(&mut interrupted_merge(disks, purged(&outsider, "old", 6)), &[ALL, &[]]);
+}
+
+#[test]
+fn an_interrupted_merge_takes_no_other_database() {
+    let meant = database(&["meant"], 2);
+    let disks = [&database(&["own"], 1), &meant];
+    assert_eq!(keys(&interrupted_merge(disks, meant.clone()), 1), ["meant", "own"]);
+    assert_eq!(keys(&interrupted_merge(disks, database(&["other"], 3)), 1), ["own"]);
+}
+
 #[test]
 fn an_emptied_side_takes_the_data_of_the_other() {
     let (running, outsider) = cluster_and_outsider();
