@@ -6,7 +6,7 @@
 use super::Composite;
 use crate::lifecycle::{Answer, Probe};
 use bruit_proto::reserved::QUERY_PROBE_SEQ;
-use bruit_proto::{Context, Origin, PeerId, Protocol};
+use bruit_proto::{Context, Origin, PeerId, Peers, Protocol};
 use bruit_swim::Message;
 
 /// The meaning of a received message of membership.
@@ -64,6 +64,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     ) {
         let runs_queries = self.queries.get().is_some();
         let runs_lifecycle = self.lifecycle.get().is_some() && !self.core.swim.is_partial();
+        if let Some(lifecycle) = self.lifecycle.get_mut()
+            && from.peer.is_some_and(|peer| self.core.swim.contains(peer))
+        {
+            lifecycle.on_message_of_member(cx.now);
+        }
         match Incoming::decode(from, &message) {
             Incoming::QueryProbe if runs_queries => {
                 self.call_queries(cx, |queries, cx| queries.on_probe(cx, from));

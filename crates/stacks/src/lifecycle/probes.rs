@@ -57,6 +57,8 @@ pub(super) struct Probes {
     pub(super) next_call: Time,
     calls: usize,
     listed_calls: usize,
+    /// When a live member last sent this node a membership message or an answer.
+    heard_at: Time,
     /// The same for the calls to stored members.
     next_recall: Time,
     recalls: usize,
@@ -101,6 +103,10 @@ impl Lifecycle {
         self.probes.received.push((from, probe));
     }
 
+    pub(crate) fn on_message_of_member(&mut self, now: Time) {
+        self.probes.heard_at = now;
+    }
+
     pub(crate) fn on_ping_of_unknown_peer(&mut self, from: Origin, now: Time) {
         if !self.link.knows_cluster() {
             self.listening.on_ping_of_unknown_peer(from.peer, now);
@@ -136,6 +142,7 @@ impl Lifecycle {
                 self.on_seed_found(cx, swim, peer, token, status);
                 continue;
             }
+            self.on_message_of_member(cx.now);
             self.seeds.on_answer(peer, token, status);
             if self.link.phase() == Phase::Member {
                 continue;
@@ -235,7 +242,8 @@ impl Lifecycle {
             self.ask(cx, swim);
         }
         let misses_seeds = self.seeds.to_call(swim).next().is_some();
-        let doubts_seeds = swim.is_unanswered()
+        let overdue_at = self.silence_deadline(swim);
+        let doubts_seeds = (swim.is_unanswered() || overdue_at.is_some_and(|at| cx.now >= at))
             && self.link.knows_cluster()
             && self.seeds.listed().next().is_some()
             && !mutant("survivor calls no listed seed");
@@ -260,7 +268,17 @@ impl Lifecycle {
             calls.then_some(self.probes.next_call),
             recalls.then_some(self.probes.next_recall),
         );
-        earliest(asks.then_some(self.probes.next_ask), next_call)
+        // In good health, the overdue probe wakes the node, so an idle one needs no timer.
+        let next_doubt = overdue_at.filter(|at| cx.now < *at && swim.health() > 0);
+        earliest(asks.then_some(self.probes.next_ask), earliest(next_call, next_doubt))
+    }
+
+    /// Returns when a member has heard from nobody for so long that it may be the sole survivor.
+    /// It cannot wait for a probe to fail, because poor health lengthens its periods beyond the
+    /// time for which a replaced seed listens.
+    fn silence_deadline(&self, swim: &Swim) -> Option<Time> {
+        (self.link.phase() == Phase::Member && !mutant("survivor waits for a probe to fail"))
+            .then(|| self.probes.heard_at + swim.probe_interval().saturating_mul(3) / 2)
     }
 
     /// Calls the stored members that have not appeared. The join ends at the first that answers,
