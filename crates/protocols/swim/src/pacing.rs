@@ -213,18 +213,12 @@ impl Swim {
         {
             let sent = self.active.pacing.overdue.remove(i).sent;
             self.end_isolation(cx);
-            if !self.was_paused_since(peer, sent) {
+            // A ping that has waited for a paused process does not measure the network.
+            if self.active.suspicions.log.last_paused(peer, cx.now).is_none_or(|at| at < sent) {
                 self.members.set_rtt(peer, sent, cx.now);
                 self.on_round_trip(cx, peer, sent);
             }
         }
-    }
-
-    /// Returns whether `peer` has counted as [paused](crate::pause_check) since a ping was `sent`.
-    /// That ping has waited in its socket, so the ack does not measure the network.
-    fn was_paused_since(&self, peer: PeerId, sent: Time) -> bool {
-        let end = self.last_suspicion(peer).and_then(|suspicion| suspicion.end.as_ref());
-        self.pause_evidence(peer).is_some() && end.is_none_or(|end| sent <= end.at)
     }
 
     /// Updates the round-trip estimate when `peer` acknowledges a direct ping that was sent at

@@ -109,6 +109,8 @@ struct Entry {
     record: SuspicionRecord,
     /// When the member's host accepted a connection during the suspicion.
     accepted: Option<Time>,
+    /// When the member last counted as paused before this suspicion.
+    earlier_pause: Option<Time>,
     /// See [`Swim::recoveries`]. It carries over to the next entry of the member.
     recoveries: Option<Series<RecoveryEvidence>>,
 }
@@ -132,6 +134,16 @@ impl SuspicionLog {
     pub(crate) fn accepted(&mut self, peer: PeerId, now: Time) {
         if let Some(entry) = self.entry_mut(peer) {
             entry.accepted.get_or_insert(now);
+        }
+    }
+
+    /// Returns when `peer` last counted as [paused](crate::pause_check), which is `now` if it still
+    /// does.
+    pub(crate) fn last_paused(&self, peer: PeerId, now: Time) -> Option<Time> {
+        let entry = self.0.iter().find(|entry| entry.record.peer == peer)?;
+        match entry.accepted {
+            Some(_) => Some(entry.record.end.map_or(now, |end| end.at)),
+            None => entry.earlier_pause,
         }
     }
 
@@ -167,6 +179,7 @@ impl SuspicionLog {
         health: u8,
     ) {
         let recoveries = self.entry_mut(peer).and_then(|entry| entry.recoveries);
+        let earlier_pause = self.last_paused(peer, now);
         self.0.retain(|entry| entry.record.peer != peer);
         if self.0.len() == MAX_RECORDS {
             self.0.pop_front();
@@ -176,7 +189,7 @@ impl SuspicionLog {
         let end = None;
         let record =
             SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
-        self.0.push_back(Entry { record, accepted: None, recoveries });
+        self.0.push_back(Entry { record, accepted: None, earlier_pause, recoveries });
     }
 
     /// Adds an accuser to the record of `peer`.
@@ -244,6 +257,20 @@ mod tests {
     use super::*;
 
     const NOW: Time = Time(7);
+
+    #[test]
+    fn a_new_suspicion_does_not_erase_a_pause() {
+        let peer = PeerId(1);
+        let mut log = SuspicionLog::NONE;
+        log.open(peer, 0, Time(1), None, 0);
+        assert_eq!(log.last_paused(peer, Time(1)), None);
+        log.accepted(peer, Time(2));
+        assert_eq!(log.last_paused(peer, Time(3)), Some(Time(3)));
+        let end = SuspicionEnd { at: Time(4), how: SuspicionOutcome::Refuted, from: None };
+        log.close(peer, 0, end, 0);
+        log.open(peer, 1, Time(5), None, 0);
+        assert_eq!(log.last_paused(peer, NOW), Some(Time(4)));
+    }
 
     fn end(how: SuspicionOutcome) -> SuspicionEnd {
         SuspicionEnd { at: NOW, how, from: Some(PeerId(9)) }
