@@ -70,7 +70,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bruit
-          image: localhost/bruit:0.5.0
+          image: localhost/bruit:0.6.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
