@@ -1,3 +1,16 @@
+//! The phi accrual failure detector: a level of suspicion that grows while a peer is silent.
+//!
+//! 1. At each heartbeat of the peer, the gap since the previous one enters a sliding window
+//!    (`record`).
+//! 2. The window gives the probability P that a gap is longer than the current silence, assuming an
+//!    exponential distribution (`phi_exponential`) or a normal one (`phi_normal`).
+//! 3. Phi is -log10 P. It is 1 if one gap in ten is that long, and 2 if one in a hundred is.
+//! 4. The caller treats the peer as dead once phi exceeds a threshold, 8 by default (`evaluate_phi`
+//!    in `crates/protocols/endpoint-state/src/detect.rs`).
+//!
+//! Unlike a fixed timeout, the detector adapts: a peer whose heartbeats are usually far apart is
+//! given more time.
+
 use bruit_proto::{Duration, Time};
 use std::collections::VecDeque;
 use std::num::NonZero;

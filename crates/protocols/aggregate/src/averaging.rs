@@ -1,8 +1,19 @@
 //! Gossip-based averaging, without a tree.
 //!
-//! Each node has a value and an estimate of the average of all values. Once per cycle it contacts a
-//! random peer, and the two estimates move towards each other. The protocols differ in
-//! their [`Method`]:
+//! 1. Each node has a value and an estimate of the average of all values, which starts as its own
+//!    value ([`Method::new`]).
+//! 2. Once per cycle it contacts a random peer ([`Averaging::contact`], [`Method::open`]). In
+//!    Push-Sum, it sends half of its *sum* and half of its *weight*, which start as its value and
+//!    1.
+//! 3. The peer moves its estimate towards the sender's ([`Method::hear`]). In Push-Sum, it adds
+//!    both halves to its own, and its estimate is the sum divided by the weight.
+//! 4. An exchange does not change the total over all nodes, so every estimate converges to the
+//!    average ([`Averaging::estimate`]).
+//!
+//! Agents use [`Aggregate`](crate::Aggregate) instead, which computes exact sums, averages and
+//! maxima along a tree.
+//!
+//! The protocols differ in their [`Method`], each of which has a file in `averaging/`:
 //!
 //! | protocol | message content | effect of a lost message |
 //! |---|---|---|

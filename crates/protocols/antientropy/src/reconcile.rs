@@ -1,4 +1,18 @@
-//! Reconciliation by full exchange, recent-update list, peel-back and Merkle tree.
+//! Anti-entropy: two nodes find the differences between their data, and repair them.
+//!
+//! 1. Periodically, a node starts an exchange with a random peer (`on_timer` and `begin` in
+//!    `antientropy.rs`).
+//! 2. A **checksum** shows whether their data differs (`check`). If it matches, the exchange ends
+//!    (`on_check`).
+//! 3. The configured method chooses the versions to list:
+//!    * **Full exchange:** all of them, without a checksum (`list_all`).
+//!    * **Recent-update list:** the recent ones, before the checksum, which covers only the rest.
+//!      If that differs, a full exchange follows (`list_recent`).
+//!    * **Peel-back:** the newest first, until the checksums of the rest match (`peel`).
+//!    * **Merkle tree:** the nodes compare the checksums of 16 ranges of keys, and split each range
+//!      that differs until it is small enough to list (`send_checksums`, `on_checksums`).
+//! 4. The receiver of a list requests the items that it lacks, sends those that the peer lacks, or
+//!    does both (`on_list`).
 //!
 //! Each step responds to one message and depends only on that message and the local data.
 

@@ -1,5 +1,19 @@
-//! The SYN, ACK and ACK2 exchange, and the range checksums by which two nodes locate their
-//! differences.
+//! The SYN, ACK and ACK2 exchange, which brings two nodes up to date with each other.
+//!
+//! 1. **SYN.** The initiator sends a digest of each node's state: the node's id, its generation and
+//!    the highest version (`send_syns`).
+//! 2. **ACK.** The peer compares each digest with its own (`on_syn`, `compare_digests`, and
+//!    `compare` in `digest.rs`). For each node, the ACK contains:
+//!    * a request for the whole state, if the SYN has a newer generation or an unknown node;
+//!    * the whole state, if the SYN has an older generation or omits the node;
+//!    * a request for the values above the peer's version, if the SYN has a higher version;
+//!    * the values above the SYN's version, if that is lower;
+//!    * nothing, if the digests are equal.
+//! 3. **ACK2.** The initiator applies the values of the ACK, and sends those that the peer
+//!    requested (`on_ack`, `requested`). The peer applies them (`on_ack2`).
+//!
+//! To avoid listing every digest, two nodes can first locate their differences by the checksums of
+//! id ranges (`on_sum`, `reconcile_range`).
 //!
 //! With heartbeats, each round's SYN lists only the nodes that may still be running. Dormant nodes,
 //! which have left or have long been dead, are covered by one checksum that precedes the SYN, and

@@ -1,5 +1,15 @@
-//! The protocol's state, its [`Protocol`] implementation, and the path of an event from receipt to
-//! delivery and relay.
+//! Broadcast of events: gossip reaches almost every node, and anti-entropy reaches the rest.
+//!
+//! 1. The origin stamps an event with its Lamport time (`event` in `broadcast.rs`).
+//! 2. A node drops an event that it already has. It stores a new one, and delivers it in its
+//!    origin's order if the event's filter selects the node (`receive_event`).
+//! 3. It forwards a new event (`relay`), by default to its two neighbours on the ring of ids and to
+//!    two random peers. It then piggybacks the event on other packets, up to a number of copies
+//!    that grows with log n (`fill_packet`).
+//! 4. Packets also carry a digest of the stored events. Two nodes whose digests differ exchange the
+//!    missing events (`on_digest` in `gap_detection.rs`).
+//!
+//! This file also has the protocol's state and its [`Protocol`] implementation.
 
 use crate::batch::Batch;
 use crate::broadcast::Search;

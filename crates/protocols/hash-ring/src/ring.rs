@@ -1,3 +1,15 @@
+//! Consistent hashing: nodes with the same member list compute the same owners for a key.
+//!
+//! 1. A key hashes to one of 16,384 slots (`slot`).
+//! 2. Each pair of a slot and a member has a weight, which is a hash of both (`Member::weight`).
+//!    This is rendezvous hashing.
+//! 3. From the heaviest pair to the lightest, a free slot goes to the member, unless that member is
+//!    already 5% above its fair share (`Ring::build`, and `assign` in `assign.rs`). Second and
+//!    third owners are chosen in the same way.
+//! 4. A lookup reads the resulting table (`Ring::owner`, `Ring::owners`).
+//!
+//! A member that joins or leaves changes no other member's weights, so most slots keep their owner.
+
 use crate::assign::assign;
 use crate::candidates::Candidates;
 use bruit_proto::{PeerId, mix};

@@ -1,5 +1,17 @@
-//! Random walks: joins, which find neighbours for a new node, and shuffles, which mix the passive
-//! views.
+//! HyParView's random walks: joins, which find neighbours for a new node, and shuffles, which mix
+//! the passive views.
+//!
+//! 1. Instead of all members, a node tracks a few neighbours, its *active view*, and a longer list
+//!    of replacements, its *passive view*.
+//! 2. A new node asks a contact to become its neighbour (`send_join`). The contact also starts a
+//!    random walk at each of its other neighbours (`on_join`).
+//! 3. The last node of each walk offers to become a neighbour too, and a node along the way adds
+//!    the new node to its passive view (`on_forward_join`).
+//! 4. Periodically, a node sends a sample of both views on a random walk (`shuffle`). The last node
+//!    replies with a sample of its passive view, and each adds what it receives to its passive view
+//!    (`on_shuffle`, `on_shuffle_reply`).
+//! 5. A neighbour that stops answering pings is replaced from the passive view (`fail` and `refill`
+//!    in `active_view.rs`).
 
 use crate::config::Config;
 use crate::descriptor::PeerDescriptor;

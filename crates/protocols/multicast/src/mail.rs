@@ -1,4 +1,13 @@
-//! Direct mail: see [`Mail`].
+//! Direct mail: the origin sends an item to every peer itself.
+//!
+//! 1. The origin stores the item and queues it ([`Mail::send`]).
+//! 2. It sends a copy to one peer after another (`send_next`), at a limited rate (`burst`).
+//! 3. A receiver stores the item, and does not forward it (`on_message`).
+//! 4. With [`Config::ack`], receivers acknowledge the item (`on_ack`). The origin sends it again to
+//!    those that have not, for up to [`Ack::tries`] further rounds (`end_round`).
+//!
+//! The origin's work is O(N) for N nodes. If it crashes halfway, the remaining peers never receive
+//! the item.
 
 use crate::counters::Counters;
 use crate::pace::Pace;

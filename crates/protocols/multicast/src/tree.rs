@@ -1,4 +1,15 @@
-//! Multicast along a spanning tree: see [`Tree`].
+//! Multicast along a spanning tree, with repair by ACK or NAK.
+//!
+//! 1. Each node has a parent and children (`edges`), which it computes from its peer table or
+//!    obtains by joining the tree.
+//! 2. The origin gives an item the next sequence number ([`Tree::publish`]). Each node that
+//!    receives a new item passes it on along the tree (`on_item`, `forward`).
+//! 3. One lost message leaves a whole subtree without the item. There are two ways to repair that:
+//!    * **ACK**, in `tree/ack.rs`: a child periodically reports the numbers that it has
+//!      (`on_ack_timer`), and its parent retransmits the others (`on_report`).
+//!    * **NAK**, in `tree/nak.rs`: a node that finds a gap in the numbers requests the item
+//!      (`request_gaps`), and any node that has it may retransmit it (`on_nak`, `repair`). Both
+//!      wait for a random delay, and hold back if another node sends first.
 
 mod ack;
 mod config;

@@ -1,3 +1,22 @@
+//! Rumor mongering: nodes pass a new item on to random peers for a while, and then stop.
+//!
+//! 1. A node is *susceptible* until it receives the item (`on_rumor`). It is then *infective*, and
+//!    the item is a *hot* rumor (`make_hot`).
+//! 2. In each cycle, a node contacts random peers (`on_cycle`, `initiate`):
+//!    * **Push:** an infective node sends its hot rumors (`offer`).
+//!    * **Pull:** every node sends `Ask`, and the peer replies with its hot rumors (`offer`).
+//!    * **Push-pull:** each contact does both.
+//! 3. With *feedback*, a contact counts against the rumor only if the peer replies that it already
+//!    had it (`on_feedback`). Without feedback (*blind*), every copy sent counts.
+//! 4. **The node stops** spreading the rumor by one of these rules, and is then *removed*:
+//!    * **Counter:** after k cycles in which contacts counted against the rumor, and no peer
+//!      reported it as new (`stays_hot` in `hot.rs`).
+//!    * **Coin:** with probability 1/k at each contact that counts (`count_contact`).
+//!    * **Linked:** once its peers are all known to have the rumor (`stays_hot`).
+//!
+//! A rumor can die out before it has reached every node. A larger k misses fewer nodes, and sends
+//! more copies.
+
 use crate::config::{Config, Exchange, Stop};
 use crate::hot::Hot;
 use crate::message::Message;

@@ -1,3 +1,16 @@
+//! SWIM's failure detection: ping a member, ask others to ping it, and then suspect it.
+//!
+//! 1. In each period, a node pings the next member in a shuffled order (`begin_period`,
+//!    `next_target`). The member replies with an ack (`on_ping`), which ends the probe (`on_ack`).
+//! 2. If no ack arrives in time, the node asks k other members to ping the target, and also tries
+//!    TCP (`ask_helpers`). These helpers relay the ack, or send a nack (`relay.rs`).
+//! 3. If there is no ack by the end of the period, the target becomes a *suspect* (`probe_failed`),
+//!    and the suspicion spreads by gossip (`accuse` in `suspicion.rs`).
+//! 4. A suspect that is running refutes the suspicion with a higher incarnation number
+//!    (`on_update_about_self` in `updates.rs`).
+//! 5. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
+//!    `suspicion.rs`).
+
 use crate::port_watch::Visit;
 use crate::reachability::Reachability;
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};

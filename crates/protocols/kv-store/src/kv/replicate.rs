@@ -1,5 +1,14 @@
-//! Pushing updates down a broadcast tree: small ones in datagrams, which children
-//! [confirm](super::confirm), and large ones on streams.
+//! Replication of the key-value store: how a write reaches every replica.
+//!
+//! 1. The writer gives the write a version from its hybrid logical clock, and applies it to its own
+//!    replica (`accept` in `write.rs`). A delete writes a *tombstone*.
+//! 2. It pushes the update down a broadcast tree (`publish`, `send_updates`): a small one in
+//!    datagrams, which children [confirm](super::confirm), and a large one on streams.
+//! 3. Each replica stores the update and relays it to its subtree (`on_updates`), unless it has a
+//!    later version of the key. The last write therefore wins, in any order of arrival (`store` in
+//!    `../table.rs`).
+//! 4. Anti-entropy with random peers repairs what the tree has missed, for example during a
+//!    partition ([`bruit_antientropy`], `on_repaired`).
 //!
 //! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large
 //! entries from an early run of anti-entropy.
