@@ -1,6 +1,6 @@
 //! Gossip rounds, heartbeats and phi, and the transitions of nodes between alive and dead.
 
-use crate::config::PhiDistribution;
+use crate::config::{Detector, PhiDistribution};
 use crate::event::{Disagreement, Event};
 use crate::partners::Partners;
 use crate::round::{Candidates, Round};
@@ -46,9 +46,12 @@ impl Detection {
 }
 
 impl<S: Spread> State<S> {
-    /// Sets the seeds. Call this before the node starts. Seeds are only needed if phi decides
-    /// liveness.
+    /// Replaces the seeds, which are used only if phi decides liveness. A node that has seeds when
+    /// it starts begins with a shadow round.
     pub fn set_seeds(&mut self, seeds: &[PeerId]) {
+        if self.config.detector != Detector::Phi {
+            return;
+        }
         self.detection.seeds = seeds.iter().copied().filter(|seed| *seed != self.me).collect();
         self.detection.seeds.sort();
         self.detection.seeds.dedup();
@@ -89,8 +92,9 @@ impl<S: Spread> State<S> {
         let live: Vec<PeerId> = (0..peers.len()).map(|i| peers.get(i)).collect();
         let unreachable: Vec<PeerId> =
             self.dead_nodes().filter(|x| liveness.keeps_contacting(x.1)).map(|x| x.0).collect();
-        let candidates =
-            Candidates { live: &live, unreachable: &unreachable, seeds: &self.detection.seeds };
+        let seeds: Vec<PeerId> =
+            self.detection.seeds.iter().copied().filter(|seed| !self.is_stateless(*seed)).collect();
+        let candidates = Candidates { live: &live, unreachable: &unreachable, seeds: &seeds };
         Round { others: first && self.config.round.others, ..self.config.round }
             .pick(cx.rng, candidates, &mut out);
         for peer in out {

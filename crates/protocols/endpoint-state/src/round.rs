@@ -1,3 +1,12 @@
+//! Cassandra's gossip round. Once a second, and without any coordination, a node contacts:
+//!
+//! 1. a random live peer, which spreads updates;
+//! 2. sometimes an unreachable peer, to notice its return;
+//! 3. sometimes a seed. All nodes share the seeds, so no group gossips only among itself.
+//!
+//! [`Round::pick`] draws these peers, and states the probabilities. `State::round` in `detect.rs`
+//! calls it, and sends each peer the SYN that begins the exchange in `exchange.rs`.
+
 use bruit_proto::{PeerId, Rng};
 
 /// The peers from which a round selects. None of the lists contains the local node.

@@ -16,6 +16,7 @@ pub(crate) trait EndpointState<R: Protocol> {
     /// Returns the wire revision that a peer has announced.
     fn revision(&self, peer: PeerId) -> Option<u8>;
     fn set_runs_state(&mut self, cx: &mut Context<'_, R>, peer: PeerId, runs_state: bool);
+    fn set_seeds(&mut self, seeds: &[PeerId]);
     fn value(&self, peer: PeerId, key: &str) -> Option<&str>;
     /// Returns how much of a member's state has arrived.
     fn received(&self, member: &Member) -> Received;
@@ -62,7 +63,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         Some((self.as_state.as_ref()?.shared)(self.optional.get()?))
     }
 
-    pub(super) fn endpoint_state_mut(&mut self) -> Option<&mut dyn EndpointState<R>> {
+    pub(crate) fn endpoint_state_mut(&mut self) -> Option<&mut dyn EndpointState<R>> {
         Some((self.as_state.as_ref()?.exclusive)(self.optional.get_mut()?))
     }
 
@@ -98,6 +99,9 @@ mod implementation {
         }
         fn set_runs_state(&mut self, cx: Cx<'_, '_>, peer: PeerId, runs_state: bool) {
             State::set_runs_state(self, cx, peer, runs_state);
+        }
+        fn set_seeds(&mut self, seeds: &[PeerId]) {
+            State::set_seeds(self, seeds);
         }
         fn value(&self, peer: PeerId, key: &str) -> Option<&str> {
             self.get(peer, key).map(|current| &*current.value)

@@ -71,6 +71,12 @@ impl TurnHook<Full> for LifecycleHook {
             let link = lifecycle.advance(cx, swim, has_overlay);
             lifecycle.arm(cx, earliest(link, departure));
         });
+        // Endpoint state has started by now, so it runs no shadow round for these seeds.
+        if let Some(seeds) = full.lifecycle_mut().seeds.take_identified()
+            && let Some(state) = full.endpoint_state_mut()
+        {
+            state.set_seeds(&seeds);
+        }
         let is_confirmed = full.lifecycle().link.phase() == Phase::Member;
         full.core.swim.set_confirmed(is_confirmed || mutant("death without a witness is stored"));
         let is_new = !full.lifecycle().link.knows_cluster();

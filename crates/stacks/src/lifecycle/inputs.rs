@@ -56,7 +56,7 @@ impl Lifecycle {
             Change::Left => self.link.apply(Input::Left(peer)),
             Change::Changed | Change::Suspected => {}
         }
-        self.seeds.on_member(swim, peer);
+        self.seeds.on_member(swim, peer, change);
     }
 
     fn on_member_up(&mut self, peer: PeerId, now: Time) {

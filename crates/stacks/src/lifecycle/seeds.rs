@@ -2,7 +2,7 @@
 
 use super::decision::SeedEvidence;
 use super::message::{ClusterStatus, FULL_CLEARANCE, MAX_TOKEN};
-use bruit_proto::{PeerId, Peers};
+use bruit_proto::{Change, PeerId, Peers};
 use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
 
@@ -59,6 +59,15 @@ pub(super) struct Tracked {
     member: Option<PeerId>,
     /// The clearance in that member's last answer.
     clearance: u8,
+    /// The member that had this address when it failed, unless it has returned or left since.
+    failed: Option<PeerId>,
+}
+
+impl Tracked {
+    /// Returns the live or failed member at this address.
+    fn identity(&self) -> Option<PeerId> {
+        self.member.or(self.failed)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +88,8 @@ pub(super) struct Seeds {
     /// Whether a name does not exist, so that a node may appear behind it.
     has_vacant_name: bool,
     has_own_name: bool,
+    /// Whether [`Seeds::take_identified`] has a new result.
+    has_new_members: bool,
 }
 
 fn family(address: SocketAddr) -> usize {
@@ -127,7 +138,8 @@ impl Seeds {
                         member.is_live() && member.record.addresses().contains(&address)
                     };
                     let member = swim.members().skip(1).find(advertises).map(Member::id);
-                    Tracked { contact, address, token: self.last_token, seed, member, clearance: 0 }
+                    let token = self.last_token;
+                    Tracked { contact, address, token, seed, member, clearance: 0, failed: None }
                 }
             };
             self.tracked.push(tracked);
@@ -139,24 +151,25 @@ impl Seeds {
         self.has_vacant_name =
             seeds.iter().any(|seed| seed.is_name && seed.own.is_empty() && seed.others.is_empty());
         self.has_own_name = seeds.iter().any(|seed| seed.is_name && !seed.own.is_empty());
-        self.find_missing();
+        self.on_change();
     }
 
     /// Handles a member that has come up, changed its record or gone.
-    pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId) {
+    pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId, change: Change) {
         let member = if swim.contains(peer) { swim.member(peer) } else { None };
         let mut has_changed = false;
         for seed in &mut self.tracked {
             let is_here =
                 member.is_some_and(|member| member.record.addresses().contains(&seed.address));
-            if is_here || seed.member == Some(peer) {
+            if is_here || seed.identity() == Some(peer) {
                 seed.member = is_here.then_some(peer);
+                seed.failed = (change == Change::Down).then_some(peer);
                 seed.clearance = 0;
                 has_changed = true;
             }
         }
         if has_changed {
-            self.find_missing();
+            self.on_change();
         }
     }
 
@@ -167,17 +180,25 @@ impl Seeds {
         for seed in
             self.tracked.iter_mut().filter(|seed| seed.token == token || seed.member == Some(peer))
         {
-            has_changed |= seed.member.replace(peer).is_none();
+            has_changed |= seed.member.replace(peer) != Some(peer);
             seed.clearance =
                 if let ClusterStatus::New { clearance } = status { clearance } else { 0 };
         }
         if has_changed {
-            self.find_missing();
+            self.on_change();
         }
     }
 
-    fn find_missing(&mut self) {
+    fn on_change(&mut self) {
         self.missing = self.indices_without(|seed| seed.member.is_some());
+        self.has_new_members = true;
+    }
+
+    /// Returns the live and failed members that are seeds, if they may have changed since the last
+    /// call.
+    pub(super) fn take_identified(&mut self) -> Option<Vec<PeerId>> {
+        std::mem::take(&mut self.has_new_members)
+            .then(|| self.tracked.iter().filter_map(Tracked::identity).collect())
     }
 
     /// Returns the addresses that have to answer, and have not.
