@@ -68,8 +68,8 @@ fn assert_demo_plays(options: &[&str], scenes: &str) {
 }
 
 #[test]
-fn demo_prints_plain_lines_to_a_pipe() {
-    let out = bruit(&["demo", "--nodes", "3"]);
+fn demo_script_prints_one_line_for_each_scene() {
+    let out = bruit(&["demo", "--script", "--nodes", "3"]);
     let printed = text(&out.stdout);
     let verdict =
         |line: &str| line.split_whitespace().nth(1).map(str::to_owned).unwrap_or_default();

@@ -3,6 +3,7 @@
 mod controls;
 mod replay;
 mod start;
+mod transcript;
 
 use crate::machine::{Agent, assert_contains_all};
 use crate::schema::{DOCUMENT, validate_as, validate_response};

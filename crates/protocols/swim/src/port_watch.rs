@@ -138,6 +138,13 @@ impl Swim {
         }
     }
 
+    /// Returns whether this node has found the port of `peer` open, and so would recognise the exit
+    /// of its process.
+    pub fn watches_port_of(&self, peer: PeerId) -> bool {
+        matches!(self.active.port_watch.state, State::Open)
+            && self.members.get(peer).is_some_and(|member| self.is_watching(&member.record))
+    }
+
     /// A cluster of two has no third member to confirm a refusal.
     fn has_watchable_size(&self) -> bool {
         (3..=MAX_CLUSTER_SIZE).contains(&self.members.count())
@@ -169,11 +176,7 @@ impl Swim {
         peer: PeerId,
         incarnation: u64,
     ) {
-        let is_watched = self.members.get(peer).is_some_and(|m| self.is_watching(&m.record));
-        if is_watched
-            && matches!(self.active.port_watch.state, State::Open)
-            && self.may_confirm(peer, incarnation)
-        {
+        if self.watches_port_of(peer) && self.may_confirm(peer, incarnation) {
             self.active.port_watch.state =
                 State::Checking { stream: self.connect_to_port(cx, peer), incarnation };
         }

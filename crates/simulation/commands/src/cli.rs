@@ -20,7 +20,7 @@ pub enum Simulation {
     ///
     /// Starts real nodes on loopback and plays a series of scenes. On a terminal it shows a live
     /// table, serves a web page, and starts the scenes when the page is opened or Enter is pressed.
-    /// Otherwise it prints one line per scene.
+    /// Otherwise it plays them at once, describes each, and exits.
     Demo(DemoOptions),
     /// Run benchmarks.
     #[command(subcommand)]

@@ -16,23 +16,24 @@ mod status_counts;
 mod story;
 mod table;
 mod text;
+mod transcript;
 
 use crate::cli::{DemoOptions, Format};
 use crate::output;
 use anyhow::Result;
 use bruit::Profile;
-use bruit_api::demo::SceneResult;
 use bruit_observer::Observer;
 use cluster::Cluster;
 use player::{Player, StartSignals, Tour};
 use serde_json::json;
-use stage::{CurrentScene, Stage};
+use stage::{CurrentScene, Played, Stage};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
-use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+use transcript::Transcript;
 
 /// The default address of the web page.
 const DEFAULT_PAGE_ADDRESS: &str = "127.0.0.1:0";
@@ -57,15 +58,13 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
                 .await
             }
             (false, Some(at)) => serve_headless(stage, first, options, at, format).await,
-            (false, None) => script(stage, first, format).await,
+            (false, None) => play_all(stage, first, Transcript::of(options, format)).await,
         }
     })
 }
 
 /// Plays the first scene, which starts all nodes without joining them.
-async fn start(
-    options: &DemoOptions,
-) -> Result<(Stage, SceneResult, watch::Receiver<CurrentScene>)> {
+async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
     let observer = Observer::for_demo(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
     let scenes = scenes::of(membership);
@@ -80,24 +79,30 @@ async fn start(
     Ok((stage, played, shown))
 }
 
-/// Plays all scenes. Exits 1 if one failed or exceeded its time limit.
-async fn script(mut stage: Stage, first: SceneResult, format: Format) -> Result<ExitCode> {
-    print(&first, format).await;
-    let mut all_ok = first.ok;
-    for scene in scenes::of(stage.cluster.membership)[1..].iter().chain([&scenes::LAST]) {
+/// Plays all scenes without the page. Exits 1 if one of them fails.
+async fn play_all(mut stage: Stage, first: Played, transcript: Transcript) -> Result<ExitCode> {
+    let start = Instant::now();
+    let scenes = scenes::of(stage.cluster.membership);
+    transcript.introduce(stage.cluster.slots.len(), scenes.len() + 1).await;
+    transcript.begin(scenes[0].caption).await;
+    transcript.end(&first).await;
+    let mut all = vec![first];
+    for scene in scenes[1..].iter().chain([&scenes::LAST]) {
+        transcript.begin(scene.caption).await;
         stage.begin(scene.caption);
         let outcome = (scene.play)(&mut stage).await?;
         let played = stage.end(scene.caption, outcome);
-        all_ok &= played.ok;
-        print(&played, format).await;
+        transcript.end(&played).await;
+        all.push(played);
     }
-    Ok(output::exit_code(all_ok))
+    transcript.summarise(&all, start.elapsed()).await;
+    Ok(output::exit_code(all.iter().all(|played| transcript.passes(played))))
 }
 
-/// Serves the page until interrupted, and prints one line per scene.
+/// Serves the page until interrupted, and prints each scene.
 async fn serve_headless(
     stage: Stage,
-    first: SceneResult,
+    first: Played,
     options: &DemoOptions,
     at: &str,
     format: Format,
@@ -106,11 +111,13 @@ async fn serve_headless(
     let state = server::AppState::new(&stage, commands.0, Arc::default());
     let (_server, at) = server::serve(at, state).await?;
     format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
-    print(&first, format).await;
+    let transcript = Transcript::of(options, format);
+    transcript.begin(scenes::of(stage.cluster.membership)[0].caption).await;
+    transcript.end(&first).await;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let tour = if options.play { Tour::Skipped } else { Tour::Immediate };
-    let player = Player::new(stage, async |played: &SceneResult| print(played, format).await);
+    let player = Player::new(stage, transcript);
     tokio::select! {
         () = player.run(tour, commands.1) => {}
         _ = interrupt.recv() => {}
@@ -141,7 +148,7 @@ async fn serve_with_terminal(
         page: at,
     });
     let tour = if options.play { Tour::Skipped } else { Tour::After(signals) };
-    let player = Player::new(stage, async |_: &SceneResult| {});
+    let player = Player::new(stage, Transcript::Off);
     tokio::select! {
         // The player goes first, so that the table's first frame shows whether the demo is waiting.
         biased;
@@ -150,16 +157,4 @@ async fn serve_with_terminal(
     }
     println!("stopped all nodes and closed the page at http://{at}/");
     Ok(ExitCode::SUCCESS)
-}
-
-/// Prints a scene's result on a blocking thread, so that the nodes keep running if standard output
-/// blocks.
-async fn print(played: &SceneResult, format: Format) {
-    let played = played.clone();
-    let printed = spawn_blocking(move || match format {
-        Format::Json => output::json(&played),
-        Format::Text => println!("{}", text::result_line(&played)),
-    });
-    // A closed pipe exits the process from within the task.
-    let _ = printed.await;
 }

@@ -5,8 +5,8 @@ use super::command::{Action, Request};
 use super::preparation::{self, Precondition};
 use super::scenes::{self, Scene};
 use super::stage::{Outcome, Stage};
+use super::transcript::Transcript;
 use anyhow::Result;
-use bruit_api::demo::SceneResult;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -30,11 +30,11 @@ pub(super) enum Tour {
     Skipped,
 }
 
-/// Plays scenes and executes the user's requests. Calls `on_result` for each scene that finishes.
-pub(super) struct Player<F> {
+/// Plays scenes and executes the user's requests.
+pub(super) struct Player {
     stage: Stage,
     scenes: &'static [Scene],
-    on_result: F,
+    transcript: Transcript,
     /// Whether each scene is followed by the next one.
     is_touring: bool,
     /// Whether the tour omits the scenes that [wait for a click](Scene::waits_for_click).
@@ -44,13 +44,13 @@ pub(super) struct Player<F> {
     ready_for: Option<usize>,
 }
 
-impl<F: AsyncFnMut(&SceneResult)> Player<F> {
+impl Player {
     /// Creates a player for a stage on which the first scene has been played.
-    pub(super) fn new(stage: Stage, on_result: F) -> Player<F> {
+    pub(super) fn new(stage: Stage, transcript: Transcript) -> Player {
         Player {
             scenes: scenes::of(stage.cluster.membership),
             stage,
-            on_result,
+            transcript,
             is_touring: true,
             is_abridged: false,
             ready_for: Some(1),
@@ -119,6 +119,7 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
             && let Err(error) = scene.precondition.establish(&mut self.stage).await
         {
             self.is_touring = false;
+            self.transcript.begin(scene.caption).await;
             return self.finish(index, Err(error.context("cannot prepare the cluster"))).await;
         }
         self.play_from(index).await;
@@ -134,6 +135,7 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
                 continue;
             }
             self.ready_for = None;
+            self.transcript.begin(scene.caption).await;
             self.stage.begin(scene.caption);
             let outcome = (scene.play)(&mut self.stage).await;
             self.finish(index, outcome).await;
@@ -152,8 +154,8 @@ impl<F: AsyncFnMut(&SceneResult)> Player<F> {
     async fn finish(&mut self, index: usize, outcome: Result<Outcome>) {
         let outcome = outcome.unwrap_or_else(|error| Outcome::new(false, format!("{error:#}")));
         self.ready_for = outcome.done.then_some(index + 1);
-        let result = self.stage.end(self.scenes[index].caption, outcome);
-        (self.on_result)(&result).await;
+        let played = self.stage.end(self.scenes[index].caption, outcome);
+        self.transcript.end(&played).await;
     }
 
     fn end_scenes(&mut self) {

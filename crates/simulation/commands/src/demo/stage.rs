@@ -25,16 +25,30 @@ const OVERTIME: Duration = Duration::from_secs(60);
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// Whether a scene reached its goal, and a description of what it observed.
+#[derive(Default)]
 pub(super) struct Outcome {
     pub(super) done: bool,
     pub(super) seen: String,
     /// What a viewer reads instead of `seen` if the scene reached its goal.
     narration: String,
+    /// What the transcript adds, because the page shows it in its picture.
+    pub(super) detail: String,
+    /// Whether a running node was suspected, against the scene's claim. A busy machine can cause
+    /// that.
+    pub(super) has_false_suspicion: bool,
+}
+
+/// A scene that has ended.
+pub(super) struct Played {
+    pub(super) result: SceneResult,
+    pub(super) has_reached_goal: bool,
+    /// What happened, in whole sentences.
+    pub(super) narration: String,
 }
 
 impl Outcome {
     pub(super) fn new(done: bool, seen: impl Into<String>) -> Outcome {
-        Outcome { done, seen: seen.into(), narration: String::new() }
+        Outcome { done, seen: seen.into(), ..Outcome::default() }
     }
 
     pub(super) fn narrated(self, narration: String) -> Outcome {
@@ -143,27 +157,30 @@ impl Stage {
         &self,
         Caption { step, claim, goal, bound, .. }: Caption,
         outcome: Outcome,
-    ) -> SceneResult {
+    ) -> Played {
         let took = self.took.unwrap_or_else(|| self.start.elapsed());
         let narration = if outcome.done {
             outcome.narration
         } else {
             format!("The scene failed: {}.", outcome.seen)
         };
-        self.illustrate(|story| story.result = Some(narration));
+        self.illustrate(|story| story.result = Some(narration.clone()));
+        let done = outcome.done && !outcome.has_false_suspicion;
         let result = SceneResult {
             step: step.into(),
             claim: claim.into(),
             goal: goal.into(),
             seen: outcome.seen,
             bound: bound.as_millis() as u64,
-            done: outcome.done,
-            ok: outcome.done && took.as_millis() <= bound.as_millis(),
+            done,
+            ok: done && took.as_millis() <= bound.as_millis(),
             ms: took.as_millis() as u64,
             bytes: self.cluster.bytes() - self.sent,
         };
         self.cluster.observer.record_scene(result.clone());
-        result
+        let narration =
+            if outcome.done { format!("{narration} {}", outcome.detail) } else { narration };
+        Played { result, has_reached_goal: outcome.done, narration: narration.trim_end().into() }
     }
 
     /// Removes the caption, because the demo is now interactive.

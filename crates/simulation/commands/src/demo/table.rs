@@ -343,13 +343,14 @@ fn cell((node, seen): &(Watched, StatusCounts), selected: bool) -> Span<'static>
         StatusCounts { suspect: by @ 1.., .. } => ('?', "suspect", *by, Color::Yellow),
         StatusCounts { left: by @ 1.., .. } => ('-', "left", *by, Color::DarkGray),
         StatusCounts { alive: by @ 1.., .. } => ('o', "alive", *by, Color::Green),
-        _ => ('.', "unknown", seen.unknown, Color::Gray),
+        _ => ('.', "alone", 0, Color::Gray),
     };
     let runs = match node.run_state {
         RunState::Running => "",
         other => other.as_str(),
     };
-    let text = format!("{sign} {:<3} {word:<5} {by}/{} {runs}", node.name, seen.total());
+    let share = if by > 0 { format!("{by}/{} ", seen.total()) } else { String::new() };
+    let text = format!("{sign} {:<3} {word:<5} {share}{runs}", node.name);
     let text = format!("{text:<0$}", usize::from(CELL_WIDTH));
     let style = Style::new().fg(colour);
     Span::styled(text, if selected { style.add_modifier(Modifier::REVERSED) } else { style })

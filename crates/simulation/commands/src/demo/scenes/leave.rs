@@ -15,14 +15,15 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.point_at([leaver]);
     stage.note(Symbol::Arrow, "announced that it leaves");
     stage.cluster.leave(leaver)?.wait().await?;
-    let outcome = stage
-        .until(move |stage, views| {
-            let (done, seen) = stage.all_see(views, leaver, |seen| seen.left);
-            let accused = stage.accused.iter().any(|x| x.0 == stage.name(leaver));
-            (done && !accused, if accused { format!("{seen}, and was suspected") } else { seen })
-        })
-        .await;
-    stage.note_success(&outcome, Symbol::Left, "left, and was never suspected");
+    let mut outcome =
+        stage.until(|stage, views| stage.all_see(views, leaver, |seen| seen.left)).await;
+    outcome.has_false_suspicion = stage.accused.iter().any(|x| x.0 == stage.name(leaver));
+    if outcome.has_false_suspicion {
+        outcome.seen += ", and was suspected";
+        outcome.detail = "It was suspected first, which can happen on a busy machine.".into();
+    } else {
+        stage.note_success(&outcome, Symbol::Left, "left, and was never suspected");
+    }
     Ok(outcome.narrated(format!(
         "{} announced its departure before it stopped. After {}, every peer had marked it as \
          left.",

@@ -23,7 +23,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     stage.note(Symbol::Paused, "was paused");
     stage.note(Symbol::Dead, "was declared dead");
     stage.note(Symbol::Started, "resumed");
-    let outcome = stage.until(|stage, views| stage.all_alive(views)).await;
+    let mut outcome = stage.until(|stage, views| stage.all_alive(views)).await;
     stage.note_success(&outcome, Symbol::Alive, "alive again, without a restart");
     sleep(OBSERVATION_TIME).await;
     stage.collect_suspicions();
@@ -37,11 +37,13 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     } else {
         format!("it suspects {}", accused.join(", "))
     };
-    let outcome =
-        Outcome::new(outcome.done && suspects_none, format!("{}, {accused}", outcome.seen));
-    Ok(outcome.narrated(format!(
-        "After {}, every peer had {name} as alive again. It did not mistake its own pause for a \
-         failure of the others.",
-        stage.time()
-    )))
+    outcome.seen = format!("{}, {accused}", outcome.seen);
+    outcome.has_false_suspicion = !suspects_none;
+    let others = if suspects_none {
+        "It did not mistake its own pause for a failure of the others."
+    } else {
+        "Running nodes were suspected meanwhile, which can happen on a busy machine."
+    };
+    let time = stage.time();
+    Ok(outcome.narrated(format!("After {time}, every peer had {name} as alive again. {others}")))
 }
