@@ -9,10 +9,13 @@ mod cold_start;
 mod composite;
 mod core;
 mod custom_protocol;
+#[path = "../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod event_load;
 mod event_phases;
 mod full;
 mod join_traffic;
+mod known_failures;
 mod kv_identity;
 mod kv_traffic;
 mod partial_aggregation;
