@@ -1,6 +1,9 @@
 //! Runs the examples in the manual and checks their output.
 //!
 //! * `sh` blocks are run. All blocks of a page form one script, in which no command may fail.
+//! * `<!-- test COMMANDS -->` comments, on one line or several, add waits and assertions to that
+//!   script, which the reader does not see. One that begins with `|` or `>` continues the command
+//!   before it, as in `<!-- test | grep alive -->`.
 //! * `console` blocks contain `$ COMMAND` lines and their exact output. `UPDATE_PAGES=1`
 //!   regenerates the output.
 //! * `toml` blocks must be valid agent settings.
@@ -54,12 +57,36 @@ fn root() -> PathBuf {
 
 /// Returns the code blocks with this info string, each with its first line number.
 pub(crate) fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {
-    let fence = format!("\n```{info}\n");
-    let start = |at: usize| at + fence.len();
-    let block = |at: usize| page[start(at)..].split("```").next().unwrap_or_default();
-    page.match_indices(&fence)
+    between(page, &format!("\n```{info}\n"), "```")
+}
+
+/// Returns the text between each `open` and the next `close`, with the number of the line after
+/// `open`.
+fn between<'t>(page: &'t str, open: &str, close: &str) -> Vec<(usize, &'t str)> {
+    let start = |at: usize| at + open.len();
+    let block = |at: usize| page[start(at)..].split(close).next().unwrap_or_default();
+    page.match_indices(open)
         .map(|(at, _)| (page[..start(at)].lines().count() + 1, block(at)))
         .collect()
+}
+
+/// Joins the `sh` blocks and the hidden commands of a page into one script.
+fn script(page: &str) -> String {
+    let mut parts = [blocks(page, "sh"), between(page, "<!-- test", "-->")].concat();
+    parts.sort_by_key(|(line, _)| *line);
+    let mut script = String::new();
+    for (_, part) in parts {
+        let part = part.trim();
+        if part.starts_with(['|', '>']) {
+            let command = script.lines().last().unwrap_or_default();
+            assert!(!command.contains(" #"), "the comment of `{command}` would disable `{part}`");
+            script.push(' ');
+        } else {
+            script.push('\n');
+        }
+        script.push_str(part);
+    }
+    script
 }
 
 /// The directory and loopback address in which a page's examples run.
@@ -139,8 +166,7 @@ fn page(name: &str, number: u32) {
     let file = root().join(name);
     let mut text = std::fs::read_to_string(&file).expect(name);
     let sandbox = Sandbox::new(number);
-    let script: Vec<&str> = blocks(&text, "sh").into_iter().map(|block| block.1).collect();
-    let commands = script.concat();
+    let commands = script(&text);
     let words: Vec<&str> =
         commands.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
     for program in PROGRAMS.into_iter().filter(|(_, program)| words.contains(program)) {
@@ -149,7 +175,7 @@ fn page(name: &str, number: u32) {
     if commands.contains(NAMESPACES) {
         require_root();
     }
-    if !script.is_empty() {
+    if !commands.is_empty() {
         let (succeeded, log) = sandbox.run(&format!("set -x\n{commands}"));
         assert!(succeeded, "{name}: a command failed or took too long:\n{log}");
     }
@@ -262,4 +288,17 @@ fn every_page_with_examples_is_run() {
         let runs = ["sh", "console", "toml"].iter().any(|info| !blocks(&text, info).is_empty());
         assert!(!runs || PAGES.contains(&name.as_str()), "{name} is not run: add it to `pages!`");
     }
+}
+
+#[test]
+fn hidden_commands_run_in_page_order() {
+    let page =
+        "\n<!-- test a -->\n```sh\nb\n```\n<!-- test\n| c\nd\n-->\n<!-- e -->\n```sh\nf\n```";
+    assert_eq!(script(page), "\na\nb | c\nd\nf");
+}
+
+#[test]
+#[should_panic(expected = "would disable")]
+fn assertion_behind_a_comment_is_rejected() {
+    script("\n```sh\nbruit members # all\n```\n<!-- test | grep alive -->\n");
 }
