@@ -5,6 +5,7 @@ mod aggregate;
 mod credentials;
 mod decode;
 mod event;
+mod guess;
 mod handle;
 mod help;
 mod keys;
@@ -25,6 +26,7 @@ use bruit_daemon::settings::AgentOptions;
 #[cfg(feature = "lab")]
 use bruit_workbench::Simulation;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
@@ -94,27 +96,30 @@ impl Output {
 
 /// Returns the definition of the command line, for parsing, completion and the manual pages.
 pub(crate) fn command() -> clap::Command {
-    help::hide_unused_options(Cli::command())
+    help::group_agent_options(help::hide_unused_options(Cli::command()))
 }
 
 /// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous
 /// because no flag is a digit.
 pub(crate) fn parse() -> Cli {
-    let matches =
-        allow_negative_values(help::grouped(command())).try_get_matches().unwrap_or_else(|error| {
-            if error.use_stderr() {
-                let message = error.to_string();
-                let redacted = bruit_daemon::settings::redact(&message);
-                if redacted != message {
-                    eprintln!("{}", redacted.trim_end());
-                    std::process::exit(error.exit_code());
-                }
-                error.exit();
+    let mut root = allow_negative_values(help::grouped(command()));
+    let mut words: Vec<OsString> = std::env::args_os().collect();
+    guess::resolve_command(&root, &mut words);
+    let matches = root.try_get_matches_from_mut(&words).unwrap_or_else(|mut error| {
+        if error.use_stderr() {
+            guess::suggest_synonym(guess::resolve_command(&root, &mut words), &mut error);
+            let message = error.to_string();
+            let redacted = bruit_daemon::settings::redact(&message);
+            if redacted != message {
+                eprintln!("{}", redacted.trim_end());
+                std::process::exit(error.exit_code());
             }
-            // This is the help or the version. `exit` would ignore a failure to print it.
-            crate::output::checked(error.print());
-            std::process::exit(0)
-        });
+            error.exit();
+        }
+        // This is the help or the version. `exit` would ignore a failure to print it.
+        crate::output::checked(error.print());
+        std::process::exit(0)
+    });
     Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
 }
 

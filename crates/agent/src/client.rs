@@ -21,6 +21,7 @@ mod query;
 mod reset;
 mod ring;
 mod script;
+mod searching;
 mod service;
 mod state;
 mod tls;
@@ -94,7 +95,7 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
         Ok(request) => request,
         Err(failure) => return Ok(report_failure(failure)),
     };
-    with_agent(agent, async |agent| {
+    let send = async |agent: Option<&str>| {
         match command {
             Client::Monitor { cursor } => {
                 return monitor::run(&Followed::new(agent), format, &[], cursor.as_deref()).await;
@@ -174,9 +175,20 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 service::require_support(socket.request(&request).await?)?,
                 format,
             ),
+            Client::Event { subcommand: None, options } => {
+                let code = print_reply(command, socket.request(&request).await?, format)?;
+                if let Some(hint) = options.hint() {
+                    eprintln!("bruit: hint: {hint}");
+                }
+                Ok(code)
+            }
             _ => print_reply(command, socket.request(&request).await?, format),
         }
-    })
+    };
+    match command {
+        Client::Health | Client::Init { .. } | Client::Leave { .. } => with_agent(agent, send),
+        _ => with_cluster(agent, format.lines(), send),
+    }
 }
 
 /// Runs `bruit handle`.
@@ -185,17 +197,17 @@ pub(crate) fn handle(
     agent: Option<String>,
     format: Format,
 ) -> Result<ExitCode> {
-    with_agent(agent, async |agent| handle::run(options, agent, format).await)
+    with_cluster(agent, format, async |agent| handle::run(options, agent, format).await)
 }
 
 /// Runs a `bruit kv` command.
 pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
-    with_agent(agent, async |agent| kv::run(command, agent, format).await)
+    with_cluster(agent, format.lines(), async |agent| kv::run(command, agent, format).await)
 }
 
 /// Runs `bruit keys ls --cluster`.
 pub(crate) fn cluster_keys(agent: Option<String>, format: Output) -> Result<ExitCode> {
-    with_agent(agent, async |agent| keys::list(agent, format).await)
+    with_cluster(agent, format.lines(), async |agent| keys::list(agent, format).await)
 }
 
 /// Runs `bruit keys rotate`.
@@ -204,7 +216,7 @@ pub(crate) fn rotate(
     agent: Option<String>,
     format: Format,
 ) -> Result<ExitCode> {
-    with_agent(agent, async |agent| keys::rotate(options, agent, format).await)
+    with_cluster(agent, format, async |agent| keys::rotate(options, agent, format).await)
 }
 
 /// Runs `bruit query`.
@@ -213,7 +225,7 @@ pub(crate) fn query(
     agent: Option<String>,
     format: Format,
 ) -> Result<ExitCode> {
-    with_agent(agent, async |agent| query::run(command, agent, format).await)
+    with_cluster(agent, format, async |agent| query::run(command, agent, format).await)
 }
 
 /// Runs `bruit wait`.
@@ -222,12 +234,29 @@ pub(crate) fn wait(
     agent: Option<String>,
     format: Format,
 ) -> Result<ExitCode> {
-    with_agent(agent, async |agent| wait::run(options, agent, format).await)
+    with_cluster(agent, format, async |agent| wait::run(options, agent, format).await)
 }
 
 /// Runs `bruit watch`.
 pub(crate) fn watch(command: &WatchCommand, agent: Option<String>) -> Result<ExitCode> {
-    with_agent(agent, async |agent| watch::run(command, agent).await)
+    let watch = async |agent: Option<&str>| watch::run(command, agent).await;
+    match command {
+        WatchCommand::Kv { .. } => with_cluster(agent, Format::Text, watch),
+        // These log the cause themselves.
+        _ => with_agent(agent, watch),
+    }
+}
+
+/// Like [`with_agent`], but text output also explains why the agent has no cluster.
+fn with_cluster(
+    agent: Option<String>,
+    format: Format,
+    command: impl AsyncFnOnce(Option<&str>) -> Result<ExitCode, Failure>,
+) -> Result<ExitCode> {
+    with_agent(agent, async |agent| match format {
+        Format::Text => searching::explain(agent, command(agent)).await,
+        Format::Json => command(agent).await,
+    })
 }
 
 /// Runs `command` on a new runtime and reports its failure. It is passed the agent from `--agent`

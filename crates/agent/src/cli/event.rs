@@ -33,6 +33,23 @@ pub(crate) struct EventOptions {
     pub(crate) timeout: Duration,
 }
 
+impl EventOptions {
+    /// Returns a hint if the event's name was probably meant as a subcommand. A `--` on the command
+    /// line shows that it was not.
+    pub(crate) fn hint(&self) -> Option<String> {
+        let name = self.name.as_deref()?;
+        let advice = match name {
+            "ls" | "list" | "show" => "to list events, run `bruit event ls`",
+            "send" | "fire" | "emit" | "broadcast" => "the usage is `bruit event NAME [PAYLOAD]`",
+            "watch" | "tail" => "to follow events, run `bruit monitor`",
+            "help" => "for help, run `bruit event --help`",
+            _ => return None,
+        };
+        let is_deliberate = std::env::args_os().any(|word| word == "--");
+        (!is_deliberate).then(|| format!("this sent an event named {name:?}; {advice}"))
+    }
+}
+
 /// The subcommands of `bruit event`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum EventCommand {

@@ -1,7 +1,7 @@
-//! Adjusts clap's help: groups the commands by task, and hides global options where they have no
-//! effect.
+//! Adjusts clap's help: groups the commands and the agent's options by task, and hides global
+//! options where they have no effect.
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 
 /// The heading and the commands of each group, in display order. The summaries come from the
 /// commands' own definitions.
@@ -19,6 +19,30 @@ const GROUPS: &[(&str, &[&str])] = &[
     ),
     ("Simulation and benchmark commands", &["demo", "lab", "bench"]),
     ("Other commands", &["version", "completion", "man", "help"]),
+];
+
+/// The heading and the long flags of each group of the agent's options, in display order.
+const AGENT_OPTIONS: &[(&str, &[&str])] = &[
+    ("First cluster", &["node", "bind", "join", "data-dir", "key-file", "http", "tag", "config"]),
+    ("Start and stop", &["bootstrap", "bootstrap-expect", "leave-within"]),
+    ("Network", &["advertise", "label", "profile", "membership"]),
+    ("Failure detection", &["pause-tolerance", "outage-tolerance", "state-detector"]),
+    (
+        "Security",
+        &["encrypt", "tls-cert", "tls-key", "http-auth", "handler-socket", "handler-scope"],
+    ),
+    (
+        "Events and data",
+        &["events-spread", "events-max-rate", "events-max-payload", "multicast", "kv-max"],
+    ),
+    ("Hash ring", &["ring", "ring-crash", "forward", "upstream", "key-header"]),
+    (
+        "Services and DNS",
+        &["services-dir", "check-network", "dns", "dns-domain", "dns-ttl", "dns-prefer-zone"],
+    ),
+    ("Consul API", &["consul", "consul-datacenter", "consul-host-name", "consul-trusted-network"]),
+    ("Logs and metrics", &["log", "log-format", "metrics"]),
+    ("Other options", &["output", "help"]),
 ];
 
 /// The summary of `help`, which has no definition to read it from: clap adds that command only
@@ -63,6 +87,37 @@ fn hide_below(parent: &str, command: Command, options: &[Arg]) -> Command {
         return command.args(options.iter().map(|option| option.clone().hide(true)));
     }
     command.mut_subcommands(|child| hide_below(&format!("{path} "), child, options))
+}
+
+/// Applies [`AGENT_OPTIONS`] to the commands that take the agent's settings.
+pub(super) fn group_agent_options(root: Command) -> Command {
+    // Clap lists options without a heading first, so these two need a definition of their own.
+    let output = root.get_arguments().find(|option| option.get_id() == "output").cloned();
+    let help = Arg::new("help")
+        .short('h')
+        .long("help")
+        .action(ArgAction::Help)
+        .help("Print a summary with -h, and the full help with --help");
+    let group =
+        |command: Command| add_headings(command.disable_help_flag(true).args(&output).arg(&help));
+    root.mut_subcommands(|command| match command.get_name() {
+        "agent" => group(command),
+        "config" => command.mut_subcommands(group),
+        _ => command,
+    })
+}
+
+fn add_headings(mut command: Command) -> Command {
+    for (heading, flags) in AGENT_OPTIONS {
+        for (position, flag) in flags.iter().enumerate() {
+            let option = command.get_arguments().find(|option| option.get_long() == Some(flag));
+            let id = option.expect("a flag of the agent").get_id().clone();
+            // This also moves the option to the end, which puts the headings in order.
+            command =
+                command.mut_arg(id, |option| option.help_heading(*heading).display_order(position));
+        }
+    }
+    command
 }
 
 /// Replaces the list of commands in the help of `root` with [`GROUPS`].

@@ -33,7 +33,7 @@ pub(crate) enum StateCommand {
         /// A node's key, such as `load`.
         #[arg(value_name = "[NS/]KEY", value_parser = NonEmptyStringValueParser::new())]
         key: String,
-        /// The node that publishes the key. The default is the agent.
+        /// The node that publishes the key. The default is the agent. A shared key ignores it.
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
     },

@@ -1,4 +1,4 @@
-//! The text output of `bruit health`: what is wrong, and then one line for what passes.
+//! The text output of `bruit health`: what is wrong, and then one line with the verdict.
 
 use super::print::sanitize;
 use super::{Request, find};
@@ -26,29 +26,59 @@ pub(super) async fn overview(agent: Option<&str>) -> Overview {
 pub(super) fn print(health: &Health, overview: &Overview) {
     let of_cluster = cluster_problems(overview);
     let caveat = if of_cluster.is_empty() { "" } else { ", but see the problems above" };
-    for (subject, text) in agent_problems(health).into_iter().chain(of_cluster) {
+    for (name, text) in agent_problems(health) {
+        let check = if health.checks.contains_key(name) {
+            format!(" [check: {name}]")
+        } else {
+            String::new()
+        };
+        println!("{}", sanitize(&format!("{}: {text}{check}", subject(name))));
+    }
+    for (subject, text) in of_cluster {
         println!("{}: {}", sanitize(subject), sanitize(&text));
     }
-    let failed = health.checks.iter().filter(|(_, passes)| !**passes);
-    let failed: Vec<&str> = failed.map(|(check, _)| check.as_str()).collect();
-    let passed = health.checks.len() - failed.len();
+    let total = health.checks.len();
+    let failed = failed_checks(health).count();
     if health.ok {
-        println!("healthy: this agent passes all {passed} checks{caveat}");
+        println!("healthy: this agent passes all {total} checks{caveat}");
+    } else if is_searching(health) {
+        println!("unhealthy: this agent has no cluster, and fails {failed} of {total} checks");
     } else {
-        println!(
-            "unhealthy: this agent fails {}, and passes {passed} checks",
-            sanitize(&failed.join(", "))
-        );
+        println!("unhealthy: this agent fails {failed} of {total} checks");
     }
 }
 
-fn agent_problems(health: &Health) -> Vec<(&str, String)> {
+/// Returns what a check is about. Its name is an identifier for programs and for the manual.
+fn subject(check: &str) -> &str {
+    match check {
+        "running" => "agent",
+        "joined" | "connected" => "cluster",
+        "catalog" => "services",
+        "compatible" => "versions",
+        "progress" => "replication",
+        "punctual" => "responsiveness",
+        "reachable" => "network",
+        "stored" => "disk",
+        "whole" | "space" | "united" | "database" => "key-value store",
+        other => other,
+    }
+}
+
+fn failed_checks(health: &Health) -> impl Iterator<Item = &str> {
+    health.checks.iter().filter(|(_, passes)| !**passes).map(|(check, _)| check.as_str())
+}
+
+fn is_searching(health: &Health) -> bool {
+    health.phase.as_deref() == Some("searching")
+}
+
+/// Returns the problems by the name of their check, without those that follow from another.
+pub(super) fn agent_problems(health: &Health) -> Vec<(&str, String)> {
     let mut problems: Vec<(&str, String)> = Vec::new();
     let mut database = health.database.clone().unwrap_or_default();
-    let is_searching = health.phase.as_deref() == Some("searching");
     for (check, text) in &health.problems {
         database = database.replace(text, "");
-        let is_consequence = is_searching && NEED_CLUSTER.contains(&check.as_str());
+        let is_consequence = is_searching(health) && NEED_CLUSTER.contains(&check.as_str());
         if !is_consequence && problems.iter().all(|(_, other)| other != text) {
             problems.push((check, text.clone()));
         }
@@ -63,8 +93,12 @@ fn agent_problems(health: &Health) -> Vec<(&str, String)> {
         }
     }
     // Agents of earlier releases have no `problems`.
-    if let Some(why) = health.disk.as_ref().filter(|_| !health.problems.contains_key("stored")) {
-        problems.push(("stored", format!("the data directory cannot be written: {why}")));
+    for check in failed_checks(health).filter(|check| !health.problems.contains_key(*check)) {
+        if let ("stored", Some(why)) = (check, &health.disk) {
+            problems.push((check, format!("the data directory cannot be written: {why}")));
+        } else if !is_searching(health) {
+            problems.push((check, "failed".into()));
+        }
     }
     // What is left are the problems of the store that fail no check.
     let database = database.trim_matches([' ', '.', ';']);

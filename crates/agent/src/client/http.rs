@@ -1,6 +1,6 @@
 //! A minimal HTTP client.
 
-use super::{Failure, HEALTH_PATH, Request, credentials};
+use super::{Failure, HEALTH_PATH, Request, credentials, searching};
 use crate::client::AGENT_STOPPED;
 use crate::exit;
 use bruit_api::access::STREAM_DENIED;
@@ -253,7 +253,13 @@ impl Connection {
     /// Waits for a response to `/livez`, which shows that the node's task is running. The status is
     /// ignored.
     async fn check_liveness(&mut self) -> Result<(), Failure> {
-        let response = self.send(&Request::get("/livez"), None).await?;
+        let response = self.send(&Request::get("/livez"), None).await.map_err(|mut failure| {
+            if self.endpoint == self.host {
+                failure.text += "; if this is a gossip address, as in `bruit members`, give \
+                                 --agent the agent's name or its --http address instead";
+            }
+            failure
+        })?;
         let is_tcp = self.endpoint.trim_start_matches("https://") == self.host;
         if is_tcp
             && response.headers().get(header::CONNECTION).is_some_and(|value| value == "close")
@@ -291,7 +297,10 @@ impl Connection {
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| Failure::new(exit::USAGE, e.to_string()))?;
         self.sender.ready().await.map_err(|e| broken(&self.endpoint, &e))?;
-        self.sender.send_request(request).await.map_err(|e| broken(&self.endpoint, &e))
+        let response =
+            self.sender.send_request(request).await.map_err(|e| broken(&self.endpoint, &e))?;
+        searching::record(response.headers());
+        Ok(response)
     }
 }
 

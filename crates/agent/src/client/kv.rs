@@ -6,7 +6,7 @@ mod progress;
 mod purge;
 
 use super::http::{decode, escape};
-use super::{Failure, Reply, Request, error_response, find, follow, print};
+use super::{Failure, Reply, Request, error_response, find, follow, print, searching};
 use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::exit;
 use crate::output;
@@ -158,7 +158,14 @@ async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failu
         if !is_temporary(&reply) || start.elapsed() >= RETRY_TIMEOUT {
             return Ok(reply);
         }
-        sleep(RETRY_INTERVAL).await;
+        // The agent logs every write, so only its probe is polled while it has no cluster.
+        loop {
+            sleep(RETRY_INTERVAL).await;
+            if !searching::is_searching() || start.elapsed() >= RETRY_TIMEOUT {
+                break;
+            }
+            find::agent(agent).await?.into_checked_connection().await?;
+        }
     }
 }
 

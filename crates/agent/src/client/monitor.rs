@@ -67,7 +67,9 @@ async fn print_events(
             let is_recorded =
                 activity.kind == ActivityKind::Event && cursor.seen.lock().has_begun();
             let is_new = !is_recorded || cursor.seen.lock().is_new(&activity);
-            if is_new && (kinds.is_empty() || kinds.contains(&activity.kind)) {
+            // The end of an event's gossip is of interest only to programs.
+            let is_hidden = format == Output::Text && activity.kind == ActivityKind::Infection;
+            if is_new && !is_hidden && (kinds.is_empty() || kinds.contains(&activity.kind)) {
                 let line = if format == Output::Text {
                     print::stream_line(&activity)
                 } else {

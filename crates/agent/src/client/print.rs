@@ -116,7 +116,6 @@ pub(super) fn stream_line(event: &Activity) -> String {
             let late = if event.late == Some(true) { " (late)" } else { "" };
             format!("event {name} from {}{late}: {payload}", or_empty(&event.from))
         }
-        Kind::Infection => format!("infection {} {}", or_empty(&event.id), plain(&event.state)),
         Kind::State if event.namespace.is_some() => format!("state {key}={value} by {node}"),
         Kind::State => format!("state {node} {key}={value}"),
         Kind::StateRemoved if event.namespace.is_some() => format!("state {key} removed by {node}"),

@@ -2,7 +2,6 @@
 
 use super::{Failure, Request, http, kv, print_reply, report_failure, reset};
 use crate::cli::{Client, Output, StateCommand};
-use crate::output;
 use bruit_api::state::NewValue;
 use std::process::ExitCode;
 
@@ -24,9 +23,8 @@ pub(super) fn state_request(command: &StateCommand) -> Request {
         StateCommand::Set { key, value } => {
             Request::with_body("PUT", path(key), &NewValue { value: value.clone() })
         }
-        StateCommand::Get { key, node: Some(_) } if key.contains('/') => output::usage_error(
-            "a key with a slash is shared by all nodes, so `--node` does not apply to it",
-        ),
+        // A shared key belongs to no node.
+        StateCommand::Get { key, .. } if key.contains('/') => get(path(key)),
         StateCommand::Get { key, node } => get(path(key) + &by(node)),
         StateCommand::Ls { node, phi: true } => get("/v1/phi".to_owned() + &by(node)),
         StateCommand::Ls { node, phi: false } => get("/v1/state".to_owned() + &by(node)),

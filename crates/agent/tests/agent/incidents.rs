@@ -85,9 +85,13 @@ fn a_trace_names_the_node_that_deleted_a_key() {
 }
 
 #[test]
-fn a_wrong_request_is_not_blamed_on_the_age_of_the_agent() {
+fn a_shared_key_ignores_the_node() {
     let (machine, _a) = start_one(&[]);
-    assert_stderr(&machine.run("state get a/b --node a"), 2, &["shared by all nodes"]);
+    for command in ["wait", "state set a/b 3", "wait --state a/b --node a"] {
+        assert_exit(&machine.run(command), 0);
+    }
+    assert_eq!(machine.json(&["state", "get", "a/b", "--node", "a"])["value"], "3");
+    assert_stderr(&machine.run("state get a/c --node a"), 6, &["a/c"]);
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn a_new_node_with_an_unreachable_seed_serves_nothing_until_it_has_the_data() {
     let paths = ["/v1/kv/db/host", "/v1/kv", "/v1/kv?delimiter=/", "/readyz"];
     assert_eq!(paths.map(|path| get_from(&machine, "b", path).0), [503; 4]);
     let health = machine.stdout(&["health", "--agent", "b"]);
-    assert_contains_all(&health, &["joined: no seed", "bruit init --force"]);
+    assert_contains_all(&health, &["cluster: no seed", "[check: joined]", "bruit init --force"]);
     assert_contains(
         &get_from(&machine, "b", "/metrics").1,
         "bruit_kv_sync_state{state=\"discovering\"} 1",

@@ -191,7 +191,7 @@ fn monitor_output() {
         for line in monitor {
             // The order of infection updates and protocol advertisements depends on which node
             // responds first.
-            if ["infection", "aggregate", "kv"].iter().any(|word| line.contains(word)) {
+            if ["\"infection\"", "aggregate", "kv"].iter().any(|word| line.contains(word)) {
                 continue;
             }
             transcript += &format!("{line}\n");

@@ -113,7 +113,8 @@ fn an_agent_that_cannot_reach_its_seed_is_not_ready() {
     // The store has no data yet, so it cannot confirm that a key is absent.
     times_out(&machine, "--key k --absent", "waiting for key \"k\" to be absent");
     times_out(&machine, "--replicas 1", "does not have a complete copy");
-    assert_eq!(succeeds(&machine, "--members 1"), "1 alive member\n");
+    let output = succeeds(&machine, "--members 1");
+    assert!(output.starts_with("1 alive member\nbruit: warning: no seed"), "{output}");
 }
 
 #[test]

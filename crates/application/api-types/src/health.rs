@@ -5,6 +5,10 @@ use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The response header of an agent that has not found its cluster. The check `joined` has the
+/// cause.
+pub const SEARCHING_HEADER: &str = "bruit-searching";
+
 /// The result of all health checks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

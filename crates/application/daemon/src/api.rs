@@ -8,8 +8,7 @@ use crate::features::FEATURES;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
-use axum::middleware::Next;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{Next, from_fn_with_state, map_response_with_state};
 use axum::response::{IntoResponse, Response};
 use bruit::{CallError, Membership};
 use bruit_api::access::Requirement;
@@ -73,7 +72,8 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         bruit_http::router(routes(), Arc::clone(&agent)).merge(observed).route_layer(budget),
     ));
     let gate = from_fn_with_state(Arc::clone(&agent), gate::gate);
-    agent.http.access.protect(router.layer(gate).layer(all), Requirement::of)
+    let mark = map_response_with_state(Arc::clone(&agent), gate::mark_search);
+    agent.http.access.protect(router.layer(gate).layer(all).layer(mark), Requirement::of)
 }
 
 /// The probes, the metrics and the embedded page are exempt: an operator needs them most when the

@@ -279,20 +279,6 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
 const LEAVE_UNCONFIRMED: &str = "no member has acknowledged the leave; if they list this agent as \
                                  dead, remove it there with `bruit force-leave`";
 
-/// Tells where the keys are, if the agent has left as the last replica.
-fn last_replica_notice(agent: &Agent) -> Option<String> {
-    agent.node.lifecycle().was_last_replica.then(|| {
-        let keys = match agent.settings().data_dir {
-            Some(dir) => format!(
-                "its keys are in {}, so keep that directory to resume it",
-                std::path::absolute(&dir).unwrap_or(dir).display()
-            ),
-            None => "it has no data directory, so its copy of the keys is gone".into(),
-        };
-        format!("this agent was the last replica, so its leave ends the cluster; {keys}")
-    })
-}
-
 /// Leaves the cluster within `leave_within`, and stops the node. A leave that the API has started
 /// is past its handover.
 async fn leave(agent: &Agent) -> Result<()> {
@@ -316,9 +302,6 @@ async fn leave(agent: &Agent) -> Result<()> {
     if timeout(within, steps).await.is_err() {
         warn!(target: LOG, ?within, "the graceful leave was not acknowledged in time");
         stop(agent).await;
-    }
-    if let Some(notice) = last_replica_notice(agent) {
-        info!(target: LOG, "{notice}");
     }
     info!(target: LOG, "left");
     let status = agent.node.lifecycle();

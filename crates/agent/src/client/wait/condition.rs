@@ -3,6 +3,7 @@
 use crate::cli::ServiceSelection;
 use crate::cli::{StateCommand, WaitOptions};
 use crate::client::follow::Followed;
+use crate::client::health::agent_problems;
 use crate::client::http::{Reply, escape};
 use crate::client::{Failure, HEALTH_PATH, Request, error_response, kv, service, state_request};
 use crate::exit;
@@ -287,7 +288,7 @@ async fn observe_health(
     }
     let state = format!("the agent is not {adjective}");
     Ok(Observation::unmet(
-        health.problems.values().fold(state, |state, problem| state + "; " + problem),
+        agent_problems(&health).iter().fold(state, |state, (_, problem)| state + "; " + problem),
     ))
 }
 

@@ -24,6 +24,7 @@ before(async () => {
 test("the page opens on the members, and the URL holds the order, filter and selection", async () => {
   const page = await browser.visit(first.page);
   await untilRows(page, ["db", "web-2", "web-10"]);
+  assert.equal(await page.isVisible("nav >> text=Suspicions"), false);
   await page.click("th >> text=Name");
   await page.locator("th[aria-sort=ascending]", { hasText: "Name" }).getByRole("link").click();
   await untilRows(page, ["web-10", "web-2", "db"]);

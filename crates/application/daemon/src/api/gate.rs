@@ -3,12 +3,14 @@
 use super::{Rule, rules};
 use crate::agent::Agent;
 use crate::contact::Report;
+use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::{Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bruit::lifecycle::{Phase, Status, Wait};
-use bruit_api::problem::ProblemCode;
+use bruit_api::health::SEARCHING_HEADER;
+use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_http::Problem;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +42,8 @@ pub(crate) async fn await_start(agent: &Agent) {
 }
 
 /// Delays a request for the cluster's data while the agent starts. Replaces "not found" by "not
-/// synced" while it has no contact with its cluster, and adds the cause and the remedy to the
-/// latter.
+/// synced" while it has no contact with its cluster, and adds the cause and the remedy to every
+/// refusal that follows from that.
 pub(super) async fn gate(
     State(agent): State<Arc<Agent>>,
     request: Request,
@@ -56,6 +58,9 @@ pub(super) async fn gate(
     let reads_live_view = is_read && !rules.contains(&Rule::ReadsStore);
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
+        Some(ProblemCode::NotWhole | ProblemCode::Joining) => {
+            return explain_search(&agent, response).await;
+        }
         Some(ProblemCode::NotSynced) => true,
         Some(ProblemCode::NoOwner) => before.wait.is_some(),
         Some(
@@ -70,10 +75,44 @@ pub(super) async fn gate(
     if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {
         return response;
     }
-    let problem = async { Report::read(&agent).await?.problem(&agent).await }.await;
-    let detail = problem
-        .ok()
-        .flatten()
+    let detail = cause(&agent)
+        .await
         .unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail).into_response()
+}
+
+async fn cause(agent: &Agent) -> Option<String> {
+    Report::read(agent).await.ok()?.problem(agent).await.ok()?
+}
+
+/// Replaces only the detail of a problem, if the agent is searching for its cluster.
+async fn explain_search(agent: &Agent, response: Response) -> Response {
+    if agent.node.lifecycle().phase != Phase::Searching {
+        return response;
+    }
+    let Some(detail) = cause(agent).await else { return response };
+    let (parts, body) = response.into_parts();
+    let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let Ok(ProblemDetails { code, deleted, .. }) = serde_json::from_slice(&body) else {
+        return Response::from_parts(parts, body.into());
+    };
+    let problem = Problem::new(parts.status, code, detail);
+    match deleted {
+        Some(keys) => problem.with_deleted(keys).into_response(),
+        None => problem.into_response(),
+    }
+}
+
+/// Marks the responses of an agent that searches for its cluster, except during an ordinary start.
+pub(super) async fn mark_search(
+    State(agent): State<Arc<Agent>>,
+    mut response: Response,
+) -> Response {
+    let status = agent.node.lifecycle();
+    let is_ordinary =
+        status.is_listening() || (is_starting(status) && agent.started.elapsed() < HOLD_TIME);
+    if status.phase == Phase::Searching && !is_ordinary {
+        response.headers_mut().insert(SEARCHING_HEADER, HeaderValue::from_static("true"));
+    }
+    response
 }

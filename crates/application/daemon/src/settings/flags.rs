@@ -42,14 +42,15 @@ impl Args for AgentOptions {
             let default = setting
                 .default
                 .filter(|text| !text.is_empty())
-                .map(|text| format!(" [default: {text}]"));
-            let help = setting.help.to_owned() + &default.unwrap_or_default();
+                .map(|text| format!(" [default: {text}]"))
+                .unwrap_or_default();
             Some(
                 Arg::new(setting.name)
                     .long(flag.trim_start_matches('-'))
                     .value_name(value)
                     .action(action)
-                    .help(help),
+                    .help(summary(setting.help).to_owned() + &default)
+                    .long_help(setting.help.to_owned() + &default),
             )
         });
         command
@@ -59,6 +60,12 @@ impl Args for AgentOptions {
     fn augment_args_for_update(command: Command) -> Command {
         Self::augment_args(command)
     }
+}
+
+/// Returns the first sentence of a setting's help, and the next one if it gives the default.
+fn summary(help: &str) -> &str {
+    let mut ends = help.match_indices(". ").map(|(end, _)| end);
+    ends.find(|end| !help[*end..].starts_with(". Defaults")).map_or(help, |end| &help[..end])
 }
 
 impl FromArgMatches for AgentOptions {

@@ -43,7 +43,7 @@ const COMMON: &[Setting] = &[
         .takes("up to 8 `address:port` entries")
         .help("Address at which other nodes reach this one, if it differs from the bound address"),
     Setting::new("join", List, |s, v| read::seeds(v).map(|x| s.join = x))
-        .flag("--join", "HOST:PORT|_SERVICE._PROTO.NAME")
+        .flag("--join", "HOST:PORT")
         .takes("any number of `host:port`, `host`, or `_service._proto.name`")
         .help(
             "Seed to join through: a member's address, or a DNS SRV service name. The default port \

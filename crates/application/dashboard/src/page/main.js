@@ -110,7 +110,9 @@ function updateHeader() {
   bannered(world);
   tab("members").hidden = !isAgent;
   for (const view of ["services", "changes", "kv"]) tab(view).hidden = !isAgent || partial;
-  for (const view of ["exchange", "accusations"]) tab(view).hidden = partial;
+  tab("exchange").hidden = partial;
+  // This view compares the observers, and an agent is only one.
+  tab("accusations").hidden = !world.demo || partial;
   tab("ring").hidden = !world.ring;
   byId("lab").hidden = !world.demo;
 }

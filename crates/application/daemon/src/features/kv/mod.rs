@@ -17,11 +17,13 @@ use super::{
     Agent, Builder, Fault, Feature, Freshness, Health, Launch, Outcome, Paths, Prepared, Routes,
     Setting, Settings, Stopped, Values, async_trait,
 };
+use crate::LOG;
 use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
-use bruit::Membership;
 use bruit::kv::Config;
+use bruit::{Full, Membership};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tracing::info;
 
 const FULL_MEMBERSHIP: Rule = Rule::FullMembership("the key-value store");
 
@@ -75,8 +77,35 @@ impl Feature for KvFeature {
     }
 
     async fn finish(&self, agent: &Agent) -> Outcome<Stopped> {
+        let is_empty = agent.node.handle().inspect(has_no_user_keys).await?;
+        agent.state.replica.was_empty.store(is_empty, Ordering::Relaxed);
+        if let Some(notice) = last_replica_notice(agent) {
+            info!(target: LOG, "{notice}");
+        }
         lost::finish(agent).await
     }
+}
+
+fn has_no_user_keys(full: &Full) -> bool {
+    full.kv()
+        .is_none_or(|kv| kv.table().scan("", None).all(|row| Full::is_reserved_in_kv(row.key())))
+}
+
+/// Tells what remains of the cluster, if the agent has left as its last replica and had anything
+/// to keep.
+pub(super) fn last_replica_notice(agent: &Agent) -> Option<String> {
+    if !agent.node.lifecycle().was_last_replica {
+        return None;
+    }
+    let remains = match agent.settings().data_dir {
+        Some(dir) => format!(
+            "its data is in {}, so keep that directory to resume it",
+            std::path::absolute(&dir).unwrap_or(dir).display()
+        ),
+        None if agent.state.replica.was_empty.load(Ordering::Relaxed) => return None,
+        None => "it has no data directory, so its copy of the keys is gone".into(),
+    };
+    Some(format!("this agent was the last replica, so its leave ends the cluster; {remains}"))
 }
 
 /// Records that an operator has vouched for the replica, so that running watches follow it.
@@ -91,6 +120,8 @@ pub(super) struct Replica {
     lost_file: lost::LostFile,
     /// Whether an operator has created the replica, or accepted it as complete.
     is_accepted: AtomicBool,
+    /// Whether the replica had no keys of users when the node stopped.
+    was_empty: AtomicBool,
     /// The number of tombstones when the last purge started. It is locked while one starts.
     tombstones_before_purge: tokio::sync::Mutex<u64>,
 }

@@ -147,7 +147,7 @@ async fn leave(
         agent.node.lifecycle().leave_unconfirmed.then(|| crate::LEAVE_UNCONFIRMED.to_owned());
     let warnings = unconfirmed
         .into_iter()
-        .chain(crate::last_replica_notice(&agent))
+        .chain(crate::features::kv::last_replica_notice(&agent))
         .chain(crate::features::kv::exit_warning(&agent));
     let warning = warnings.reduce(|all, next| all + ". " + &next);
     Ok(Json(Left { left: true, warning }))
