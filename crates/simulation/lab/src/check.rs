@@ -11,6 +11,7 @@ pub(crate) mod purge_log;
 mod purge_model;
 mod run;
 mod sums;
+pub(crate) mod timing;
 mod verdict;
 mod violation;
 mod watch;
@@ -24,6 +25,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+pub use timing::Overrun;
 pub use verdict::Verdict;
 pub use violation::{DESCRIPTIONS, Invariant, Violation};
 
@@ -47,6 +49,8 @@ pub struct Failure {
     pub seed: u64,
     /// The violation in the shrunk case.
     pub violation: Violation,
+    /// The violation in the original case. Shrinking can change the size of a timing miss.
+    pub original: Violation,
     /// The shrunk case. Save its [`text`](Case::text) to replay it.
     pub case: Case,
 }
@@ -58,7 +62,7 @@ pub struct Report {
     pub cases: u64,
     /// The total virtual time of all cases.
     pub virtual_time: Duration,
-    /// The failed cases, after shrinking.
+    /// The cases with a safety failure or a timing miss, after shrinking.
     pub failures: Vec<Failure>,
     /// The median and the maximum time from the end of the faults until all views converged.
     pub agreed_after: (Duration, Duration),
@@ -149,9 +153,9 @@ fn run_generated(
     convergence_times.sort_unstable();
     let failed: Vec<_> =
         verdicts.iter().filter_map(|(seed, v)| Some((*seed, v.violation.clone()?))).collect();
-    let shrink_failure = |seed: u64, violation| {
-        let (case, violation) = shrink::smallest(generate(seed), violation, options.effort);
-        Failure { seed, violation, case }
+    let shrink_failure = |seed: u64, original: Violation| {
+        let (case, violation) = shrink::smallest(generate(seed), original.clone(), options.effort);
+        Failure { seed, violation, original, case }
     };
     let hits =
         |mark| verdicts.iter().filter(|(_, verdict)| verdict.marks.contains(mark)).count() as u64;

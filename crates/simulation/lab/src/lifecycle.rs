@@ -75,8 +75,10 @@ impl FromStr for Selection {
 /// The result of one scenario or fleet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The first violation, which ends the run.
+    /// The safety failure that ended the run, or else its largest timing miss.
     pub violation: Option<Violation>,
+    /// The remaining timing misses, at most one for each invariant.
+    pub other_misses: Vec<Violation>,
     /// The length of the run.
     pub virtual_time: Duration,
     /// The excuses that some answer needed.
@@ -85,12 +87,19 @@ pub struct Verdict {
     pub timeline: Vec<(Duration, String)>,
 }
 
+impl Verdict {
+    /// Returns all violations, with the most serious one last.
+    pub fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.other_misses.iter().chain(&self.violation)
+    }
+}
+
 /// A scenario that failed.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The scenario.
     pub scenario: Scenario,
-    /// Its first violation.
+    /// Its safety failure, or else its largest timing miss.
     pub violation: Violation,
 }
 
@@ -118,17 +127,20 @@ pub fn replay(scenario: &Scenario, seed: u64) -> Verdict {
 }
 
 fn finish(run: &mut Run, play: impl FnOnce(&mut Run) -> Step) -> Verdict {
-    let violation = match catch_unwind(AssertUnwindSafe(|| play(run))) {
+    let failure = match catch_unwind(AssertUnwindSafe(|| play(run))) {
         Ok(outcome) => outcome.err(),
         Err(panic) => Some(Violation {
             at: run.now(),
             invariant: Invariant::P1,
             node: None,
             message: panic_message(&*panic),
+            overrun: None,
         }),
     };
+    let (violation, other_misses) = run.misses.conclude(failure);
     Verdict {
         violation,
+        other_misses,
         virtual_time: run.now(),
         excuses: run.excuses.take(),
         timeline: run.timeline.take().unwrap_or_default(),

@@ -17,8 +17,8 @@ pub struct Options {
     pub until: Option<Duration>,
 }
 
-/// Runs a case and writes one line per action or event to `out`. Returns the first violation, if
-/// any.
+/// Runs a case and writes one line per action or event to `out`. Returns its safety failure, or
+/// else its largest timing miss.
 ///
 /// # Errors
 /// Returns any error from writing to `out`.
@@ -45,14 +45,18 @@ fn write_trace(
         {
             writeln!(out, "{:>11.6} {line}", at.as_secs_f64())?;
         }
-        let violation = match has_more {
+        let failure = match has_more {
             Ok(true) if options.until.is_some_and(|until| run.world.now() > until) => {
-                return Ok(None);
+                return Ok(run.misses.conclude(None).0);
             }
             Ok(true) => continue,
             Ok(false) => run.check_final().err(),
             Err(violation) => Some(violation),
         };
+        let (violation, other_misses) = run.misses.conclude(failure);
+        for miss in other_misses {
+            writeln!(out, "{miss}")?;
+        }
         match &violation {
             Some(violation) => writeln!(out, "{violation}")?,
             None => writeln!(out, "{:.3} s: every invariant held", run.world.now().as_secs_f64())?,

@@ -1,6 +1,7 @@
 //! Shrinks a failing case by removing actions (delta debugging; Zeller and Hildebrandt 2002),
 //! simplifying the network and shortening faults. A candidate is accepted if it violates the same
-//! invariant with the same message, ignoring numbers and ids.
+//! invariant with the same message, ignoring numbers and ids. A safety failure stays a safety
+//! failure, and a timing miss stays a timing miss.
 
 use crate::case::{Act, Case, Entry};
 use crate::check::{Violation, verify};

@@ -1,6 +1,7 @@
 //! `bruit lab check` and `bruit lab replay`: checks the invariants of simulated nodes, and replays
 //! failing cases.
 
+mod findings;
 mod lifecycle;
 
 use crate::cli::{Campaign, CheckOptions, Format, ReplayOptions};
@@ -12,6 +13,7 @@ use bruit_lab::case::Case;
 use bruit_lab::check::{self, Failure, Report, Verdict};
 use bruit_lab::lifecycle::fleet::Plan;
 use bruit_lab::replay;
+use findings::{Tally, classified};
 use serde_json::json;
 use std::io::{ErrorKind, Write, stdout};
 use std::path::Path;
@@ -67,7 +69,7 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
     let (median, last) = report.agreed_after;
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
     let mut failures = Vec::new();
-    for Failure { seed, violation, case } in &report.failures {
+    for Failure { seed, violation, original, case } in &report.failures {
         let file = write(case, &format!("bruit-case-{seed}.json"))?;
         if format == Format::Text {
             println!(
@@ -75,10 +77,12 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
                 case.script.len()
             );
         }
-        failures.push(json!({ "seed": seed, "violation": violation.to_string(), "file": file }));
+        let failure = json!({ "seed": seed, "violation": violation.to_string(), "file": file });
+        failures.push(classified(failure, Some(original)));
     }
+    let tally = Tally::of(report.failures.iter().map(|it| &it.original));
     match format {
-        Format::Json => output::json(&json!({
+        Format::Json => tally.print_json(json!({
             "cases": report.cases,
             "first_seed": options.seed,
             "virtual_hours": hours,
@@ -91,10 +95,9 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
             "excused": report.excused,
         })),
         Format::Text => println!(
-            "{} cases, {hours:.1} virtual hours, {} failed; convergence after the last fault: max \
+            "{} cases, {hours:.1} virtual hours, {tally}; convergence after the last fault: max \
              {:.1} s, median {:.1} s",
             report.cases,
-            failures.len(),
             last.as_secs_f64(),
             median.as_secs_f64(),
         ),
@@ -214,9 +217,9 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         result => output::checked(result),
     };
     if format == Format::Json {
-        output::json(
-            &json!({ "seed": case.seed, "violation": violation.as_ref().map(ToString::to_string) }),
-        );
+        let text = violation.as_ref().map(ToString::to_string);
+        let run = json!({ "seed": case.seed, "violation": text });
+        output::json(&classified(run, violation.as_ref()));
     }
     Ok(output::exit_code(violation.is_none()))
 }

@@ -1,5 +1,7 @@
 //! The deadlines for membership changes in the fault-free phase: M3.
 
+use super::excuses::{Excuse, Excuses};
+use super::timing::{Overdue, Wait};
 use bruit_proto::PeerId;
 use bruit_swim::Swim as View;
 use std::time::Duration;
@@ -37,42 +39,55 @@ impl ExpectedChange {
     }
 }
 
-/// The changes that have not reached every node yet, with the time of each.
+#[derive(Debug)]
+struct PendingChange {
+    at: Duration,
+    change: ExpectedChange,
+    /// The factor by which an overload extends the deadline.
+    slowdown: f64,
+}
+
+/// The changes that have not reached every node yet.
 #[derive(Debug, Default)]
-pub(super) struct PendingChanges(Vec<(Duration, ExpectedChange)>);
+pub(super) struct PendingChanges(Vec<PendingChange>);
 
 impl PendingChanges {
     pub(super) fn add(&mut self, now: Duration, change: ExpectedChange) {
-        self.0.push((now, change));
+        self.add_slowed(now, change, 1.0);
+    }
+
+    /// Adds a change that may take `slowdown` times as long as usual.
+    pub(super) fn add_slowed(&mut self, now: Duration, change: ExpectedChange, slowdown: f64) {
+        self.0.push(PendingChange { at: now, change, slowdown });
     }
 
     /// Drops the pending changes of a member, which are obsolete once its process ends or restarts.
     pub(super) fn forget(&mut self, id: PeerId) {
-        self.0.retain(|(_, change)| {
+        self.0.retain(|PendingChange { change, .. }| {
             !matches!(change, ExpectedChange::Crash(x) | ExpectedChange::Change(x, _) if *x == id)
         });
     }
 
-    /// Drops the changes that have reached all `views`. The error names a node at which a change is
-    /// overdue.
+    /// Drops the changes that have reached all `views`, and returns those that are overdue.
     pub(super) fn check<'a>(
         &mut self,
         now: Duration,
         views: impl Iterator<Item = (u32, &'a View)> + Clone,
-    ) -> Result<(), (u32, String)> {
-        let mut overdue = None;
-        self.0.retain(|(at, change)| {
+        excuses: &Excuses,
+    ) -> Vec<Overdue> {
+        let mut overdue = Vec::new();
+        self.0.retain(|PendingChange { at, change, slowdown }| {
             let lagging = views.clone().find(|v| !change.is_reflected_in(v.1));
+            let bound = change.deadline().mul_f64(*slowdown);
             if let Some((node, _)) = lagging
                 && *at + change.deadline() <= now
+                && !excuses.grant(Excuse::Slowdown, now < *at + bound)
             {
-                overdue = Some((
-                    node,
-                    format!("{change:?} at {at:?} was not received within {:?}", change.deadline()),
-                ));
+                let message = format!("{change:?} at {at:?} was not received");
+                overdue.push(Overdue { node, message, wait: Wait { since: *at, bound } });
             }
             lagging.is_some()
         });
-        overdue.map_or(Ok(()), Err)
+        overdue
     }
 }

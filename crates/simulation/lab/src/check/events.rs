@@ -1,6 +1,7 @@
 //! The invariants of event delivery: D1 to D4, and D6.
 
 use super::excuses::{Excuse, Excuses};
+use super::timing::{Overdue, Wait};
 use super::violation::Invariant;
 use bruit_events::{Covered, Delivered, EventId, MAX_ORDER_WAIT};
 use bruit_proto::PeerId;
@@ -50,7 +51,7 @@ struct SentEvent {
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     sent: BTreeMap<EventId, SentEvent>,
-    /// The deadlines of the events that were sent before this time have been checked.
+    /// No event that was sent before this time is still overdue.
     checked_until: Duration,
     pub(super) excuses: Excuses,
 }
@@ -160,27 +161,25 @@ impl EventLog {
         (!self.excuses.grant(Excuse::Evicted, later.count() >= WINDOW)).then_some(*process)
     }
 
-    /// Checks the delivery deadline of the events sent since `since` (D3). The error names a node
-    /// at which an event is overdue.
+    /// Returns the oldest overdue delivery among the events sent since `since` (D3).
     pub(super) fn check_deadlines(
         &mut self,
         now: Duration,
         since: Duration,
         members: &[(Process, Duration)],
-    ) -> Result<(), (u32, String)> {
+    ) -> Option<Overdue> {
         let due = since.max(self.checked_until)..now.saturating_sub(DELIVERY_DEADLINE);
         self.checked_until = due.end;
-        for (id, sent) in self.sent.iter().filter(|(_, s)| due.contains(&s.at) && !s.before_join) {
-            if let Some(process) = self.missing(id, members) {
-                let text = format!(
-                    "{id:?}, sent at {:?} by node {:?}, was not delivered within \
-                     {DELIVERY_DEADLINE:?}",
-                    sent.at, sent.origin.0
-                );
-                return Err((process.0, text));
-            }
-        }
-        Ok(())
+        let (id, sent, (node, _)) = self
+            .sent
+            .iter()
+            .filter(|(_, sent)| due.contains(&sent.at) && !sent.before_join)
+            .filter_map(|(id, sent)| Some((id, sent, self.missing(id, members)?)))
+            .min_by_key(|(_, sent, _)| sent.at)?;
+        self.checked_until = sent.at;
+        let message =
+            format!("{id:?}, sent at {:?} by node {}, was not delivered", sent.at, sent.origin.0);
+        Some(Overdue { node, message, wait: Wait { since: sent.at, bound: DELIVERY_DEADLINE } })
     }
 
     /// Returns how many events a node that joined at `since` must have counted as missed, given

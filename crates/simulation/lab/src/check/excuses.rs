@@ -41,6 +41,8 @@ pub(super) enum Excuse {
     Merged,
     /// A fault has hindered repair within the last two minutes.
     HinderedRepair,
+    /// The only peer of a node crashed before a prompt ack could end the slowdown of an overload.
+    Slowdown,
 }
 
 impl Excuse {
@@ -64,6 +66,7 @@ impl Excuse {
             Excuse::Discarded => "discarded",
             Excuse::Merged => "merged",
             Excuse::HinderedRepair => "hindered-repair",
+            Excuse::Slowdown => "slowdown",
         }
     }
 }

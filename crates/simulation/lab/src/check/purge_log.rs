@@ -15,25 +15,31 @@ const MAX_MATCH_GAP: Duration = Duration::from_secs(180);
 /// A generation, with the data of the replica that defined it.
 pub(crate) struct Commit {
     pub(crate) generation: Generation,
-    /// The version of each value, and whether it has a TTL.
-    values: BTreeMap<String, (Version, bool)>,
+    /// The version of each value, and the virtual time at which it expires.
+    values: BTreeMap<String, (Version, Option<Duration>)>,
 }
 
 impl Commit {
-    pub(crate) fn of(kv: &Kv) -> Commit {
+    pub(crate) fn of(kv: &Kv, now: Duration) -> Commit {
         let mut values = BTreeMap::new();
         for row in kv.table().scan("", None) {
-            let has_ttl = kv.table().remaining_ttl(row).is_some();
-            values.insert(row.key().to_owned(), (row.version(), has_ttl));
+            let expiry = kv.table().remaining_ttl(row).map(|ttl| now + Duration::from_millis(ttl));
+            values.insert(row.key().to_owned(), (row.version(), expiry));
         }
         Commit { generation: kv.generation().clone(), values }
     }
 
     /// Returns whether followers must take this value for deleted. An older value of the key shows
     /// that it was not, unless that value has a TTL.
-    pub(crate) fn drops(&self, key: &str, version: Version) -> bool {
+    ///
+    /// A newer value counts only until it expires. `docs/reference/database.md`: "A replica that
+    /// has missed the purge, even one from a backup, drops each value from up to that time whose
+    /// key the cluster lacks."
+    pub(crate) fn drops(&self, key: &str, version: Version, now: Duration) -> bool {
         version.at <= self.generation.horizon()
-            && self.values.get(key).is_none_or(|(kept, has_ttl)| *has_ttl && *kept < version)
+            && self.values.get(key).is_none_or(|(kept, expiry)| {
+                expiry.is_some_and(|expiry| *kept < version || (*kept > version && expiry <= now))
+            })
     }
 
     /// Returns whether the purger did not know the latest of the `earlier` purges.

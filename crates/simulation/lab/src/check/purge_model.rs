@@ -6,6 +6,7 @@ use super::purge_log::Commit;
 use super::violation::Invariant;
 use bruit_kv::{Generation, Kv, LossCause, PURGE_WRITER, Version};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 type CheckResult = Result<(), (Invariant, String)>;
 type Versions = BTreeMap<String, Version>;
@@ -50,8 +51,8 @@ impl PurgeModel {
 
     /// Records that the data of `kv` defines its generation: it has purged, or the operator has
     /// accepted its damaged copy. Returns whether that is a fork.
-    pub(super) fn record(&mut self, host: u32, kv: &Kv) -> bool {
-        let commit = Commit::of(kv);
+    pub(super) fn record(&mut self, host: u32, kv: &Kv, now: Duration) -> bool {
+        let commit = Commit::of(kv, now);
         let is_fork = commit.is_fork(self.purges.iter().map(|purge| &purge.commit));
         let mut deletes = self.replica(host, kv).deletes.clone();
         deletes.retain(|_, version| version.at <= kv.generation().horizon());
@@ -70,12 +71,18 @@ impl PurgeModel {
     }
 
     /// Checks the changes of a readable replica since the last call.
-    pub(super) fn check(&mut self, host: u32, kv: &Kv, writes: &KvModel) -> CheckResult {
+    pub(super) fn check(
+        &mut self,
+        host: u32,
+        kv: &Kv,
+        writes: &KvModel,
+        now: Duration,
+    ) -> CheckResult {
         let state = (kv.generation().id(), kv.table().checksum(), kv.lost_total());
         if self.replica(host, kv).checked.replace(state) == Some(state) {
             return Ok(());
         }
-        self.check_losses_permitted(kv, writes)?;
+        self.check_losses_permitted(kv, writes, now)?;
         let replica = self.replicas.entry(host).or_default();
         let is_known = |purge: &&Purge| kv.generation().descends_from(&purge.commit.generation);
         for (key, version) in self.purges.iter().filter(is_known).flat_map(|purge| &purge.deletes) {
@@ -91,9 +98,9 @@ impl PurgeModel {
     }
 
     /// Checks that each dropped value is at or below the horizon of a purger that lacked it (K8).
-    fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel) -> CheckResult {
+    fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel, now: Duration) -> CheckResult {
         for lost in kv.lost().filter(|lost| lost.cause == LossCause::Purge) {
-            let permits = |purge: &Purge| purge.commit.drops(&lost.key, lost.version);
+            let permits = |purge: &Purge| purge.commit.drops(&lost.key, lost.version, now);
             if !self.purges.iter().any(|purge| !purge.is_accepted && permits(purge))
                 && !writes.excuses.grant(Excuse::AcceptedCopy, self.purges.iter().any(permits))
             {

@@ -1,6 +1,7 @@
 //! Executes the script of one case and records what happens. The submodules check the invariants
 //! against that record.
 
+mod bounds;
 mod clients;
 mod invariants;
 mod overlay;
@@ -9,6 +10,7 @@ mod purges;
 mod queries;
 mod restarts;
 mod ring;
+mod senders;
 mod services;
 
 use super::deadlines::{ExpectedChange, PendingChanges};
@@ -18,13 +20,13 @@ use super::history::AcknowledgedEntries;
 use super::marks;
 use super::members::{SelfReports, View};
 use super::sums::{self, QueryResults};
+use super::timing::Misses;
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
 use crate::cluster::{
     check_one_node, encryption_config, full_with, gauge, id, join, name, report_seeds,
 };
-use bruit_events::Filter;
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
 use bruit_sim::{Disk, Links, Traffic, World};
@@ -95,6 +97,11 @@ pub(crate) struct Run<'a> {
     /// the new and the original host.
     duplicate_names: Vec<(u32, u32)>,
     pending_changes: PendingChanges,
+    pub(crate) misses: Misses,
+    /// The last time at which something was overdue.
+    overdue_at: Option<Duration>,
+    /// Whether a live node has not been alive in all views since the deadline of M9.
+    is_recovery_late: bool,
     excuses: Excuses,
     marks: BTreeSet<&'static str>,
     tombstone: Duration,
@@ -190,6 +197,9 @@ impl<'a> Run<'a> {
             name_taken_at: BTreeMap::new(),
             duplicate_names: Vec::new(),
             pending_changes: PendingChanges::default(),
+            misses: Misses::default(),
+            overdue_at: None,
+            is_recovery_late: false,
             excuses: Excuses::default(),
             marks: BTreeSet::new(),
             tombstone,
@@ -202,9 +212,9 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs the case until its end or its first violation.
+    /// Runs the case until its end or a safety failure.
     pub(crate) fn run_to_end(mut self) -> Verdict {
-        let violation = loop {
+        let failure = loop {
             match self.step() {
                 Ok(true) => {}
                 Ok(false) => break self.check_final().err(),
@@ -214,6 +224,7 @@ impl<'a> Run<'a> {
         for i in 0..self.world.len() {
             self.collect_marks(i);
         }
+        let (violation, other_misses) = self.misses.conclude(failure);
         let excuses = [
             &self.excuses,
             &self.event_log.excuses,
@@ -222,6 +233,7 @@ impl<'a> Run<'a> {
         ];
         Verdict {
             violation,
+            other_misses,
             excused: excuses.into_iter().flat_map(Excuses::take).collect(),
             converged_after: self.converged_after,
             trace: self.world.trace(),
@@ -235,7 +247,7 @@ impl<'a> Run<'a> {
     /// Runs the next time slice. Returns `false` if the case has already ended.
     pub(crate) fn step(&mut self) -> Result<bool, Violation> {
         let now = self.world.now();
-        if now >= self.case.end() {
+        if now >= self.case.end() && !self.needs_overtime() {
             return Ok(false);
         }
         if !self.is_fault_free && now >= self.case.calm() {
@@ -259,7 +271,7 @@ impl<'a> Run<'a> {
             ack_poll,
             (!self.is_fault_free).then_some(self.case.calm()),
             Some(now + POLL_INTERVAL),
-            Some(self.case.end()),
+            (now < self.case.end()).then_some(self.case.end()),
         ];
         let until = boundaries
             .into_iter()
@@ -504,7 +516,8 @@ impl<'a> Run<'a> {
         let Some(process) = self.processes[node as usize].take() else { return };
         self.pending_changes.forget(process.id);
         if self.is_fault_free && self.holders(process.id) == 0 {
-            self.pending_changes.add(self.world.now(), ExpectedChange::Crash(process.id));
+            let crash = ExpectedChange::Crash(process.id);
+            self.pending_changes.add_slowed(self.world.now(), crash, self.lasting_slowdown());
         }
     }
 
@@ -520,48 +533,6 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Sends the events that are due in the active streams.
-    fn send_stream_events(&mut self, now: Duration) {
-        let mut streams = std::mem::take(&mut self.streams);
-        for (next, _, act) in &mut streams {
-            if let Act::Stream { node, bytes, every_ms, .. } = act
-                && *next <= now
-            {
-                *next = now + Duration::from_millis((*every_ms).max(1));
-                self.event(*node, *bytes, false);
-            }
-        }
-        streams.retain(|(next, until, _)| next < until);
-        self.streams = streams;
-    }
-
-    fn event(&mut self, node: u32, bytes: u32, wants_report: bool) {
-        if !self.can_act(node) {
-            return;
-        }
-        let payload: Vec<u8> = (0..bytes).map(|_| self.rng.bits() as u8).collect();
-        let sent = self.world.command(node, |core, cx| {
-            let all = Filter::all();
-            if wants_report {
-                core.in_events(cx, |events, cx| events.event_covered(cx, "lab", &payload, all))
-            } else {
-                core.event(cx, "lab", &payload, all)
-            }
-        });
-        if let Ok(id) = sent {
-            let before_join = self.processes[node as usize]
-                .as_ref()
-                .is_some_and(|process| process.member_since.is_none());
-            self.event_log.record_sent(
-                id,
-                self.process(node),
-                before_join,
-                self.world.now(),
-                payload,
-            );
-        }
-    }
-
     fn process(&self, node: u32) -> Process {
         (node, self.world.start_count(node))
     }
@@ -573,7 +544,7 @@ impl<'a> Run<'a> {
     }
 
     fn violation(&self, invariant: Invariant, node: Option<u32>, message: String) -> Violation {
-        Violation { at: self.world.now(), invariant, node, message }
+        Violation { at: self.world.now(), invariant, node, message, overrun: None }
     }
 
     /// Appends a line to the replay log, if it is enabled. `source` is the time and node of an

@@ -6,8 +6,10 @@ use std::time::Duration;
 /// The result of running a case.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// The first invariant violation, if any.
+    /// The safety failure that ended the run, or else its largest timing miss.
     pub violation: Option<Violation>,
+    /// The remaining timing misses, at most one for each invariant.
+    pub other_misses: Vec<Violation>,
     /// The time from the end of the faults until all views first converged.
     pub converged_after: Option<Duration>,
     /// The trace hash of the run.
@@ -25,12 +27,23 @@ pub struct Verdict {
 }
 
 impl Verdict {
+    /// Returns all violations, with the most serious one last.
+    pub fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.other_misses.iter().chain(&self.violation)
+    }
+
     /// Returns the verdict for a run that panicked with `message`.
     pub(super) fn panicked(message: String) -> Verdict {
-        let violation =
-            Violation { at: Duration::ZERO, invariant: Invariant::P1, node: None, message };
+        let violation = Violation {
+            at: Duration::ZERO,
+            invariant: Invariant::P1,
+            node: None,
+            message,
+            overrun: None,
+        };
         Verdict {
             violation: Some(violation),
+            other_misses: Vec::new(),
             converged_after: None,
             trace: 0,
             passed: Duration::ZERO,

@@ -1,3 +1,4 @@
+use super::timing::Overrun;
 use std::fmt;
 use std::time::Duration;
 
@@ -91,10 +92,10 @@ invariants! {
          and no others as passing",
 }
 
-/// A violation of an invariant.
+/// A violation of an invariant: a safety failure, which ends the run, or a timing miss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The virtual time at which the violation was detected.
+    /// The virtual time at which a safety failure was detected, or a timing miss was largest.
     pub at: Duration,
     /// The violated invariant.
     pub invariant: Invariant,
@@ -102,16 +103,25 @@ pub struct Violation {
     pub node: Option<u32>,
     /// A description of the violation.
     pub message: String,
+    /// The size of a timing miss, or `None` for a safety failure.
+    pub overrun: Option<Overrun>,
 }
 
 impl Violation {
-    /// Returns whether both violations have the same invariant and description, ignoring words with
-    /// digits, such as ids and times.
+    /// Returns whether only a bound on time or traffic was exceeded.
+    pub fn is_timing_miss(&self) -> bool {
+        self.overrun.is_some()
+    }
+
+    /// Returns whether both violations have the same kind, invariant and description, ignoring
+    /// words with digits, such as ids and times.
     pub fn is_similar(&self, other: &Violation) -> bool {
         fn words(message: &str) -> impl Iterator<Item = &str> {
             message.split_whitespace().filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
         }
-        self.invariant == other.invariant && words(&self.message).eq(words(&other.message))
+        self.is_timing_miss() == other.is_timing_miss()
+            && self.invariant == other.invariant
+            && words(&self.message).eq(words(&other.message))
     }
 }
 
@@ -121,6 +131,10 @@ impl fmt::Display for Violation {
         if let Some(node) = self.node {
             write!(f, " at node {node}")?;
         }
-        write!(f, ": {} (must hold: {})", self.message, DESCRIPTIONS[self.invariant as usize].1)
+        write!(f, ": {}", self.message)?;
+        if let Some(overrun) = self.overrun {
+            write!(f, "; timing miss: {overrun}")?;
+        }
+        write!(f, " (must hold: {})", DESCRIPTIONS[self.invariant as usize].1)
     }
 }

@@ -102,6 +102,7 @@ impl Run {
         self.check_purges()?;
         for &node in &nodes {
             self.list_writes(node)?;
+            self.update_missed_writes(node);
             self.check_store(node)?;
             self.check_sessions(node)?;
         }

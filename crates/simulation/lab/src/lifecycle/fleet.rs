@@ -40,9 +40,9 @@ const RETENTION: Duration = Duration::from_secs(300);
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
-    /// Its first violation.
+    /// Its safety failure, or else its largest timing miss.
     pub violation: Violation,
-    /// Its actions up to the violation.
+    /// Its actions, which end at a safety failure.
     pub plan: Plan,
 }
 

@@ -5,6 +5,7 @@ use super::run::{Run, Step};
 use super::scenario::Stop;
 use super::writes::Write;
 use crate::check::Invariant::N6;
+use crate::check::timing::Wait;
 use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use std::time::Duration;
 
@@ -91,7 +92,8 @@ impl Run {
                     self.depart(node, false);
                 }
             } else if now > since + LEAVE_TIMEOUT {
-                return Err(self.violation(N6, node, format!("is still {}", status.phase)));
+                let violation = self.violation(N6, node, format!("is still {}", status.phase));
+                self.misses.record_wait(violation, Wait { since, bound: LEAVE_TIMEOUT })?;
             }
         }
         Ok(())

@@ -113,7 +113,8 @@ pub fn run(first_seed: u64, threads: usize, mut progress: impl FnMut()) -> Vec<O
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-fn test(mutant: Mutant, first_seed: u64) -> Outcome {
+/// Tests one mutant with the seeds from `first_seed` on.
+pub fn test(mutant: Mutant, first_seed: u64) -> Outcome {
     let verify = |seed| match mutant.scenario {
         fleet::NAME if PURGE_MUTANTS.contains(&mutant.name) => fleet::verify(seed),
         fleet::NAME => fleet::verify_without_purges(seed),
@@ -123,13 +124,11 @@ fn test(mutant: Mutant, first_seed: u64) -> Outcome {
     for run in 0..max_runs {
         let seed = first_seed.wrapping_add(run);
         bruit_proto::plant(mutant.name);
-        let violation = verify(seed).violation;
+        let caught = verify(seed).violations().find(|it| it.invariant == mutant.invariant).cloned();
         bruit_proto::plant("");
         // A run that also fails without the mutant does not count as catching it.
-        if violation.as_ref().is_some_and(|it| it.invariant == mutant.invariant)
-            && verify(seed).violation.is_none()
-        {
-            return Outcome { mutant, runs: run + 1, caught: violation };
+        if caught.is_some() && verify(seed).violation.is_none() {
+            return Outcome { mutant, runs: run + 1, caught };
         }
     }
     Outcome { mutant, runs: max_runs, caught: None }

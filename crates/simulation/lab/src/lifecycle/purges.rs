@@ -11,6 +11,7 @@ use super::run::{Run, Step};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::check::Invariant::{N1, N2, N3};
 use crate::check::purge_log::{self, Commit};
+use crate::check::timing::Wait;
 use bruit_kit::Hlc;
 use bruit_kv::{PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version};
 use bruit_proto::Peers;
@@ -212,7 +213,7 @@ impl Run {
         if !is_new || !self.purges.is_running(node) {
             return;
         }
-        let commit = Commit::of(kv);
+        let commit = Commit::of(kv, self.now());
         let is_fork = commit.is_fork(self.purges.commits.iter());
         let horizon = generation.horizon().0;
         self.purges.forks += u64::from(is_fork);
@@ -239,21 +240,25 @@ impl Run {
         let detected_at = request.alone_at.min(request.at + SOLE_PROBE_INTERVAL * request.replicas);
         if status.is_finished() {
             self.log(|| format!("the purge on n{node} ends: {:?}", status.stage));
-        } else if self.now() > request.at + PURGE_TIMEOUT
+            return Ok(());
+        }
+        if self.now() > request.at + PURGE_TIMEOUT
             && !self.allows(Excuse::SoleSurvivor, self.now() <= detected_at + PURGE_TIMEOUT)
         {
-            return Err(self.violation(N3, node, format!("does not end its purge: {status:?}")));
-        } else {
-            self.purges.requests.insert(node, request);
+            let violation = self.violation(N3, node, format!("does not end its purge: {status:?}"));
+            let bound = detected_at - request.at + PURGE_TIMEOUT;
+            self.misses.record_wait(violation, Wait { since: request.at, bound })?;
         }
+        self.purges.requests.insert(node, request);
         Ok(())
     }
 
     /// Returns whether a purge made a node drop this value, and the node reports that.
     pub(super) fn is_dropped_at(&self, node: u32, write: Write) -> bool {
         let Some(version) = self.hosts.version_of(write) else { return false };
+        let drops = |commit: &Commit| commit.drops(&write.key(), version, self.now());
         !write.is_removal()
-            && self.purges.commits.iter().any(|commit| commit.drops(&write.key(), version))
+            && self.purges.commits.iter().any(drops)
             && self.hosts.has_saved(node, write)
     }
 

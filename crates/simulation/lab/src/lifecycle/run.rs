@@ -8,6 +8,7 @@ use super::purges::Purges;
 use super::scenario::Stop;
 use super::truth::{Dns, Host, Origin, Process, Setup, Truth};
 use super::writes::Write;
+use crate::check::timing::{Misses, Wait};
 use crate::check::{Invariant, Violation};
 use crate::cluster::check_one_node;
 use bruit_proto::Rng;
@@ -35,7 +36,7 @@ const PROBE_INTERVALS: (Duration, Duration) =
 const CLOSELY_PROBED: usize = 4;
 const PROBE_DELAY: Duration = Duration::from_millis(8);
 
-/// The outcome of a step, which fails at the first violation.
+/// The outcome of a step, which fails at a safety failure.
 pub(super) type Step = Result<(), Violation>;
 
 /// A copy of a disk, and what it holds.
@@ -67,6 +68,7 @@ pub(super) struct Run {
     pub(super) purges: Purges,
     pub(super) clients: Vec<Client>,
     pub(super) excuses: RefCell<BTreeSet<Excuse>>,
+    pub(super) misses: Misses,
     pub(super) timeline: Option<Vec<(Duration, String)>>,
     pub(super) rng: Rng,
     last_change: Duration,
@@ -81,6 +83,7 @@ impl Run {
             purges: Purges::default(),
             clients: Vec::new(),
             excuses: RefCell::default(),
+            misses: Misses::default(),
             timeline: None,
             rng,
             last_change: Duration::ZERO,
@@ -103,7 +106,7 @@ impl Run {
     }
 
     pub(super) fn violation(&self, invariant: Invariant, node: u32, message: String) -> Violation {
-        Violation { at: self.now(), invariant, node: Some(node), message }
+        Violation { at: self.now(), invariant, node: Some(node), message, overrun: None }
     }
 
     /// Returns `applies`, and counts the excuse if it does. Call this only where a check would
@@ -147,9 +150,13 @@ impl Run {
         self.come_to_rest(Duration::ZERO)?;
         self.write_everywhere(founding.writers[0], &[Write::Original, Write::Obsolete])?;
         self.idle(AGEING_TIME / 2);
-        let backups = founders.iter().map(|node| self.back_up(*node)).collect();
+        let last_writes = [Write::Delete, Write::Recent];
+        let mut backups: Vec<Backup> = founders.iter().map(|node| self.back_up(*node)).collect();
+        for backup in &mut backups {
+            backup.host.missed_writes = last_writes.to_vec();
+        }
         self.log(|| "the disks are backed up".into());
-        self.write_everywhere(founding.writers[1], &[Write::Delete, Write::Recent])?;
+        self.write_everywhere(founding.writers[1], &last_writes)?;
         self.idle(AGEING_TIME / 2 + Duration::from_millis(founding.offset_ms.into()));
         Ok(backups)
     }
@@ -205,14 +212,25 @@ impl Run {
         let mut host = Host { process: None, ..self.truth.host(node).clone() };
         let stored = self.hosts.stored_replica(node);
         host.writes.retain(|write| {
-            // The first writes are older than any copy, so a disk that has a complete one has them.
+            // A disk with a complete copy has the first writes, unless it is an earlier backup that
+            // has not stored them yet. `docs/reference/guarantees.md`: "A complete replica can be
+            // stale". K7 applies from when a node "has stored its delete".
             let is_first =
                 !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_));
-            (is_first && stored.state().is_readable())
+            (is_first && stored.state().is_readable() && !host.missed_writes.contains(write))
                 || host.stored_writes.contains(write)
                 || self.hosts.is_applied(*write, stored.table())
         });
         Backup { disk: self.hosts.disk(node).clone(), host }
+    }
+
+    /// Notes the writes that have reached a restored disk, which no crash may then take from it.
+    pub(super) fn update_missed_writes(&mut self, node: u32) {
+        let host = self.truth.host_mut(node);
+        if host.missed_writes.iter().any(|write| host.writes.contains(write)) {
+            let stored = self.hosts.stored_replica(node);
+            host.missed_writes.retain(|write| !self.hosts.is_applied(*write, stored.table()));
+        }
     }
 
     /// Replaces the disk of a node that does not run.
@@ -300,20 +318,20 @@ impl Run {
         Ok(())
     }
 
-    /// Runs until `check` passes. Returns its last violation if it does not within
-    /// [`REST_TIMEOUT`].
+    /// Runs until `check` passes. Taking more than [`REST_TIMEOUT`] is a timing miss.
     pub(super) fn eventually(&mut self, check: impl Fn(&Self) -> Step) -> Step {
         self.within(REST_TIMEOUT, check)
     }
 
-    /// Runs until `check` passes. Returns its last violation if it does not within `timeout`.
-    pub(super) fn within(&mut self, timeout: Duration, check: impl Fn(&Self) -> Step) -> Step {
-        let end = self.now() + timeout;
+    /// Runs until `check` passes. Taking more than `bound` is a timing miss, and never passing is a
+    /// safety failure.
+    pub(super) fn within(&mut self, bound: Duration, check: impl Fn(&Self) -> Step) -> Step {
+        let since = self.now();
         loop {
             self.step()?;
-            match check(self) {
-                Err(_) if self.now() < end => {}
-                outcome => return outcome,
+            let Err(violation) = check(self) else { return Ok(()) };
+            if self.now() >= since + bound {
+                self.misses.record_wait(violation, Wait { since, bound })?;
             }
         }
     }

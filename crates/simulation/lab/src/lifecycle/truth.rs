@@ -127,6 +127,8 @@ pub(super) struct Host {
     pub(super) writes: BTreeSet<Write>,
     /// Those that were on its disk when a purge began.
     pub(super) stored_writes: BTreeSet<Write>,
+    /// The first writes that its disk has never had, because it is a backup from before them.
+    pub(super) missed_writes: Vec<Write>,
     /// Whether one of its processes has left, so that some nodes may list it as left.
     pub(super) has_left: bool,
     /// Whether its last process left after other replicas had taken over its writes.

@@ -1,5 +1,6 @@
 //! Cases are deterministic, replayable and satisfy the invariants.
 
+use crate::effort;
 use bruit_lab::case::Case;
 use bruit_lab::case::{Act, Entry};
 use bruit_lab::check::*;
@@ -8,7 +9,7 @@ use bruit_lab::swarm;
 
 #[test]
 fn cases_are_deterministic() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let case = swarm::generate(seed);
         let verdicts = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
         assert_eq!(verdicts[0].violation, None, "seed {seed}");
@@ -112,8 +113,12 @@ fn slowly_resuming_node_does_not_resurrect_a_dead_member() {
 #[test]
 fn replay_reports_the_verdict_of_the_case() {
     let mut output = Vec::new();
-    let violation =
-        replay::run(&swarm::generate(3), replay::Options::default(), &mut output).unwrap();
+    let violation = replay::run(
+        &swarm::generate(effort::sample_or(5, 3)),
+        replay::Options::default(),
+        &mut output,
+    )
+    .unwrap();
     let output = String::from_utf8(output).unwrap();
     assert_eq!(violation, None);
     assert!(
@@ -123,7 +128,7 @@ fn replay_reports_the_verdict_of_the_case() {
 }
 
 mod violation {
-    use bruit_lab::check::{DESCRIPTIONS, Invariant, Violation};
+    use bruit_lab::check::{DESCRIPTIONS, Invariant, Overrun, Violation};
     use std::time::Duration;
 
     #[test]
@@ -131,9 +136,15 @@ mod violation {
         let manual = include_str!("../../../../../docs/internals/invariants.md");
         for &(invariant, description) in DESCRIPTIONS {
             assert!(
-                Violation { at: Duration::ZERO, invariant, node: None, message: String::new() }
-                    .to_string()
-                    .contains(description)
+                Violation {
+                    at: Duration::ZERO,
+                    invariant,
+                    node: None,
+                    message: String::new(),
+                    overrun: None
+                }
+                .to_string()
+                .contains(description)
             );
             assert!(
                 manual.contains(&format!("| {invariant:?} | {description} |")),
@@ -143,12 +154,13 @@ mod violation {
     }
 
     #[test]
-    fn similarity_ignores_ids_but_not_wording_or_invariant() {
+    fn similarity_ignores_ids_but_not_wording_invariant_or_kind() {
         let violation = |invariant, message: &str| Violation {
             at: Duration::ZERO,
             invariant,
             node: None,
             message: message.into(),
+            overrun: None,
         };
         let stop = violation(Invariant::M7, "both processes with the same name had to stop");
         assert!(
@@ -163,5 +175,7 @@ mod violation {
             "7fdde2311b350f20 is alive but was declared dead"
         )));
         assert!(!dead.is_similar(&violation(Invariant::M5, &dead.message)));
+        let overrun = Some(Overrun { measured: 3, bound: 2, unit: "ms" });
+        assert!(!dead.is_similar(&Violation { overrun, ..dead.clone() }));
     }
 }

@@ -11,6 +11,8 @@ mod case;
 mod check;
 mod compare;
 mod crossover;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod encryption;
 mod epidemics;
 mod experiment;
@@ -35,6 +37,7 @@ mod solo;
 mod swarm;
 mod sweep;
 mod timed;
+mod timing_misses;
 mod topology;
 
 use bruit_lab::paper::{Paper, Runner, Seeds};

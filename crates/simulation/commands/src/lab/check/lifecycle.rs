@@ -1,6 +1,7 @@
 //! `bruit lab check --lifecycle`: runs the scenarios or fleets of the lifecycle campaign, or prints
 //! the timeline of one.
 
+use super::findings::{Tally, classified};
 use crate::cli::Format;
 use crate::output::{self, progress};
 use bruit_lab::check::Violation;
@@ -92,14 +93,13 @@ fn print_failures<'a>(failures: impl ExactSizeIterator<Item = (&'a Violation, St
 
 fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
+    let tally = Tally::of(report.failures.iter().map(|it| &it.violation));
     if format == Format::Json {
         let failure = |failure: &fleet::Failure| {
-            json!({
-                "seed": failure.seed,
-                "violation": failure.violation.to_string(),
-            })
+            let run = json!({ "seed": failure.seed, "violation": failure.violation.to_string() });
+            classified(run, Some(&failure.violation))
         };
-        return output::json(&json!({
+        return tally.print_json(json!({
             "fleets": report.fleets,
             "first_seed": first_seed,
             "virtual_hours": hours,
@@ -113,23 +113,21 @@ fn print_fleet_report(report: &fleet::Report, first_seed: u64, format: Format) {
             .iter()
             .map(|it| (&it.violation, format!("{} --seed {} --seeds 1", fleet::NAME, it.seed))),
     );
-    println!(
-        "{} fleets, {hours:.1} virtual hours, {} failed",
-        report.fleets,
-        report.failures.len()
-    );
+    println!("{} fleets, {hours:.1} virtual hours, {tally}", report.fleets);
 }
 
 fn print_report(report: &Report, seed: u64, format: Format) {
     let hours = report.virtual_time.as_secs_f64() / 3600.0;
+    let tally = Tally::of(report.failures.iter().map(|it| &it.violation));
     if format == Format::Json {
         let failure = |Failure { scenario, violation }: &Failure| {
-            json!({
+            let run = json!({
                 "scenario": scenario.to_string(),
                 "violation": violation.to_string(),
-            })
+            });
+            classified(run, Some(violation))
         };
-        return output::json(&json!({
+        return tally.print_json(json!({
             "scenarios": report.scenarios,
             "seed": seed,
             "virtual_hours": hours,
@@ -140,11 +138,7 @@ fn print_report(report: &Report, seed: u64, format: Format) {
     print_failures(
         report.failures.iter().map(|it| (&it.violation, format!("{} --seed {seed}", it.scenario))),
     );
-    println!(
-        "{} scenarios, {hours:.1} virtual hours, {} failed",
-        report.scenarios,
-        report.failures.len()
-    );
+    println!("{} scenarios, {hours:.1} virtual hours, {tally}", report.scenarios);
 }
 
 fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) -> ExitCode {
@@ -155,16 +149,20 @@ fn print_timeline(scenario: &str, seed: u64, verdict: &Verdict, format: Format) 
             .iter()
             .map(|(at, text)| json!({ "at_ms": at.as_millis() as u64, "text": text }))
             .collect();
-        output::json(&json!({
+        let run = json!({
             "scenario": scenario,
             "seed": seed,
             "timeline": timeline,
             "excused": by_name(&verdict.excuses.iter().map(|excuse| (*excuse, 1)).collect()),
             "violation": violation,
-        }));
+        });
+        output::json(&classified(run, verdict.violation.as_ref()));
     } else {
         for (at, text) in &verdict.timeline {
             println!("{:8.3}  {text}", at.as_secs_f64());
+        }
+        for miss in &verdict.other_misses {
+            println!("{miss}");
         }
         println!("{}", violation.as_deref().unwrap_or("all invariants hold"));
     }

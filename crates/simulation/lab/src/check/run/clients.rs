@@ -317,7 +317,7 @@ impl Run<'_> {
         let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.clients.accepted.insert(node);
-            self.purges.on_accepted(node, kv);
+            self.purges.on_accepted(node, kv, self.world.now());
             self.clients.model.on_synced_without_bootstrap(kv);
         }
     }

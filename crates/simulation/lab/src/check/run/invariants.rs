@@ -1,8 +1,7 @@
-//! Checks node events, membership views and traffic against the invariants, during a run and at its
-//! end.
+//! Checks node events and membership views against the invariants, during a run and at its end.
 
+use super::bounds::TRAFFIC_WINDOW_MS;
 use super::{ProcessState, Run};
-use crate::case::{MAX_PACKET_BYTES, MAX_PACKETS_PER_S};
 use crate::check::events::{Arrival, Process};
 use crate::check::excuses::Excuse;
 use crate::check::members::ExpectedMembership;
@@ -13,36 +12,16 @@ use bruit_events::{Delivered, EventId, Mark};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::NodeEvent;
 use bruit_stacks::{Event, FullEvent};
-use bruit_swim::Status;
 use std::time::Duration;
 
 /// The interval at which views are checked, in milliseconds.
 const VIEW_CHECK_INTERVAL_MS: u64 = 200;
 /// The interval at which reports of stalled repair are checked, in milliseconds.
 const PROGRESS_CHECK_INTERVAL_MS: u64 = 1_000;
-/// The interval over which traffic rates are measured, in milliseconds.
-const TRAFFIC_WINDOW_MS: u64 = 10_000;
-/// M9: the time after the faults by which every live node must be alive in all views. Disconnected
-/// groups find each other when they retry the seeds, once a minute. The other 30 seconds allow for
-/// dissemination, suspicion and refutation.
-const RECOVERY_DEADLINE: Duration = Duration::from_secs(90);
-/// M3: probe coverage is checked from this far into the fault-free phase. Earlier, poor local
-/// health may lengthen the periods.
-const PROBE_CHECK_DELAY: Duration = Duration::from_secs(30);
-/// M3: the default protocol period.
-const PROTOCOL_PERIOD: Duration = Duration::from_secs(1);
-/// M3: how late a probe may be, allowing for its own period and the link latency.
-const PROBE_SLACK: Duration = Duration::from_secs(2);
 /// M4: a death reported for a process younger than this may refer to its predecessor.
 const MIN_PROCESS_AGE: Duration = Duration::from_secs(30);
 /// M7: two `NameTaken` events within this time belong to the same name conflict.
 const CONFLICT_WINDOW: Duration = Duration::from_secs(60);
-const MAX_BYTES_PER_S: u64 = 100_000;
-/// The size of a packet with one event of the default maximum size: 512 bytes of payload plus the
-/// event and packet headers.
-const MAX_EVENT_PACKET_BYTES: u64 = 640;
-/// M8: the maximum number of streams of one node, 256 in each direction.
-const MAX_STREAMS: usize = 512;
 
 impl Run<'_> {
     pub(super) fn collect_events(&mut self) -> Result<(), Violation> {
@@ -213,15 +192,18 @@ impl Run<'_> {
             if self.is_fault_free {
                 self.check_deadlines(now)?;
             }
-            let due = self.case.calm() + RECOVERY_DEADLINE;
-            if before < due && now >= due {
-                self.check_all_alive()?;
-            }
+            self.check_recovery(before)?;
         }
         if passed(PROGRESS_CHECK_INTERVAL_MS) {
             self.check_progress()?;
         }
-        if passed(TRAFFIC_WINDOW_MS) { self.check_traffic() } else { Ok(()) }
+        if passed(TRAFFIC_WINDOW_MS) {
+            self.check_traffic()?;
+        }
+        if now >= self.case.end() {
+            self.check_probe_coverage()?;
+        }
+        Ok(())
     }
 
     fn check_node(&mut self, i: u32) -> Result<(), Violation> {
@@ -254,22 +236,6 @@ impl Run<'_> {
         self.poll_watcher(i)
     }
 
-    /// Checks that membership changes and events in the fault-free phase propagate within their
-    /// deadlines (M3, D3).
-    fn check_deadlines(&mut self, now: Duration) -> Result<(), Violation> {
-        let established = self.established_members();
-        let views = established
-            .iter()
-            .map(|(process, _)| (process.0, self.world.protocol(process.0).swim()));
-        let result =
-            if self.case.partial { Ok(()) } else { self.pending_changes.check(now, views) };
-        result.map_err(|(node, message)| self.violation(Invariant::M3, Some(node), message))?;
-        // The deadline for events only applies once membership has converged after the faults.
-        let Some(agreed) = self.converged_after else { return Ok(()) };
-        let result = self.event_log.check_deadlines(now, self.case.calm() + agreed, &established);
-        result.map_err(|(node, message)| self.violation(Invariant::D3, Some(node), message))
-    }
-
     /// Returns the members that joined before the faults ended, with their join times.
     pub(super) fn established_members(&self) -> Vec<(Process, Duration)> {
         let established = |m: &(u32, &ProcessState)| {
@@ -283,110 +249,14 @@ impl Run<'_> {
             .collect()
     }
 
-    /// Checks that each member probes every other within the bound of SWIM section 4.3 (M3). The
-    /// bound only applies while the view is stable, because the view determines the probe order.
-    /// A probe shows in the time at which its round trip was measured.
-    fn check_probe_coverage(&self) -> Result<(), Violation> {
-        let now = self.world.now();
-        let members = || self.members().filter(|m| m.1.since < self.case.calm());
-        if self.case.partial {
-            return Ok(());
-        }
-        for (i, _) in members() {
-            let swim = self.world.protocol(i).swim();
-            let n = swim.len() + 1;
-            let bound = PROTOCOL_PERIOD * (2 * n - 1) + PROBE_SLACK;
-            let since =
-                (self.case.calm() + PROBE_CHECK_DELAY).max(self.views[i as usize].steady_since());
-            let is_unprobed = |peer: PeerId| {
-                let measured = swim.member(peer).and_then(|member| member.rtt());
-                since + bound < now
-                    && measured.is_none_or(|(_, at)| self.world.monotonic(i).since(at) > bound)
-                    && !self.excuse_duplicate(peer)
-            };
-            if let Some((j, _)) = members().find(|m| m.0 != i && is_unprobed(m.1.id)) {
-                let message = format!(
-                    "has not probed node {j} for {bound:?}, which is two periods per member"
-                );
-                return Err(self.violation(Invariant::M3, Some(i), message));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks the limits on packet size, traffic rate and open streams (M8).
-    fn check_traffic(&mut self) -> Result<(), Violation> {
-        let recent = self.world.now().saturating_sub(2 * Duration::from_millis(TRAFFIC_WINDOW_MS));
-        for i in 0..self.world.len() {
-            // Allow extra traffic for each recent event or write, which is relayed, acknowledged
-            // and repaired. With direct mail one node does all of that. The allowance extends back
-            // to the start of a recent slowdown or partition, because a slow node sends its backlog
-            // when it recovers, and partitioned nodes have missed everything since then.
-            let recent_faults = [self.slow[i as usize], self.partition_interval]
-                .into_iter()
-                .filter(|(_, until)| *until >= recent);
-            let since = recent_faults.map(|(from, _)| from).fold(recent, Duration::min);
-            let (changes, size) = self.clients.model.since(since);
-            let copies = 2
-                * u64::from(self.world.len())
-                * (self.event_log.sent_since(since) + changes)
-                * 1_000
-                / TRAFFIC_WINDOW_MS;
-            let values = 2 * u64::from(self.world.len()) * size * 1_000 / TRAFFIC_WINDOW_MS;
-            self.check_replica_size(i)?;
-            let total = self.world.traffic(i);
-            let spent = total - std::mem::replace(&mut self.last_traffic[i as usize], total);
-            let packets = spent.packets * 1_000 / TRAFFIC_WINDOW_MS;
-            let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
-            self.peak_packet_rate = self.peak_packet_rate.max(packets);
-            let fits_load = packets <= MAX_PACKETS_PER_S + copies
-                && bytes <= MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values;
-            let message = if total.largest > MAX_PACKET_BYTES as u64 {
-                format!("sent a packet of {} bytes", total.largest)
-            } else if self.world.is_up(i) && self.world.node(i).counters().dropped().too_large > 0 {
-                "dropped a message that was too large for a packet".into()
-            } else if (packets > MAX_PACKETS_PER_S || bytes > MAX_BYTES_PER_S)
-                && !self.excuses.grant(Excuse::Load, fits_load)
-            {
-                format!("sends {packets} packets and {bytes} bytes per second")
-            } else if self.world.streams(i) > MAX_STREAMS {
-                format!("has {} open streams", self.world.streams(i))
-            } else {
-                continue;
-            };
-            return Err(self.violation(Invariant::M8, Some(i), message));
-        }
-        Ok(())
-    }
-
     /// Returns the hosts whose process is running and not leaving.
     pub(super) fn members(&self) -> impl Iterator<Item = (u32, &ProcessState)> {
         let hosts = self.processes.iter().zip(0..);
         hosts.filter_map(|(process, i)| Some((i, process.as_ref().filter(|p| !p.leaving)?)))
     }
 
-    /// Checks that every live node is alive in all views (M9).
-    fn check_all_alive(&self) -> Result<(), Violation> {
-        let established = |p: &ProcessState| p.since < self.case.calm() && !self.case.partial;
-        for (i, _) in self.members().filter(|m| established(m.1)) {
-            let swim = self.world.protocol(i).swim();
-            for (j, process) in self.members().filter(|m| established(m.1)) {
-                let status = swim.member(process.id).map(|m| m.status);
-                if status != Some(Status::Alive) {
-                    let message = format!(
-                        "node {j} is alive but listed as {status:?} {RECOVERY_DEADLINE:?} after \
-                         the faults ended"
-                    );
-                    return Err(self.violation(Invariant::M9, Some(i), message));
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Checks the invariants that apply at the end of the run.
     pub(crate) fn check_final(&mut self) -> Result<(), Violation> {
-        self.check_probe_coverage()?;
         // A name conflict is reported by a third node, so it cannot be resolved if all members have
         // the same name.
         let ids: Vec<PeerId> = self.members().map(|m| m.1.id).collect();

@@ -5,6 +5,7 @@ use crate::case::{Act, MAX_PACKET_BYTES, is_reliable};
 use crate::check::events::Process;
 use crate::check::excuses::Excuse;
 use crate::check::marks;
+use crate::check::timing::{Overdue, Wait};
 use crate::check::violation::{Invariant, Violation};
 use bruit_kv::{Kv, Row};
 use bruit_stacks::progress::{DataSet, StalledRepair};
@@ -32,6 +33,8 @@ pub(super) struct Progress {
     hindered_at: Option<Duration>,
     /// Since when a process has been behind on a key, with no other fault than a wrong MTU.
     behind_since: BTreeMap<(Process, String), Duration>,
+    /// The hosts that reported a stall at the last check.
+    reporting: BTreeSet<u32>,
 }
 
 impl Progress {
@@ -60,7 +63,8 @@ impl Progress {
     }
 
     pub(super) fn end_faults(&mut self) {
-        *self = Progress { hindered_at: self.hindered_at, ..Progress::default() };
+        let reporting = std::mem::take(&mut self.reporting);
+        *self = Progress { hindered_at: self.hindered_at, reporting, ..Progress::default() };
     }
 }
 
@@ -95,24 +99,36 @@ impl Run<'_> {
         self.world.protocol(node).stalled_repairs(self.world.monotonic(node))
     }
 
-    fn check_nothing_reported(&self) -> Result<(), Violation> {
+    /// A report that ends late is a timing miss. One that begins without a cause is false, and so a
+    /// safety failure.
+    fn check_nothing_reported(&mut self) -> Result<(), Violation> {
         let was_hindered =
             self.progress.hindered_at.is_some_and(|at| self.world.now() < at + CLEAR_DEADLINE);
+        let mut reporting = BTreeSet::new();
+        let mut overdue = Vec::new();
         for (node, _) in self.members() {
-            if let Some(stall) = self.stalled_repairs(node).first()
-                && !self.excuses.grant(Excuse::HinderedRepair, was_hindered)
-            {
-                let message =
-                    format!("reports that the repair of {} is stalled", stall.data.name());
-                return Err(self.violation(Invariant::T2, Some(node), message));
+            let Some(stall) = self.stalled_repairs(node).into_iter().next() else { continue };
+            reporting.insert(node);
+            if self.excuses.grant(Excuse::HinderedRepair, was_hindered) {
+                continue;
+            }
+            let message = format!("reports that the repair of {} is stalled", stall.data.name());
+            match self.progress.hindered_at {
+                Some(since) if self.progress.reporting.contains(&node) => {
+                    let wait = Wait { since, bound: CLEAR_DEADLINE };
+                    overdue.push(Overdue { node, message, wait });
+                }
+                _ => return Err(self.violation(Invariant::T2, Some(node), message)),
             }
         }
-        Ok(())
+        self.progress.reporting = reporting;
+        self.record_overdue(Invariant::T2, overdue)
     }
 
     fn check_stalls_reported(&mut self) -> Result<(), Violation> {
         let now = self.world.now();
         let earlier = std::mem::take(&mut self.progress.behind_since);
+        let mut overdue = Vec::new();
         for &node in &self.progress.tunnelled {
             for key in self.outdated_keys(node) {
                 let difference = (self.process(node), key);
@@ -124,13 +140,14 @@ impl Run<'_> {
                             "has lacked {} since {since:?}, but reports no stall",
                             difference.1
                         );
-                        return Err(self.violation(Invariant::T1, Some(node), message));
+                        let wait = Wait { since, bound: REPORT_DEADLINE };
+                        overdue.push(Overdue { node, message, wait });
                     }
                 }
                 self.progress.behind_since.insert(difference, since);
             }
         }
-        Ok(())
+        self.record_overdue(Invariant::T1, overdue)
     }
 
     /// Returns the keys for which all live peers with a sound path have a later value than `node`.

@@ -42,9 +42,9 @@ impl Purges {
 
     /// Records that the operator has accepted an incomplete replica. If that is purged, the others
     /// may drop the old values that it lacks.
-    pub(super) fn on_accepted(&mut self, host: u32, kv: &Kv) {
+    pub(super) fn on_accepted(&mut self, host: u32, kv: &Kv, now: Duration) {
         if kv.generation().is_purged() {
-            self.model.record(host, kv);
+            self.model.record(host, kv, now);
         }
     }
 }
@@ -83,7 +83,7 @@ impl Run<'_> {
         for &(node, kv) in replicas.iter().filter(|(_, kv)| is_purger(kv)).chain(&replicas) {
             if self.purges.model.is_new(kv.generation()) {
                 self.marks.insert(marks::PURGED);
-                if self.purges.model.record(node, kv) {
+                if self.purges.model.record(node, kv, self.world.now()) {
                     self.marks.insert(marks::PURGE_FORKED);
                 }
             }
@@ -105,7 +105,7 @@ impl Run<'_> {
             let protection = self.purges.protection.entry(node).or_default();
             let result = protection.check(kv, self.world.monotonic(node));
             result.map_err(|message| self.violation(Invariant::K8, Some(node), message))?;
-            let result = self.purges.model.check(node, kv, &self.clients.model);
+            let result = self.purges.model.check(node, kv, &self.clients.model, self.world.now());
             result
                 .map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
         }
