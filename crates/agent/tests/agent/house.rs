@@ -1,6 +1,7 @@
 //! Checks of the repository against the rules stated in ARCHITECTURE.md and the other documents.
 
 mod documents;
+mod fresh_seeds;
 mod health_checks;
 mod imports;
 mod layers;
