@@ -179,7 +179,7 @@ test("anti-entropy keeps running after it has converged, and a scenario gets set
   assert.equal(await page.locator("#transport input").getAttribute("max"), "30000000");
   await page.selectOption("#setup-protocol", "swim-crash");
   await waitForRuns(page);
-  assert.match(await page.locator(".outcome").textContent(), /^15 nodes list it as dead/);
+  assert.match(await page.locator(".outcome").textContent(), /^listed as dead by 15 nodes/);
   assertNoErrors(page);
 });
 

@@ -20,8 +20,8 @@ after(async () => {
 
 /** Returns the number that precedes or follows a phrase in a pane's outcome. */
 const figure = ({ outcome }, pattern) => Number(pattern.exec(outcome)[1]);
-const messages = (pane) => figure(pane, /([\d.]+) messages received per node/);
-const t99 = (pane) => figure(pane, /99% by cycle ([\d.]+)/);
+const messages = (pane) => figure(pane, /messages\/node ([\d.]+)/);
+const t99 = (pane) => figure(pane, /99% reached cycle ([\d.]+)/);
 
 /** Returns the panes at a cycle, or at the end of the runs. */
 async function panesAt(page, cycle) {
@@ -61,7 +61,7 @@ const PRESETS = {
       assert.ok(earlyTree.s < earlyGossip.s, "the tree is faster");
       const [mail, tree, gossip] = await panesAt(page);
       for (const pane of [mail, tree, gossip]) {
-        assert.deepEqual([pane.down, figure(pane, /sent (\d+) of/)], [1, Math.floor(figure(pane, /of (\d+) copies/) / 2)]);
+        assert.deepEqual([pane.down, figure(pane, /copies (\d+) of/)], [1, Math.floor(figure(pane, / of (\d+)/) / 2)]);
       }
       assert.deepEqual([mail.s, tree.s], [40, 40]);
       assert.ok(gossip.s <= 3 && messages(gossip) > 10 * Math.max(messages(mail), messages(tree)), gossip.outcome);
@@ -107,7 +107,7 @@ const PRESETS = {
       assert.ok(few.width > 10 * many.width, "many updates share the requests");
       const [pushed, pulled] = await boxes(page, "#rates figure:last-child .update");
       assert.ok(pulled.width < pushed.width, "pull needs fewer copies");
-      const [pushHalf, pullHalf, bothHalf] = [push, pull, both].map((pane) => figure(pane, /half by cycle ([\d.]+)/));
+      const [pushHalf, pullHalf, bothHalf] = [push, pull, both].map((pane) => figure(pane, /half reached cycle ([\d.]+)/));
       assert.ok(bothHalf < Math.min(pushHalf, pullHalf) && t99(both) < t99(pull));
     },
   ],

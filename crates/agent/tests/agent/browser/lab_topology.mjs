@@ -44,7 +44,7 @@ test("each model has its layout, and the run and the traffic of its links match 
     const [, ...command] = (await page.locator(".command").textContent()).split(" ");
     const { hash, messages_per_link: traffic } = jsonLines(...command, "--step").pop();
     assert.deepEqual([pane.layout, pane.busiestLink, await page.locator(".hash").textContent()], [layout, traffic.max, hash]);
-    assert.match(pane.outcome, new RegExp(`${pane.edges} links with ${traffic.mean.toFixed(1)} messages on average`));
+    assert.match(pane.outcome, new RegExp(`links ${pane.edges} messages/link ${traffic.mean.toFixed(1)}, max ${traffic.max} `));
     await shot(page, `lab-${model}`);
   }
   assertNoErrors(page);
@@ -60,7 +60,7 @@ test("an edge list sets the nodes, and a disconnected one is reported and still 
   await seek(page);
   const [pane] = await readPanes(page);
   assert.deepEqual([pane.i, pane.s, pane.edges, pane.layout], [3, 2, 4, "graph"]);
-  assert.match(pane.outcome, /the graph is disconnected: 2 components/);
+  assert.match(pane.outcome, /disconnected 2 components/);
   assert.equal(await page.locator("#summary").textContent(), "5 nodes, seed 1");
   assert.deepEqual(await violations(page), []);
   assertNoErrors(page);

@@ -18,6 +18,7 @@ import { summarize, VIEWS } from "./views.js";
 /** @import {Trace} from "./trace.js" */
 /** @import {EdgeFile} from "./topology.js" */
 /** @import {Transport} from "./transport.js" */
+/** @import {Row} from "./views.js" */
 
 const NO_RATES = "few and many updates are compared only for rumors that stop soon, without a topology or anti-entropy";
 
@@ -42,9 +43,7 @@ export class Pane {
   #hash = h("code", { class: "hash", title: "Hash of all nodes' states at the end of each cycle" });
   #results = h("div", { class: "results" });
   #label = h("h3", {});
-  #result = h("strong", {});
-  #details = h("span", {});
-  #outcome = h("p", { class: "outcome" }, this.#result, this.#details);
+  #outcome = h("dl", { class: "outcome" });
   #caveat = h("p", { class: "caveat" });
   #command = h("code", { class: "command", tabindex: 0, title: "Equivalent command line", hidden: true });
   #chart;
@@ -106,11 +105,20 @@ export class Pane {
     say(this.#title, setupTitle(setup));
     set(this.#results, "data-title", setupTitle(setup));
     set(this.#title, "title", setup);
-    for (const part of [this.#hash, this.#label, this.#result, this.#details, this.#caveat, this.#command]) say(part, "");
+    for (const part of [this.#hash, this.#label, this.#caveat, this.#command]) say(part, "");
+    this.#showOutcome([]);
     this.#command.hidden = this.#chart.element.hidden = true;
     this.#stage.clear();
     this.#legend.clear();
     this.#chart.invalidate();
+  }
+
+  /** Replaces the rows of the outcome if they have changed. @param {Row[]} rows */
+  #showOutcome(rows) {
+    // The spaces separate the words when the text is copied.
+    const texts = rows.map((row) => row.map((text) => `${text} `));
+    if (texts.flat().join("") === this.#outcome.textContent) return;
+    this.#outcome.replaceChildren(...texts.map(([label, value]) => h("div", {}, h("dt", {}, label), h("dd", {}, value))));
   }
 
   /** Stops the run and removes the pane. */
@@ -136,10 +144,8 @@ export class Pane {
     snapshot.advance(trace, at);
     say(this.#hash, hex(trace.hashAt(snapshot)));
     set(this.#hash, "data-cycle", snapshot.cycle);
-    const [result, ...details] = summarize(view, trace, view.name === "average" || isEndless(this.#setup));
     say(this.#label, trace.outcome ? "Final result" : "");
-    say(this.#result, result);
-    say(this.#details, details.map((phrase) => ` · ${phrase}`).join(""));
+    this.#showOutcome(summarize(view, trace, view.name === "average" || isEndless(this.#setup)));
     const lacksRates = settings.chart === "rates" && trace.outcome !== null && trace.rates.length === 0;
     const caveat = trace.caveat || (lacksRates ? NO_RATES : "");
     say(this.#caveat, caveat && `Note: ${caveat.replaceAll("`", "")}.`);

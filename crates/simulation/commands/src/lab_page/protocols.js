@@ -229,7 +229,9 @@ export function setupTitle(setup) {
   const { name, values } = parseSetup(setup);
   const [exchange, repair] = [values.get("exchange"), values.get("repair")];
   const variant = exchange ?? (repair === "none" ? "no resend" : repair?.toUpperCase());
-  const others = [...values].filter(([key]) => !["exchange", "repair", "topology"].includes(key));
+  // The timers of a tree's repair are too fine a detail for a heading.
+  const timers = ["every", "session", "sessions"];
+  const others = [...values].filter(([key]) => !["exchange", "repair", "topology", ...timers].includes(key));
   const labels = others.map(([key, value]) => (value === "true" ? key : `${key} ${value}`));
   return [TITLES.get(name) ?? name, values.get("topology"), variant, ...labels].filter(Boolean).join(", ");
 }

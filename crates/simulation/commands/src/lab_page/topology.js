@@ -2,6 +2,7 @@
 
 import { paintLines } from "./marks.js";
 
+/** @import {Row} from "./views.js" */
 /** @import {Pairs} from "./graph.js" */
 /** @import {Positions} from "./layout.js" */
 /** @import {Snapshot} from "./snapshot.js" */
@@ -28,12 +29,17 @@ export class EdgeFile {
   }
 }
 
-/** Returns the parts of a run's summary that concern its topology. @param {Trace} trace */
+/** Returns the rows of a run's summary that concern its topology. @param {Trace} trace */
 export function topologySummary({ topology, outcome }) {
   if (!topology || !outcome?.messages_per_link) return [];
   const { mean, max } = outcome.messages_per_link;
-  const warning = topology.components > 1 ? [`the graph is disconnected: ${topology.components} components`] : [];
-  return [...warning, `${topology.links.length} links with ${mean.toFixed(1)} messages on average and ${max} at most`];
+  /** @type {Row[]} */
+  const rows = [
+    ["links", String(topology.links.length)],
+    ["messages/link", `${mean.toFixed(1)}, max ${max}`],
+  ];
+  if (topology.components > 1) rows.push(["disconnected", `${topology.components} components`]);
+  return rows;
 }
 
 /**

@@ -8,6 +8,7 @@ import { topologySummary } from "./topology.js";
 /** @import {Outcome, Trace} from "./trace.js" */
 
 /** @typedef {"epidemic" | "tree" | "average" | "exchange" | "detection" | "overlay"} ViewName */
+/** @typedef {[label: string, value: string]} Row */
 /**
  * @typedef {object} View
  * @property {ViewName} name
@@ -15,7 +16,7 @@ import { topologySummary } from "./topology.js";
  * @property {string} [arrows] The legend of the arrows that show who infected whom, if they are drawn.
  * @property {string} [edges] The legend of the edges, if there are any.
  * @property {ChartName} chart
- * @property {(outcome: Outcome, trace: Trace) => string[]} summary
+ * @property {(outcome: Outcome, trace: Trace) => Row[]} summary
  */
 
 const SIR = ["susceptible", "infective", "removed"];
@@ -28,14 +29,14 @@ export const VIEWS = {
     name: "average",
     states: ["off by more than 1%", "within 1%", ""],
     chart: "error",
-    summary: ({ t50, t99, error }) => [...milestones(t50, t99, "of the nodes within 1%"), `error ${percent(error ?? 0)}`],
+    summary: ({ t50, t99, error }) => [["error", percent(error ?? 0)], ...milestones(t50, t99, "within 1%")],
   },
   exchange: {
     name: "exchange",
     states: ["lacks the value", "has the value", ""],
     chart: "states",
     summary: ({ residue, last }) => [
-      residue === 0 ? `all have the value by cycle ${last.toFixed(1)}` : `${percent(residue)} missed`,
+      residue === 0 ? ["all have the value by", `cycle ${last.toFixed(1)}`] : ["missed", percent(residue)],
     ],
   },
   detection: {
@@ -44,8 +45,8 @@ export const VIEWS = {
     arrows: "passed the suspicion",
     chart: "states",
     summary: ({ messages, cycles }, { counts: [, , removed] }) => [
-      `${removed.at(-1)?.[1]} nodes list it as dead`,
-      `${(messages / cycles).toFixed(1)} messages per node and cycle`,
+      ["listed as dead by", count(removed.at(-1)?.[1] ?? 0, "node")],
+      ["messages/node/cycle", (messages / cycles).toFixed(1)],
     ],
   },
   overlay: {
@@ -55,7 +56,10 @@ export const VIEWS = {
     chart: "component",
     summary: (_, { cycles }) => {
       const sizes = cycles.map((cycle) => cycle.largest_component ?? 0);
-      return [`largest component: ${Math.min(...sizes)} nodes at worst, ${sizes.at(-1)} at the end`];
+      return [
+        ["connected at the end", count(sizes.at(-1) ?? 0, "node")],
+        ["connected at worst", count(Math.min(...sizes), "node")],
+      ];
     },
   },
 };
@@ -66,34 +70,37 @@ export function percent(fraction) {
   return `${(fraction * 100).toLocaleString("en", { maximumSignificantDigits: digits })}%`;
 }
 
-/** @param {number | null} t50 @param {number | null} t99 @param {string} [state] */
+/** @param {number | null} t50 @param {number | null} t99 @param {string} state @returns {Row[]} */
 function milestones(t50, t99, state) {
-  const milestone = (/** @type {string} */ share, /** @type {number | null} */ time) =>
-    time === null ? [] : [[share, state, `by cycle ${time.toFixed(1)}`].filter(Boolean).join(" ")];
-  return [...milestone("half", t50), ...milestone("99%", t99)];
-}
-
-/** @param {Outcome} outcome */
-function disseminationSummary({ residue, traffic, messages, bytes, origin_copies: origin, t50, t99 }) {
-  const copies = traffic > 0 ? `${traffic.toFixed(1)} copies sent and ` : "";
-  const size = bytes === undefined ? "" : ` (${Math.round(bytes).toLocaleString("en")} bytes)`;
+  const when = (/** @type {number | null} */ time) => (time === null ? "never" : `cycle ${time.toFixed(1)}`);
   return [
-    `${percent(residue)} missed`,
-    ...(origin ? [`the sender sent ${origin.sent} of ${origin.planned} copies`] : []),
-    `${copies}${messages.toFixed(1)} messages received per node${size}`,
-    ...milestones(t50, t99),
+    [`half ${state}`, when(t50)],
+    [`99% ${state}`, when(t99)],
   ];
 }
 
+/** @param {Outcome} outcome @returns {Row[]} */
+function disseminationSummary({ residue, traffic, messages, bytes, origin_copies: origin, t50, t99 }) {
+  /** @type {Row[]} */
+  const rows = [["missed", percent(residue)]];
+  if (origin) rows.push(["sender's copies", `${origin.sent} of ${origin.planned}`]);
+  if (traffic > 0) rows.push(["copies/node", traffic.toFixed(1)]);
+  rows.push(["messages/node", messages.toFixed(1)]);
+  if (bytes !== undefined) rows.push(["bytes/node", Math.round(bytes).toLocaleString("en")]);
+  return [...rows, ...milestones(t50, t99, "reached")];
+}
+
 /**
- * Describes the progress or the outcome of a run, in phrases. The main result comes first.
+ * Describes the progress or the outcome of a run. The main result comes first.
  * @param {View} view @param {Trace} trace @param {boolean} isEndless Whether the protocol keeps sending after it has converged.
+ * @returns {Row[]}
  */
 export function summarize(view, trace, isEndless) {
   const { outcome, end } = trace;
-  if (!outcome) return [`running: cycle ${Math.max(0, end / CYCLE)}`];
+  if (!outcome) return [["running", `cycle ${Math.max(0, end / CYCLE)}`]];
   const ending = !outcome.over ? "stopped" : isEndless && outcome.residue === 0 ? "converged" : "finished";
-  const scope = ending === "converged" && end / CYCLE > outcome.cycles + 1 ? " (later ones are not counted)" : "";
-  const duration = `${ending} after ${count(outcome.cycles, "cycle")}${scope}`;
-  return [...view.summary(outcome, trace), ...topologySummary(trace), duration];
+  const rows = [...view.summary(outcome, trace), ...topologySummary(trace)];
+  rows.push([`${ending} after`, count(outcome.cycles, "cycle")]);
+  if (ending === "converged" && end / CYCLE > outcome.cycles + 1) rows.push(["later cycles", "not counted"]);
+  return rows;
 }
