@@ -39,6 +39,15 @@ fn log_colour_respects_term_and_no_color() {
 }
 
 #[test]
+fn the_overlay_benchmark_shows_progress_within_a_run() {
+    let machine = Machine::new();
+    let child =
+        on_terminal(&machine, "bench overlay --virtual --nodes 20 --settle 1", ("xterm", ""));
+    let output = text(&child.wait_with_output().expect("the process exits").stdout);
+    assert!(output.contains("3/20 nodes joined"), "{output}");
+}
+
+#[test]
 fn the_demo_draws_nothing_on_a_dumb_terminal() {
     let machine = Machine::new();
     let mut child = on_terminal(&machine, "demo --nodes 3", ("dumb", ""));

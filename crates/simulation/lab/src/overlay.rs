@@ -231,15 +231,13 @@ pub fn records(n: u32) -> Vec<Arc<Record>> {
     records
 }
 
-/// A function that advances virtual time, either on one thread or on one thread per shard.
-type Run<V, S> = fn(&mut Solo<Node<V, S>>, Duration);
-
-/// Builds an overlay in `shards` shards: joins the nodes in sequence, then lets them shuffle for
-/// `setup.settle` cycles. `run` advances the time.
+/// Builds an overlay in `shards` shards by joining the nodes in batches. After each batch, `run`
+/// receives the number of nodes so far, and must advance the time by [`JOIN_INTERVAL`].
 fn build<V: View, S: Broadcast>(
     setup: &Setup,
     make: impl Fn(Arc<Record>) -> (V, S),
-    (shards, run): (u32, Run<V, S>),
+    shards: u32,
+    run: impl Fn(&mut Solo<Node<V, S>>, u32),
 ) -> (Solo<Node<V, S>>, Arc<Roster>) {
     let records = records(setup.nodes);
     let roster = Arc::new(Roster::new(records.iter().map(|record| record.id())));
@@ -261,14 +259,14 @@ fn build<V: View, S: Broadcast>(
             solo.command(i, |node, cx| node.join(cx, contact));
         }
         joined = next;
-        run(&mut solo, JOIN_INTERVAL);
+        run(&mut solo, joined);
     }
-    run(&mut solo, CYCLE * setup.settle);
     (solo, roster)
 }
 
 fn simulate<V: View, S: Broadcast>(setup: &Setup, make: impl Fn(Arc<Record>) -> (V, S)) -> Outcome {
-    let (mut solo, roster) = build(setup, make, (1, Solo::run));
+    let (mut solo, roster) = build(setup, make, 1, |solo, _| solo.run(JOIN_INTERVAL));
+    solo.run(CYCLE * setup.settle);
     let broadcasts: Rc<RefCell<Vec<Progress>>> = Rc::default();
     let sink = broadcasts.clone();
     solo.listen(move |now, _, event| {

@@ -17,12 +17,18 @@ const NODES_PER_MISS: u32 = 200_000;
 
 /// Runs `bench overlay`. Exits 1 if a bound is exceeded.
 pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode {
-    let bar = progress(options.nodes.len() as u64, "overlays");
+    let bar = progress(0, "");
+    let report = |phase, done, total| {
+        bar.update(|state| {
+            state.set_len(total);
+            state.set_pos(done);
+        });
+        bar.set_message(phase);
+    };
+    let threads = output::threads() as u32;
     let measure = |nodes: &u32| {
-        let cost =
-            cost(*nodes, options.settle, options.loss.0, options.seed, output::threads() as u32);
-        bar.inc(1);
-        cost
+        bar.set_prefix(format!("{nodes} nodes"));
+        cost(*nodes, options.settle, options.loss.0, options.seed, threads, report)
     };
     let overlays: Vec<Cost> = options.nodes.iter().map(measure).collect();
     bar.finish_and_clear();

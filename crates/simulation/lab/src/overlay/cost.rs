@@ -2,10 +2,9 @@
 //! `bruit bench overlay`.
 
 use super::node::Message;
-use super::{BroadcastEvent, Protocol, Setup, build, tree, view_factory};
+use super::{BroadcastEvent, CYCLE, JOIN_INTERVAL, Protocol, Setup, build, tree, view_factory};
 use bruit_plumtree::Config;
 use bruit_proto::{PeerId, Rng, Time, Wire};
-use bruit_sim::Solo;
 use serde::Serialize;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -50,14 +49,29 @@ pub struct Cost {
 /// and then with `loss_ppm`.
 ///
 /// The measurement starts `settle` cycles after the last join. The number of `threads` does not
-/// affect the results.
-pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> Cost {
+/// affect the results. `report` receives the current phase, its completed steps and their total.
+pub fn cost(
+    nodes: u32,
+    settle: u32,
+    loss_ppm: u32,
+    seed: u64,
+    threads: u32,
+    report: impl Fn(&'static str, u64, u64),
+) -> Cost {
     let protocol = Protocol::Plumtree { passive: PASSIVE };
     let setup = Setup { settle, latency_us: [500, 2_000], seed, ..Setup::new(protocol, nodes) };
     let view = view_factory(&setup, PASSIVE);
     let config = Arc::new(Config::within(LAN_BROADCAST_TIME));
-    let (mut solo, _) =
-        build(&setup, |record| (view(record), tree(&config)), (threads, Solo::run_on_threads));
+    let make = |record| (view(record), tree(&config));
+    let (mut solo, _) = build(&setup, make, threads, |solo, joined| {
+        solo.run_on_threads(JOIN_INTERVAL);
+        report("nodes joined", joined.into(), nodes.into());
+    });
+    let settle_seconds = (CYCLE * settle).as_secs();
+    for second in 0..settle_seconds {
+        report("simulated seconds of settling", second, settle_seconds);
+        solo.run_on_threads(Duration::from_secs(1));
+    }
     let bytes = Rc::new(Cell::new(0));
     let sum = bytes.clone();
     solo.tap(move |_, _, message| {
@@ -65,7 +79,10 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
             sum.set(sum.get() + (ENVELOPE_BYTES + message.size()) as u64);
         }
     });
-    solo.run(IDLE_TIME);
+    for second in 0..IDLE_TIME.as_secs() {
+        report("simulated seconds of idle traffic", second, IDLE_TIME.as_secs());
+        solo.run(Duration::from_secs(1));
+    }
     let idle_bytes_per_node_s = bytes.get() as f64 / f64::from(nodes) / IDLE_TIME.as_secs_f64();
     solo.tap(|_, _, _| {});
     // The item in flight, the number of nodes that lack it, and the time of its latest delivery.
@@ -78,11 +95,12 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
         }
     });
     let mut rng = Rng::named(seed, PeerId::NONE, "senders");
-    let mut measure = |loss_ppm| {
+    let mut measure = |phase, loss_ppm| {
         solo.set_loss(loss_ppm);
         let mut slowest = Duration::ZERO;
         let mut missed = 0;
         for i in 0..WARMUP_ITEMS + TIMED_ITEMS {
+            report(phase, i.into(), (WARMUP_ITEMS + TIMED_ITEMS).into());
             let item = progress.get().0 + 1;
             let start = solo.now();
             progress.set((item, nodes - 1, start));
@@ -100,8 +118,8 @@ pub fn cost(nodes: u32, settle: u32, loss_ppm: u32, seed: u64, threads: u32) -> 
         }
         (slowest.as_secs_f64() * 1e3, missed)
     };
-    let (ms, missed) = measure(0);
-    let (lossy_ms, lossy_missed) = measure(loss_ppm);
+    let (ms, missed) = measure("broadcasts", 0);
+    let (lossy_ms, lossy_missed) = measure("broadcasts with loss", loss_ppm);
     Cost {
         nodes,
         idle_bytes_per_node_s,
