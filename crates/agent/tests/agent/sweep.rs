@@ -195,7 +195,7 @@ fn a_run_of_a_sweep_is_replayed() {
     let row: Value = serde_json::from_str(line).expect("JSON");
     let output = folder.succeeds("replay it.csv --run 30");
     assert!(
-        output.starts_with("cycle   1 ") && output.contains("\nthe results match the file\n"),
+        output.contains("  messages\n    1  ") && output.contains("\nthe results match the file\n"),
         "{output}"
     );
     folder.write("one.jsonl", format!("{line}\n"));

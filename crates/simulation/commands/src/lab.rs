@@ -4,6 +4,7 @@ mod article;
 mod check;
 mod compare;
 mod experiment;
+mod layout;
 mod memory;
 mod overlay;
 mod paper;
@@ -11,6 +12,7 @@ mod rounds;
 pub(crate) mod serve;
 mod sweep;
 mod topology;
+mod verdicts;
 
 use crate::cli::{Format, Lab, LabRun};
 use anyhow::Result;

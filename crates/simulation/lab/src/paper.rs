@@ -33,4 +33,4 @@ mod verdict;
 pub use mean::Mean;
 pub use runner::Runner;
 pub use seeds::Seeds;
-pub use verdict::{Bound, Measurement, Paper, Verdict};
+pub use verdict::{Bound, Measurement, Paper, Status, Verdict};

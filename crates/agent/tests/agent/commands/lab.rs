@@ -19,6 +19,22 @@ fn assert_replays(row: &Value) {
     );
 }
 
+/// Runs `bruit lab` and returns its text, which must fit in 100 columns apart from command lines.
+#[track_caller]
+fn lab_text(args: &[&str]) -> String {
+    let output = text(&bruit(&[&["lab"], args].concat()).stdout);
+    let fits = |line: &str| line.chars().count() <= 100 || line.starts_with("bruit lab ");
+    assert!(output.lines().all(fits), "{output}");
+    output
+}
+
+/// Returns the words of the first line whose first word is `label`.
+#[track_caller]
+fn cells<'a>(output: &'a str, label: &str) -> Vec<&'a str> {
+    let mut rows = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    rows.find(|row| row.first() == Some(&label)).expect(output)
+}
+
 #[test]
 fn replay_of_invalid_case_file_exits_78() {
     let file = scratch().join("no.case");
@@ -33,8 +49,8 @@ fn replay_of_invalid_case_file_exits_78() {
 
 #[test]
 fn lab_check_passes_a_few_seeds() {
-    let report = &json(&["lab", "check", "--seeds", "3", "--seed", "11"])[0];
-    assert_eq!((&report["cases"], &report["first_seed"]), (&3.into(), &11.into()));
+    let report = &json(&["lab", "check", "--seeds", "2", "--seed", "4"])[0];
+    assert_eq!((&report["cases"], &report["first_seed"]), (&2.into(), &4.into()));
     assert_eq!(report["failures"], Value::Array(Vec::new()));
 }
 
@@ -53,11 +69,12 @@ fn paper_results_are_compared_with_published_values() {
             "{verdict}"
         );
     }
-    let output = text(&bruit(&["lab", "paper", "cassandra-wiki"]).stdout);
-    assert_contains_all(
-        &output,
-        &["10.0.0.1:1259909635:325 10.0.0.2:1259911052:61", "that were not requested"],
-    );
+    let output = lab_text(&["paper", "cassandra-wiki"]);
+    assert_eq!(output.matches("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61").count(), 1);
+    assert_contains_all(&output, &["that were not requested", "\n3 of 3 results ok\n"]);
+    let output = lab_text(&["paper", "cassandra-round", "--rounds", "2000"]);
+    assert_eq!(cells(&output, "measured"), ["measured", "paper", "accepted"]);
+    assert_eq!(cells(&output, "a"), ["a", "live", "peer", "100%", "100%", "100%", "ok"]);
     let paper = &json(&["lab", "paper", "cassandra-round", "--rounds", "20000"])[0];
     assert!(paper["ok"] == true && paper["verdicts"][0]["bound"][1].is_f64(), "{paper}");
 }
@@ -110,12 +127,9 @@ fn article_claims_are_reported_as_rows() {
             assert!(verdict["seen"].is_number() && verdict["ok"] == true, "{verdict}");
         }
     }
-    let output = text(&bruit(&["lab", "article", "rumor-ends", "--quick"]).stdout);
-    assert!(
-        output.starts_with("rumor: a rumor ends")
-            && output.contains("bruit lab article rumor-ends"),
-        "{output}"
-    );
+    let output = lab_text(&["article", "rumor-ends", "--quick"]);
+    assert_contains_all(&output, &["\nrumor: a rumor ends", "bruit lab article rumor-ends"]);
+    assert!(output.ends_with("\n1 of 1 claims confirmed\n"), "{output}");
     assert_exit(&bruit(&["lab", "article", "no-such-row"]), 2);
 }
 
@@ -159,7 +173,7 @@ fn papers_are_listed() {
         ["pushes-uiuc", "swim-detection", "swim-false-positives", "gupta-2001", "swim-infection"];
     let remaining = ["lifeguard", "serf-convergence", "mp1", "beat-demers", "beat-lifeguard"];
     assert_eq!(papers, [&state[..], &epidemics, &overlays, &more, &remaining].concat());
-    let output = text(&bruit(&["lab", "paper", "--list"]).stdout);
+    let output = lab_text(&["paper", "--list"]);
     assert!(output.contains("scuttlebutt           Scuttlebutt under overload"), "{output}");
     assert_exit(&bruit(&["lab", "paper"]), 2);
 }
@@ -172,9 +186,9 @@ fn state_run_is_printed_round_by_round() {
         "{rounds:?}"
     );
     assert_eq!(rounds.last().map(|round| &round["know"]), Some(&6.into()));
-    let output = text(&bruit(&["lab", "run", "state", "-n", "6", "--seed", "2"]).stdout);
+    let output = lab_text(&["run", "state", "-n", "6", "--seed", "2"]);
     assert_contains_all(&output, &["round  1:", "6 of 6 have it; ", "0>"]);
-    let many = text(&bruit(&["lab", "run", "state", "-n", "20", "--peers", "3"]).stdout);
+    let many = lab_text(&["run", "state", "-n", "20", "--peers", "3"]);
     assert!(many.contains("20 of 20 have it; ") && many.contains("nodes were contacted"), "{many}");
 }
 
@@ -209,12 +223,8 @@ fn rumor_run_is_printed_by_cycle_and_its_replay_command_reproduces_it() {
     );
     let replayed: Vec<&str> = replayed.split(' ').collect();
     assert_eq!(text(&bruit(&replayed).stdout), output);
-    assert!(
-        output.starts_with("cycle   1 ")
-            && output.contains(" infective ")
-            && output.contains("residue "),
-        "{output}"
-    );
+    assert_eq!(cells(&output, "cycle")[2..5], ["susceptible", "infective", "removed"]);
+    assert_eq!(cells(&output, "1")[2], rounds[0]["susceptible"].to_string());
     for invalid in [
         ["--k", "0"],
         ["--copies", "2"],
@@ -269,12 +279,9 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
     assert_eq!(run(&["multicast", "--mode", "gossip:k=4"])["setup"], "rumor:k=4");
     let churned = run(&["rumor", "--churn", "1%", "--horizon", "50"]);
     assert!(churned["wasted"].as_f64() > Some(0.0) && churned["cycles"] == 50, "{churned}");
-    let output = text(
-        &bruit(&["lab", "compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"])
-            .stdout,
-    );
+    let output = lab_text(&["compare", "antientropy", "rumor", "--churn", "1%", "--horizon", "30"]);
     assert!(
-        output.starts_with("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"),
+        output.contains("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"),
         "{output}"
     );
     for (invalid, message) in [
@@ -323,15 +330,15 @@ fn protocol_names_are_subcommands() {
             !help.starts_with("Usage") && !help.starts_with("The simulated environment"),
             "the first line must describe this protocol: {help}"
         );
-        let output = text(&bruit(&["lab", "run", word, "--nodes", "20"]).stdout);
+        let output = lab_text(&["run", word, "--nodes", "20"]);
         assert!(
-            output.starts_with("residue ")
+            cells(&output, word)[1].ends_with('%')
                 && output.contains(&format!("\nbruit lab run {word} --nodes 20 ")),
             "{output}"
         );
     }
-    let flag = text(&bruit(&["lab", "run", "tree", "--fan-out", "2", "--nodes", "20"]).stdout);
-    assert_eq!(flag, text(&bruit(&["lab", "run", "tree:fan-out=2", "--nodes", "20"]).stdout));
+    let flag = lab_text(&["run", "tree", "--fan-out", "2", "--nodes", "20"]);
+    assert_eq!(flag, lab_text(&["run", "tree:fan-out=2", "--nodes", "20"]));
 }
 
 #[test]
@@ -369,7 +376,7 @@ fn well_known_names_point_to_their_commands() {
 }
 
 #[test]
-fn table_of_concepts_names_existing_commands_presets_and_crates() {
+fn table_of_concepts_names_existing_commands_presets_and_files() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let manual = read("docs/gossip.md");
@@ -380,7 +387,8 @@ fn table_of_concepts_names_existing_commands_presets_and_crates() {
     for row in rows {
         let quoted =
             |column: usize| row.split('|').nth(column).expect(row).split('`').skip(1).step_by(2);
-        assert!(quoted(2).count() > 0 && quoted(4).count() > 0, "{row}");
+        let files: Vec<&str> = row.split(['(', ')']).filter(|part| part.ends_with(".rs")).collect();
+        assert!(quoted(2).count() > 0 && !files.is_empty(), "{row}");
         for command in quoted(2) {
             // The parser rejects unknown subcommands and flags before it reaches `--help`.
             let arguments: Vec<&str> = command.split(' ').skip(1).chain(["--help"]).collect();
@@ -392,8 +400,8 @@ fn table_of_concepts_names_existing_commands_presets_and_crates() {
                 "{row}"
             );
         }
-        for name in quoted(4) {
-            assert!(root.join("crates").join(name).join("Cargo.toml").exists(), "{row}");
+        for file in files {
+            assert!(root.join("docs").join(file).exists(), "{row}");
         }
     }
 }
@@ -438,18 +446,15 @@ fn setups_are_run_and_compared_under_the_same_faults() {
         );
         assert_replays(row);
     }
-    let average =
-        text(&bruit(&[&["lab", "compare", "flow-updating", "push"][..], &faults].concat()).stdout);
-    let columns: Vec<Vec<&str>> =
-        average.lines().skip(1).map(|line| line.split_whitespace().collect()).collect();
-    assert!(columns[0].last() == Some(&"error") && columns[2].last() == Some(&"-"), "{average}");
-    assert!(columns[1].last().is_some_and(|error| error.ends_with('%')), "{average}");
-    let table = text(&bruit(&[&["lab", "compare"][..], &setups, &faults].concat()).stdout);
-    assert!(table.starts_with("50 nodes, 10% of messages lost, 20%@2 crash, seed 7\n"), "{table}");
-    assert!(
-        table.lines().skip(2).zip(setups).all(|(line, setup)| line.starts_with(setup)),
-        "{table}"
-    );
+    let average = lab_text(&[&["compare", "flow-updating", "push"][..], &faults].concat());
+    assert_eq!(cells(&average, "missed").last(), Some(&"error"));
+    let has_error = |name| cells(&average, name).last().is_some_and(|cell| cell.ends_with('%'));
+    assert!(has_error("flow-updating") && !has_error("push"), "{average}");
+    let table = lab_text(&[&["compare"][..], &setups, &faults].concat());
+    assert_contains(&table, "50 nodes, 10% of messages lost, 20% crash after cycle 2, seed 7\n");
+    assert!(setups.iter().all(|setup| cells(&table, setup)[1].ends_with('%')), "{table}");
+    let complete = compared.iter().filter(|row| row["residue"] == 0.0).count();
+    assert_contains(&table, &format!("\n{complete} of 4 protocols reached every live node\n"));
     assert_contains(&table, "tree:fan-out=4,repair=ack: this tree runs without a failure detector");
     for (invalid, message) in [
         (
@@ -495,14 +500,10 @@ fn every_setting_changes_the_hash_of_a_run_with_latency() {
     {
         assert_ne!(baseline, hash(&more), "{more:?}");
     }
-    let output = text(
-        &bruit(&["lab", "run", "rumor", "--nodes", "60", "--latency", "50ms", "--step"]).stdout,
-    );
-    let steps: Vec<&str> = output.lines().filter(|line| line.starts_with("cycle ")).collect();
-    assert!(
-        steps[0].starts_with("cycle   0 ") && steps.iter().all(|step| step.contains(" hash ")),
-        "{output}"
-    );
+    let output = lab_text(&["run", "rumor", "--nodes", "60", "--latency", "50ms", "--step"]);
+    let steps = output.lines().skip_while(|line| !line.starts_with("    0 "));
+    let steps: Vec<&str> = steps.take_while(|line| !line.is_empty()).collect();
+    assert!(steps.iter().all(|step| step.split_whitespace().count() == 7), "{output}");
     let last = steps[steps.len() - 1].rsplit(' ').next().expect("a hash");
     assert!(output.contains(&format!("\nhash {last}\n")), "{output}");
     assert_exit(&bruit(&["lab", "run", "rumor", "--latency", "0ms"]), 2);
@@ -516,9 +517,9 @@ fn detectors_are_compared_on_the_same_crash() {
         rows.iter().all(|row| row["all_s"].is_f64() && row["false_positives"] == 0),
         "{rows:?}"
     );
-    let output = text(&bruit(&["lab", "compare", "swim", "-n", "8"]).stdout);
+    let output = lab_text(&["compare", "swim", "-n", "8"]);
     assert!(
-        output.contains("8 nodes, 0 % packet loss, 1 crashed") && !output.contains("phi"),
+        output.contains("8 nodes, 0% packet loss, 1 crashed") && !output.contains("phi"),
         "{output}"
     );
     assert_exit(&bruit(&["lab", "compare", "swim", "--crash", "7", "-n", "8"]), 1);

@@ -1,7 +1,8 @@
 //! `bruit lab article`: measures published claims about gossip.
 
 use crate::cli::{ArticleOptions, Format};
-use crate::lab::paper::{json_with_seed, print_seed, verdict_lines};
+use crate::lab::paper::{json_with_seed, print_seed};
+use crate::lab::{layout, verdicts};
 use crate::output::{self, progress, threads};
 use crate::text::print_lines;
 use anyhow::Result;
@@ -18,27 +19,34 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
     let effort =
         Effort { quick: options.quick, threads: threads(), seeds: Seeds::new(options.seed) };
     print_seed(options.seed, format);
+    if format == Format::Text {
+        println!("{}\n", verdicts::LEGEND);
+    }
     let bar = progress(claims.len() as u64, "claims");
-    let mut ok = true;
-    for claim in claims {
+    let mut confirmed = 0;
+    for claim in &claims {
         bar.set_message(claim.name);
         let row = claim.run(effort);
-        ok &= row.ok;
+        confirmed += usize::from(row.ok);
         bar.inc(1);
         bar.suspend(|| match format {
             Format::Json => json_with_seed(&row, options.seed),
             Format::Text => print(&row, options.seed),
         });
     }
-    Ok(output::exit_code(ok))
+    bar.finish_and_clear();
+    if format == Format::Text {
+        println!("{confirmed} of {} claims confirmed", claims.len());
+    }
+    Ok(output::exit_code(confirmed == claims.len()))
 }
 
 fn print(row: &Row, seed: u64) {
-    println!("{}: {}", row.about, row.claim);
-    print_lines(&verdict_lines(&row.verdicts, "  ", None));
+    layout::print_item(&format!("{}: {}", row.about, row.claim));
+    print_lines(&verdicts::lines(&row.verdicts));
     let is_seeded = seed != Seeds::DEFAULT_BASE && row.command.starts_with("bruit lab paper ");
     println!(
-        "  {}{}\n",
+        "full run: {}{}\n",
         row.command,
         if is_seeded { format!(" --seed {seed}") } else { String::new() }
     );

@@ -1,8 +1,10 @@
 //! `bruit lab run hyparview`, `plumtree` and `cyclon`: partial views under mass failure.
 
 use crate::cli::Format;
+use crate::lab::layout::{self, DIGITS, number, percent};
 use crate::lab::memory::{self, Growth};
 use crate::output;
+use crate::text::Table;
 use anyhow::Result;
 use bruit_lab::experiment::Share;
 use bruit_lab::overlay::{self, Outcome, Protocol, Setup};
@@ -36,25 +38,51 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
             "replay": command(setup),
         })),
         Format::Text => {
-            let percent = |share: f64| format!("{:.2}%", share * 100.0);
+            layout::print_item(description(setup.protocol));
             println!(
-                "{live} of {} nodes survived, {largest} of them in the largest connected component",
-                setup.nodes
+                "\n{} nodes, of which {} fail at once; the survivors then broadcast {} items",
+                setup.nodes,
+                Share(setup.fail_ppm),
+                setup.items
             );
-            println!(
-                "items reached {} of them: the first {}, the last {}",
-                percent(outcome.reached()),
-                percent(first),
-                percent(last)
-            );
-            println!(
-                "copies {copies:.3}  other messages {control:.3} per node and item  at most \
-                 {hops} hops  {degree:.3} neighbours"
-            );
+            let mut table = Table::of_figures();
+            for (label, value) in [
+                ("survivors", number(live.into(), DIGITS)),
+                ("  connected to each other at the end", number(largest.into(), DIGITS)),
+                ("  reached by the first item", percent(first, DIGITS)),
+                ("  reached by the last item", percent(last, DIGITS)),
+                ("  reached on average", percent(outcome.reached(), DIGITS)),
+                ("neighbours per node", number(degree, DIGITS)),
+                ("copies per node and item", number(copies, DIGITS)),
+                ("other messages per node and item", number(control, DIGITS)),
+                ("most hops of an item", hops.to_string()),
+            ] {
+                table.row([label.into(), value]);
+            }
+            table.print();
+            println!();
             println!("{}", command(setup));
         }
     }
     Ok(output::exit_code(largest == live))
+}
+
+fn description(protocol: Protocol) -> &'static str {
+    match protocol {
+        Protocol::HyParView { .. } => {
+            "HyParView: instead of tracking all members, each node links to a few neighbours, \
+             and forwards each item to them. The links form an overlay network. A node replaces \
+             failed neighbours from a list of spare peers, which gossip keeps fresh."
+        }
+        Protocol::Plumtree { .. } => {
+            "Plumtree: each node links to a few neighbours. Items travel along a tree of these \
+             links, and the other links carry only announcements, which repair the tree."
+        }
+        Protocol::Cyclon => {
+            "Cyclon: each node keeps a random sample of the members, and forwards each item to a \
+             few of them. Nodes swap parts of their samples, but do not monitor their peers."
+        }
+    }
 }
 
 /// Returns the command line that reproduces the run.

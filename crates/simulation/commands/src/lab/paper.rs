@@ -1,15 +1,19 @@
 //! `bruit lab paper`: reproduces published experiments.
 
 use crate::cli::{Format, PaperOptions, Papers};
+use crate::lab::{layout, verdicts};
 use crate::output::{self, progress, threads};
-use crate::text::{Align, Table, print_lines};
+use crate::text::print_lines;
 use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
-use bruit_lab::paper::{Bound, Measurement, Paper, Seeds, Verdict};
+use bruit_lab::paper::{Measurement, Paper, Seeds, Status, Verdict};
 use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
+
+/// The width of the column of names in a list of papers.
+const NAME_WIDTH: usize = 22;
 
 /// The JSON output for one paper.
 #[derive(Serialize)]
@@ -96,6 +100,7 @@ fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> 
     );
     let bar = progress(PAPERS.len() as u64, "papers");
     let mut ok = true;
+    let mut results = Vec::new();
     for entry @ Entry { name, .. } in PAPERS {
         bar.set_message(*name);
         let paper = paper(entry, papers, options.seed);
@@ -105,6 +110,11 @@ fn all(papers: &Papers, options: &PaperOptions, format: Format) -> Result<bool> 
             Format::Json => json_with_seed(&summary(name, &paper), options.seed),
             Format::Text => print_lines(&summary_lines(name, &paper)),
         });
+        results.extend(paper.verdicts);
+    }
+    bar.finish_and_clear();
+    if format == Format::Text {
+        println!("\n{} papers: {}", PAPERS.len(), verdicts::count(&results));
     }
     Ok(ok)
 }
@@ -116,16 +126,13 @@ fn summary(name: &str, paper: &Paper) -> serde_json::Value {
 }
 
 fn summary_lines(name: &str, paper: &Paper) -> Vec<String> {
-    let missed: Vec<Verdict> =
-        paper.verdicts.iter().filter(|verdict| !verdict.ok).cloned().collect();
-    let all = paper.verdicts.len();
-    let ok = if paper.holds() { "ok" } else { "MISSED" };
-    let mut lines = vec![format!(
-        "{name:<20} {:>3} of {all:>3}  {ok:<6}  {}",
-        all - missed.len(),
-        paper.source
-    )];
-    lines.extend(verdict_lines(&missed, "  ", None));
+    let exceptions: Vec<Verdict> =
+        paper.verdicts.iter().filter(|verdict| verdict.status() != Status::Ok).cloned().collect();
+    let mut lines = vec![format!("{name:<NAME_WIDTH$}{}", verdicts::count(&paper.verdicts))];
+    if !exceptions.is_empty() {
+        lines.extend(verdicts::lines(&exceptions));
+        lines.push(String::new());
+    }
     lines
 }
 
@@ -147,67 +154,36 @@ fn paper(entry: &Entry, &Papers { quick, rounds, rules, .. }: &Papers, seed: u64
 }
 
 fn list(format: Format) {
-    let mut table = Table::new(&[Align::Left]);
     for Entry { name, about, .. } in PAPERS {
         match format {
             Format::Json => output::json(&json!({ "paper": name, "about": about })),
-            Format::Text => table.row([*name, *about]),
+            Format::Text => print_lines(&layout::wrap(
+                &format!("{name:<NAME_WIDTH$}{about}"),
+                layout::WIDTH,
+                NAME_WIDTH,
+            )),
         }
     }
-    table.print();
 }
 
 fn print(paper: &Paper) {
-    println!("{}", paper.source);
-    let has_numbers =
-        paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_)));
-    print_lines(&verdict_lines(
-        &paper.verdicts,
-        "",
-        has_numbers.then_some(["claim", "measured", "bound"]),
-    ));
-    print_lines(&paper.drawing);
+    for paragraph in [&paper.source].into_iter().chain(paper.introduction) {
+        layout::print_paragraph(paragraph);
+        println!();
+    }
+    print_lines(&verdicts::lines(&paper.verdicts));
+    println!();
+    if !paper.drawing.is_empty() {
+        print_lines(&paper.drawing);
+        println!();
+    }
+    if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_))) {
+        println!("{}", verdicts::LEGEND);
+    }
     for note in &paper.notes {
-        println!("note: {note}");
+        layout::print_item(&format!("note: {note}"));
     }
-}
-
-/// Formats verdicts. Numeric results are rows of a table, and a textual result goes on separate
-/// lines below its claim.
-pub(crate) fn verdict_lines(
-    verdicts: &[Verdict],
-    indent: &str,
-    header: Option<[&str; 3]>,
-) -> Vec<String> {
-    let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left]);
-    let mut texts = Vec::new();
-    if let Some(header) = header {
-        table.row(header);
-    }
-    for Verdict { claim, seen, bound, ok, known_deviation } in verdicts {
-        let status = match (ok, known_deviation) {
-            (true, _) => "ok",
-            (false, true) => "known deviation",
-            (false, false) => "MISSED",
-        };
-        match (seen, bound) {
-            (Measurement::Number(seen), Bound::Range([low, high])) => {
-                table.row([
-                    format!("{indent}{claim}"),
-                    format!("{seen:.5}"),
-                    format!("{low:.5}..{high:.5}"),
-                    status.into(),
-                ]);
-            }
-            (Measurement::Text(seen), Bound::Text(published)) => {
-                texts.push(format!(
-                    "{indent}{claim}: {status}\n  seen   {seen}\n  bound  {published}"
-                ));
-            }
-            _ => {}
-        }
-    }
-    [table.lines(), texts].concat()
+    println!("{}", verdicts::count(&paper.verdicts));
 }
 
 #[cfg(test)]
@@ -219,18 +195,11 @@ mod tests {
         let holds = Verdict::range("a", 1.0, 0.0, 2.0);
         let missed = Verdict::range("b", 3.0, 0.0, 2.0);
         let mut paper = Paper { source: "Author 2000", verdicts: vec![holds], ..Paper::default() };
-        assert_eq!(
-            summary_lines("it", &paper),
-            ["it                     1 of   1  ok      Author 2000"]
-        );
+        assert_eq!(summary_lines("it", &paper), ["it                    1 of 1 results ok"]);
         paper.verdicts.push(missed);
         let lines = summary_lines("it", &paper);
-        assert!(
-            lines.len() == 2
-                && lines[0].contains("1 of   2  MISSED")
-                && lines[1].contains("b")
-                && lines[1].contains("3.00000")
-        );
+        assert!(lines[0].ends_with("1 of 2 results ok, 1 MISSED"), "{lines:?}");
+        assert_eq!(lines[2..], ["b         3  at most 2  MISSED", ""]);
         assert_eq!(summary("it", &paper)["missed"][0]["claim"], "b");
     }
 }

@@ -6,9 +6,9 @@ mod shards;
 pub(crate) mod table;
 
 use crate::cli::{Format, ReplayOptions, SweepOptions};
-use crate::lab::experiment::{print, show};
+use crate::lab::experiment::{Steps, print_outcome};
 use crate::lab::memory;
-use crate::lab::topology::{EdgeLists, with_topology};
+use crate::lab::topology::{EdgeLists, Prepared, with_topology};
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::BAD_CONFIG;
@@ -155,15 +155,17 @@ pub(crate) fn replay(options: &ReplayOptions, format: Format) -> Result<ExitCode
         Ok(found) => found,
         Err(error) => return Ok(bad_file(&error)),
     };
-    let known =
+    let runnable =
         Runnable::new(&setup, &experiment).unwrap_or_else(|error| output::usage_error(&error));
     memory::ensure_fits([(&setup, &experiment)], 1);
-    let outcome = known.watch(&experiment, |round| show(round, None, format));
+    let mut steps = Steps::default();
+    let outcome = runnable.watch(&experiment, |round| steps.show(round, None, format));
     let same = row.has_outcome(&outcome);
     format.print(
         &json!({ "run": row.run, "outcome": outcome, "same": same, "replay": row.replay }),
         || {
-            print(&outcome);
+            println!();
+            print_outcome(Prepared { setup, runnable, experiment }, outcome);
             println!(
                 "{}",
                 if same {

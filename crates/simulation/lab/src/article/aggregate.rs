@@ -25,6 +25,7 @@ pub(super) const CONVERGES: Claim = Claim {
             let row = |which: &str, squares| {
                 let claim = format!("{n} nodes: variance factor per cycle, {which} five cycles");
                 Verdict::around(claim, variance_factor(squares), expected, slack)
+                    .published(expected)
             };
             [row("first", &squares[..=half]), row("next", &squares[half..])]
         };
@@ -133,6 +134,7 @@ pub(super) const SUM: Claim = Claim {
         };
         let row = |claim: &str, measured| {
             Verdict::range(format!("{n} nodes, after 40 cycles: {claim}"), measured, 0.0, 1e-4)
+                .percentage()
         };
         vec![
             row(

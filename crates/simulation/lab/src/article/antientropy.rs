@@ -42,6 +42,7 @@ pub(super) const RESIDUE: Claim = Claim {
                 0.0,
                 0.0,
             )
+            .percentage()
         };
         METHODS.map(verdict).to_vec()
     },
@@ -126,6 +127,6 @@ pub(super) const CHEAPER: Claim = Claim {
         let full = idle_bytes(Compare::Full, 8, 1_000, effort.seed());
         let claim = "bytes per node per cycle while a rumor spreads, relative to a full exchange \
                      of 1,000 items";
-        vec![Verdict::range(claim, per_cycle / full, 0.0, 1.0)]
+        vec![Verdict::range(claim, per_cycle / full, 0.0, 1.0).percentage()]
     },
 };

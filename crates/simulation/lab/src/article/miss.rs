@@ -27,7 +27,7 @@ pub(super) const MISS: Claim = Claim {
                  confidence limit",
                 proof.k
             );
-            Verdict::range(claim, proof.at_most, 0.0, *miss)
+            Verdict::range(claim, proof.at_most, 0.0, *miss).percentage()
         };
         targets.iter().map(verdict).collect()
     },

@@ -45,6 +45,7 @@ fn unreached(n: u32, seed: u64, node: u32, crashes: impl Fn(&mut Epidemic) -> bo
 
 fn residue_verdict(claim: impl Into<String>, missed: Vec<u32>, total: f64) -> Verdict {
     Verdict::range(claim, f64::from(missed.iter().sum::<u32>()) / total, 0.0, MAX_RESIDUE)
+        .percentage()
 }
 
 pub(super) const ORIGIN: Claim = Claim {

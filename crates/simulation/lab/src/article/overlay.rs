@@ -14,11 +14,13 @@ fn setup(protocol: Protocol, effort: Effort) -> Setup {
 
 fn reached(outcome: &Outcome) -> Verdict {
     Verdict::range("fraction of live nodes that an item reaches", outcome.reached(), 0.99, 1.0)
+        .percentage()
 }
 
 fn connected(outcome: &Outcome) -> Verdict {
     let share = f64::from(outcome.largest) / f64::from(outcome.live);
     Verdict::range("fraction of live nodes in the largest connected component", share, 0.99, 1.0)
+        .percentage()
 }
 
 /// An active view holds five peers (Leitão et al. 2007, section 4.1).

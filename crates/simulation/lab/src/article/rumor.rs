@@ -82,6 +82,7 @@ pub(super) const RESIDUE: Claim = Claim {
                 low.max(0.0),
                 high,
             )
+            .percentage()
         };
         (1..=4).map(verdict).collect()
     },

@@ -100,7 +100,8 @@ pub(super) const DETECTION: Claim = Claim {
                 independent.mean(),
                 expected,
                 slack,
-            ),
+            )
+            .published(expected),
             Verdict::range(
                 "periods with a shared probe order (synchronised clocks)",
                 shared.mean(),

@@ -32,8 +32,8 @@ const fn setting(key: &'static str, values: &'static str, about: &'static str) -
 
 /// The name and description of each metric of a run, in output order.
 pub const FIGURES: [(&str, &str); 10] = [
-    ("residue", "fraction of live nodes that never received the item"),
-    ("traffic", "copies of the item sent, per node"),
+    ("missed", "share of live nodes that never received the item (residue in JSON)"),
+    ("copies", "copies of the item sent, per node (traffic in JSON)"),
     ("messages", "messages of any kind received, per node"),
     ("bytes", "size of all messages sent, per node"),
     ("wasted", "messages sent to nodes that had crashed or left, per node"),
@@ -53,8 +53,11 @@ const STOP: Setting = setting(
     "When a node stops spreading. counter: after k unnecessary contacts; coin: with probability \
      1/k after each; linked: when all its peers have the item. Default: counter",
 );
-const K: Setting =
-    setting("k", "K", "Counter limit, or inverse of the coin's probability. Default: 3");
+const K: Setting = setting(
+    "k",
+    "K",
+    "Unnecessary contacts after which a node stops (on average, with a coin). Default: 3",
+);
 const MISS: Setting = setting(
     "miss",
     "PROBABILITY",
@@ -141,7 +144,7 @@ pub const CATALOG: [Entry; 15] = [
     fixed_exchange(
         "pull",
         "exchange=pull",
-        "Rumor mongering by pull: nodes request the item from random peers",
+        "Rumor mongering by pull: nodes poll random peers for the item, even if nothing is new",
     ),
     fixed_exchange(
         "push-pull",
@@ -151,7 +154,8 @@ pub const CATALOG: [Entry; 15] = [
     Entry {
         name: "gossip",
         alias: Some("rumor"),
-        about: "Rumor mongering with configurable rules",
+        about: "Gossip (rumor mongering): nodes pass the item to random peers in every cycle, \
+                and stop after a few contacts with peers that already had it",
         expands_to: ("rumor", ""),
         settings: &[
             setting(
@@ -186,9 +190,10 @@ pub const CATALOG: [Entry; 15] = [
             setting(
                 "compare",
                 "METHOD",
-                "How two nodes find their differences: full (list all items), recent (list recent \
-                 items, checksum the rest), peel-back (list from newest to oldest until the \
-                 checksums match), merkle or sketch. Default: merkle",
+                "How two nodes find their differences: full (list all items), recent (list \
+                 recent items, checksum the rest), peel-back (list from newest to oldest until \
+                 the checksums match), merkle (descend a tree of checksums where they differ) or \
+                 sketch (decode them from a compact summary). Default: merkle",
             ),
             setting(
                 "within",
@@ -227,7 +232,8 @@ pub const CATALOG: [Entry; 15] = [
             setting(
                 "repair",
                 "ack|nak|none",
-                "Loss detection: by the parent (ack), by the child (nak), or none. Default: none",
+                "How lost copies are resent. ack: a parent resends until its child acknowledges; \
+                 nak: a child that detects a gap requests the item. Default: none",
             ),
             setting("every", "CYCLES", "With ack: cycles between two acknowledgements. Default: 4"),
             setting(
@@ -256,8 +262,8 @@ pub const CATALOG: [Entry; 15] = [
     ),
     entry(
         "push-sum",
-        "Gossip averaging by Push-Sum: each node has a value and sends half of its sum and weight \
-         to a random peer",
+        "Gossip averaging by Push-Sum: in every cycle, a node sends half of its sum and weight \
+         to a random peer, and their ratio approaches the average",
         &[ACCURACY],
     ),
     entry(

@@ -96,6 +96,18 @@ impl Setup {
         setup
     }
 
+    /// Describes the protocol, and then each of the settings that are given.
+    pub fn descriptions(&self) -> Vec<String> {
+        let (name, _) =
+            catalog::catalog_name(&self.name, |key| self.settings.get(key).map(String::as_str));
+        let Some(entry) = catalog::CATALOG.iter().find(|entry| entry.name == name) else {
+            return Vec::new();
+        };
+        let given = entry.settings.iter().filter(|setting| self.settings.contains_key(setting.key));
+        let given = given.map(|setting| format!("  {}: {}.", setting.key, setting.about));
+        [format!("{}.", entry.about)].into_iter().chain(given).collect()
+    }
+
     /// Formats the setup with its [catalog](super::CATALOG) name, such as `push:k=2` for
     /// `rumor:exchange=push,k=2`.
     pub fn display_name(&self) -> String {

@@ -234,12 +234,10 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     let mut paper = Paper { source, ..Paper::default() };
     let mut curves = Vec::new();
     let mut record = |claim: String, squares: &[f64], published: f64, hue: usize| {
-        paper.verdicts.push(Verdict::around(
-            claim,
-            variance_factor(squares),
-            published,
-            size.tolerance,
-        ));
+        paper.verdicts.push(
+            Verdict::around(claim, variance_factor(squares), published, size.tolerance)
+                .published(published),
+        );
         let points =
             (0..).zip(squares).map(|(cycle, square)| (f64::from(cycle), square / squares[0]));
         curves.push(Curve::new(format!("{published:.3} per cycle"), Style::Measured, hue, points));
@@ -288,14 +286,16 @@ pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
             at(&sums, SUM_CHECK_CYCLE).sum,
             kept * (1.0 - slack),
             kept * (1.0 + slack),
-        ),
+        )
+        .percentage(),
         row(
             "push-sum: error after 200 cycles / error after 100",
             sum.error / at(&sums, ERROR_CHECK_CYCLE / 2).error,
             0.99,
             1.01,
         ),
-        row("flow updating: fraction of the sum left after 200 cycles", flow.sum, 0.9999, 1.0001),
+        row("flow updating: fraction of the sum left after 200 cycles", flow.sum, 0.9999, 1.0001)
+            .percentage(),
         row(
             "flow updating: error after 200 cycles / error of push-sum",
             flow.error / sum.error,

@@ -34,18 +34,19 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
             Verdict::range(format!("{name}: {claim}"), measured, low, high)
         };
         paper.verdicts.push(row("sites missed in all runs", missed.mean() * runs as f64, 0.0, 0.0));
-        paper.verdicts.push(row(
-            "payloads sent per site",
-            Mean::of(&samples, |run| run.traffic).mean(),
-            min_traffic,
-            traffic,
-        ));
-        paper.verdicts.push(row(
-            "t_last, cycles",
-            Mean::of(&samples, |run| run.last).mean(),
-            0.0,
-            last,
-        ));
+        paper.verdicts.push(
+            row(
+                "payloads sent per site",
+                Mean::of(&samples, |run| run.traffic).mean(),
+                min_traffic,
+                traffic,
+            )
+            .published(6.1),
+        );
+        paper.verdicts.push(
+            row("t_last, cycles", Mean::of(&samples, |run| run.last).mean(), 0.0, last)
+                .published(14.0),
+        );
         paper.notes.push(format!(
             "{name}: {:.1} messages per site in total, including requests and replies without a \
              payload: the cost is one request per cycle",

@@ -89,6 +89,7 @@ impl Scenario {
         let tally = self.run(rounds, rng_seed);
         let share = |label: &str, measured, p| {
             Verdict::share(format!("{name}, L={l} U={u} S={s}: {label}"), measured, rounds, p)
+                .published(p)
         };
         let mut verdicts = vec![share("a live peer", tally.live, f64::from((*l).min(1)))];
         if let Some([max_picks, min_picks]) = tally.extremes {
@@ -106,10 +107,19 @@ impl Scenario {
     }
 }
 
+const INTRODUCTION: &[&str] = &[
+    "Once a second, a node gossips with one random live peer. Sometimes it also contacts an \
+     unreachable peer, to notice its return, and a seed (a node that all others are configured \
+     with), so that separate groups merge.",
+    "The table shows the share of rounds with each contact, for a node with L live peers, U \
+     unreachable peers and S seeds.",
+];
+
 /// Runs `rounds` rounds of each scenario.
 pub fn paper(rounds: u32, seeds: Seeds) -> Paper {
     Paper {
         source: "Cassandra, Gossiper: peer selection in a round",
+        introduction: INTRODUCTION,
         verdicts: SCENARIOS
             .iter()
             .flat_map(|scenario| scenario.verdicts(rounds, seeds.get(1)))

@@ -11,12 +11,23 @@ const LABELS: [&str; 3] = [
     "ACK2 from 10.0.0.1, by the protocol's rule: the requested state above the requested version",
 ];
 
+const INTRODUCTION: &[&str] = &[
+    "Two nodes reconcile their copies of every node's state in three messages. The SYN has one \
+     digest per node: its generation, which rises with each restart, and the highest version \
+     that the sender has. The ACK requests what is newer in the SYN, and carries what the SYN's \
+     sender lacks. The ACK2 carries the requested state.",
+    "Here 10.0.0.2 is behind on 10.0.0.1 (version 324, not 325) and ahead on itself (63, not \
+     61). It has an old generation of 10.0.0.3 and nothing of 10.0.0.4, so it requests both from \
+     version 0.",
+];
+
 /// Builds both nodes and runs one exchange between them.
 pub fn paper() -> Paper {
     let measured = run().lines(&name);
     let verdicts = LABELS.into_iter().zip(measured).zip(PUBLISHED);
     Paper {
         source: "Cassandra wiki, ArchitectureGossip",
+        introduction: INTRODUCTION,
         verdicts: verdicts
             .map(|((claim, measured), published)| Verdict::text(claim, measured, published))
             .collect(),

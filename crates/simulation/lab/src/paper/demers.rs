@@ -97,13 +97,18 @@ impl Table {
     }
 }
 
+const INTRODUCTION: &[&str] =
+    &["Sites spread a rumor until they lose interest, which takes longer with a larger k. The \
+     residue is the share of sites that never receive it, and the traffic is the copies sent per \
+     site. t_ave and t_last are the average delay and the delay of the last arrival."];
+
 /// Reproduces `table`.
 ///
 /// `share` is the fraction to perform of the runs that the published precision requires.
 pub fn paper(table: Table, rules: Rules, share: f64, runner: &Runner<'_>) -> Paper {
     let runs = |row: &Row| ((row.runs as f64 * share) as u64).max(20);
     runner.plan(table.rows().iter().map(runs).sum());
-    let mut paper = Paper { source: source(table), ..Paper::default() };
+    let mut paper = Paper { source: source(table), introduction: INTRODUCTION, ..Paper::default() };
     let mut points = Vec::new();
     for row in table.rows() {
         let samples = sample(&table.config(row.k, rules), SITES, runs(row), runner);
@@ -168,17 +173,19 @@ fn verdicts(paper: &mut Paper, table: Table, row: &Row, samples: &[Metrics]) {
     } else {
         Mean::of(samples, |run| run.average_useful)
     };
-    let mut add = |metric: &str, measured: Mean, (published, digit): (f64, f64)| {
+    let verdict = |metric: &str, measured: Mean, (published, digit): (f64, f64)| {
         let published_error =
             if metric.starts_with("t_") { measured.error_for_runs(PUBLISHED_RUNS) } else { 0.0 };
         let slack = digit + 4.0 * libm::hypot(measured.error(), published_error);
         let claim = format!("k={k} {metric}");
-        paper.verdicts.push(Verdict::around(claim, measured.mean(), published, slack));
+        Verdict::around(claim, measured.mean(), published, slack).published(published)
     };
-    add("residue s", Mean::of(samples, |run| run.residue), row.residue);
-    add("traffic m", Mean::of(samples, |run| run.traffic), row.traffic);
-    add("t_ave, cycles", average, row.average);
-    add("t_last, cycles", Mean::of(samples, |run| run.last), row.last);
+    paper.verdicts.extend([
+        verdict("residue s", Mean::of(samples, |run| run.residue), row.residue).percentage(),
+        verdict("traffic m", Mean::of(samples, |run| run.traffic), row.traffic),
+        verdict("t_ave, cycles", average, row.average),
+        verdict("t_last, cycles", Mean::of(samples, |run| run.last), row.last),
+    ]);
     if table != Table::Three {
         paper.notes.push(format!(
             "k={k}: mean time of first arrival is {:.2} cycles",

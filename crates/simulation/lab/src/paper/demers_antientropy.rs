@@ -44,6 +44,10 @@ fn residue_after_cycle(exchange: Exchange, lacking: u32, seed: u64) -> f64 {
     1.0 - f64::from(holders(&cycles, 1)) / f64::from(SITES)
 }
 
+const INTRODUCTION: &[&str] =
+    &["A fraction p of the sites lacks an update. The table shows the share that still lacks it \
+     one cycle later."];
+
 /// Runs each exchange mode `count` times from each initial condition.
 pub fn paper(count: u64, runner: &Runner<'_>) -> Paper {
     runner.plan(count * (MODES.len() * LACKING.len()) as u64);
@@ -51,7 +55,8 @@ pub fn paper(count: u64, runner: &Runner<'_>) -> Paper {
                   after one cycle of anti-entropy";
     let note = "bounds are four standard errors of this run around the formula; a site does not \
                 choose itself";
-    let mut paper = Paper { source, notes: vec![note.into()], ..Paper::default() };
+    let mut paper =
+        Paper { source, introduction: INTRODUCTION, notes: vec![note.into()], ..Paper::default() };
     for ((name, exchange), lacking) in
         MODES.into_iter().flat_map(|mode| LACKING.map(|lacking| (mode, lacking)))
     {
@@ -59,12 +64,16 @@ pub fn paper(count: u64, runner: &Runner<'_>) -> Paper {
         let measured = Mean::of(&residues, |residue| *residue);
         let p = f64::from(lacking) / f64::from(SITES);
         let claim = format!("{name}, from p={p}");
-        paper.verdicts.push(Verdict::around(
-            claim,
-            measured.mean(),
-            expected_residue(exchange, p),
-            4.0 * measured.error(),
-        ));
+        paper.verdicts.push(
+            Verdict::around(
+                claim,
+                measured.mean(),
+                expected_residue(exchange, p),
+                4.0 * measured.error(),
+            )
+            .published(expected_residue(exchange, p))
+            .percentage(),
+        );
     }
     paper
 }

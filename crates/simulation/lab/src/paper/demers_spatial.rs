@@ -115,12 +115,15 @@ pub fn paper(sites: u32, runner: &Runner<'_>) -> Paper {
         let claim = format!(
             "a={exponent}: traffic per link grows as {order}, from {short} sites to {sites}"
         );
-        paper.verdicts.push(Verdict::near(
-            claim,
-            long_traffic / short_traffic,
-            grows(sites.into()) / grows(short.into()),
-            0.12,
-        ));
+        paper.verdicts.push(
+            Verdict::near(
+                claim,
+                long_traffic / short_traffic,
+                grows(sites.into()) / grows(short.into()),
+                0.12,
+            )
+            .published(grows(sites.into()) / grows(short.into())),
+        );
         paper.notes.push(format!(
             "a={exponent}: contacts per link per cycle: {short_traffic:.2} with {short} sites, \
              {long_traffic:.2} with {sites}"

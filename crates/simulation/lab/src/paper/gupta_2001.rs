@@ -118,12 +118,15 @@ pub fn paper(sizes: &[u32], probes: u32, runner: &Runner<'_>) -> Paper {
 
 fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> Vec<Verdict> {
     let name = format!("p={:.0} % PM={:.0e}", 100.0 * row.loss, row.mistakes);
-    let mut verdicts = vec![Verdict::near(
-        format!("{name}: lower bound, messages per member"),
-        row.lower_bound(),
-        row.published,
-        TOLERANCE,
-    )];
+    let mut verdicts = vec![
+        Verdict::near(
+            format!("{name}: lower bound, messages per member"),
+            row.lower_bound(),
+            row.published,
+            TOLERANCE,
+        )
+        .published(row.published),
+    ];
     for (n, measured) in sizes.iter().zip(measured) {
         let label = format!("{name}: {n} members, {} helpers", row.helpers());
         let claim =
@@ -136,7 +139,8 @@ fn verdicts_of(row: &Row, sizes: &[u32], measured: &[Measured], probes: u32) -> 
         ));
         let slack = 4.0 * (row.mistakes / f64::from(probes)).sqrt();
         let claim = format!("{label}: mistake rate in {probes} probes");
-        verdicts.push(Verdict::range(claim, measured.mistakes, 0.0, row.mistakes + slack));
+        verdicts
+            .push(Verdict::range(claim, measured.mistakes, 0.0, row.mistakes + slack).percentage());
     }
     verdicts
 }

@@ -78,6 +78,7 @@ impl Scenario {
         let high = high.min(100.0) + if high < 100.0 { size.slack } else { 0.0 };
         let claim = format!("{}: {} % fail, % of survivors reached", self.name(), self.fail);
         Verdict::range(claim, outcome.reached() * 100.0, low.max(0.0), high)
+            .published(self.published)
     }
 }
 

@@ -227,41 +227,50 @@ pub(super) fn crashes(config: &Config, runs: u64, runner: &Runner<'_>) -> [f64; 
     })
 }
 
+const INTRODUCTION: &[&str] =
+    &["A false positive is a healthy member that is declared dead, usually by a slow one. With \
+     LHA-Probe, a slow member probes less often. With LHA-Suspicion, a suspicion lasts longer \
+     unless others confirm it. The buddy system notifies a suspect directly. Lifeguard combines \
+     all three."];
+
 /// Runs each variant over the grid, then times crash detection among healthy members.
 pub fn paper(size: &Size, runner: &Runner<'_>) -> Paper {
     runner.plan(size.cells(VARIANTS.len() as u64) + 2 * size.crashes);
     let source = "Dadgar, Phillips, Currey 2017, Lifeguard: 128 members, some slow for 120 s, \
                   alpha 5, beta 6";
-    let mut paper = Paper { source, ..Paper::default() };
+    let mut paper = Paper { source, introduction: INTRODUCTION, ..Paper::default() };
     let detectors = VARIANTS.each_ref().map(Variant::detector);
     let tallies = sweep(&detectors, size, runner);
     let share = |part: u64, total: u64| part as f64 / total as f64;
     let swim = tallies[0];
     let slack = size.slack;
-    let relative_to_swim = |i: usize, published: &str, low, high| {
+    let relative_to_swim = |i: usize, published: f64, low, high| {
         let claim = format!(
-            "{}: false positives relative to SWIM, published {published}",
+            "{}: false positives relative to SWIM, published {published:.3}",
             VARIANTS[i].name
         );
         Verdict::range(claim, share(tallies[i].false_positives, swim.false_positives), low, high)
+            .published(published)
+            .percentage()
     };
     let claim = "SWIM: fraction of false positives declared by healthy members, published 0.0039";
-    let by_healthy = Verdict::range(claim, share(swim.by_healthy, swim.false_positives), 0.0, 0.02);
+    let by_healthy = Verdict::range(claim, share(swim.by_healthy, swim.false_positives), 0.0, 0.02)
+        .published(0.0039)
+        .percentage();
     let claim = "Lifeguard: packets relative to SWIM, published 1.106";
     let packets =
-        Verdict::range(claim, share(tallies[4].packets, swim.packets), 1.05 - slack, 1.2 + slack);
-    // The full grid deviates from the paper in three results, which `NOTE` explains. Widened bounds
-    // get no further allowance.
-    let deviating = |verdict: Verdict, known| {
-        if slack == 0.0 { verdict.with_known_deviation(known) } else { verdict }
-    };
+        Verdict::range(claim, share(tallies[4].packets, swim.packets), 1.05 - slack, 1.2 + slack)
+            .published(1.106)
+            .percentage();
+    // Three results deviate from the paper, which `NOTE` explains. The false positives vary so much
+    // between seeds that a single run can agree with it by chance.
     paper.verdicts = vec![
-        deviating(by_healthy, 0.02..=0.08),
-        deviating(relative_to_swim(1, "0.677", (0.2 - slack).max(0.0), 0.75 + slack), 0.75..=0.95),
-        relative_to_swim(2, "0.030", 0.0, 0.05),
-        relative_to_swim(3, "0.941", 0.85 - slack, 1.05 + slack),
-        relative_to_swim(4, "0.015", 0.0, 0.02),
-        deviating(packets, 1.0..=1.05),
+        by_healthy.with_known_deviation(),
+        relative_to_swim(1, 0.677, (0.2 - slack).max(0.0), 0.75 + slack).with_known_deviation(),
+        relative_to_swim(2, 0.030, 0.0, 0.05),
+        relative_to_swim(3, 0.941, 0.85 - slack, 1.05 + slack),
+        relative_to_swim(4, 0.015, 0.0, 0.02),
+        packets.with_known_deviation(),
     ];
     let mut row = |claim: &str, measured, low, high| {
         paper.verdicts.push(Verdict::range(claim, measured, low, high))

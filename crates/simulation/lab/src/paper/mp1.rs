@@ -154,13 +154,15 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
                 first,
                 0.0,
                 SUSPECTED[0] - fail,
-            ),
+            )
+            .published(SUSPECTED[0] - fail),
             Verdict::range(
                 "time to the last removal, s, published 37",
                 last,
                 0.0,
                 REMOVED[1] - fail,
-            ),
+            )
+            .published(REMOVED[1] - fail),
         ],
         drawing: logs.first().map(Log::draw).unwrap_or_default(),
         notes: vec![

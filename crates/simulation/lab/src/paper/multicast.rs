@@ -333,15 +333,11 @@ fn star(paper: &mut Paper, members: u32, c2: u32, runs: u64, runner: &Runner<'_>
     // actually 1/G of the way into it.
     let expected = 1.0 + f64::from(members - 2) / f64::from(c2);
     let slack = 4.0 * request_count.error() + 1.0 / f64::from(c2);
-    let mut row = |claim: &str, measured, low, high| {
-        paper.verdicts.push(Verdict::range(
-            format!("SRM star of {members}, C2={c2}: {claim}"),
-            measured,
-            low,
-            high,
-        ));
-    };
-    row("requests", request_count.mean(), expected - slack, expected + slack);
-    row("repairs", repair_count.mean(), 1.0, 1.0);
-    row("members missed", missed.mean(), 0.0, 0.0);
+    let claim = |metric: &str| format!("SRM star of {members}, C2={c2}: {metric}");
+    paper.verdicts.extend([
+        Verdict::around(claim("requests"), request_count.mean(), expected, slack)
+            .published(expected),
+        Verdict::range(claim("repairs"), repair_count.mean(), 1.0, 1.0),
+        Verdict::range(claim("members missed"), missed.mean(), 0.0, 0.0),
+    ]);
 }

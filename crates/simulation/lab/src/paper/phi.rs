@@ -85,6 +85,7 @@ pub fn mistakes(measured: &Stats) -> impl Iterator<Item = Verdict> {
             *rate,
             TOLERANCE,
         )
+        .published(*rate)
     })
 }
 
@@ -108,6 +109,7 @@ pub fn detection(measured: &Stats) -> [Verdict; 4] {
     let implied = one + rise_ratio(Z) * (eight - one);
     let time = |i: usize, label: &str, bound| {
         Verdict::near(format!("normal, phi {label}"), times[i], bound, TOLERANCE)
+            .published(DETECTION_TIMES[i])
     };
     [
         time(0, &format!("1: detection time, s, published {one}"), one),
@@ -118,7 +120,8 @@ pub fn detection(measured: &Stats) -> [Verdict; 4] {
                 "12: detection time, s, {implied:.3} implied by phi 1 and 8, published {twelve}"
             ),
             implied,
-        ),
+        )
+        .not_reproduced(),
         Verdict::near(
             format!(
                 "normal: rise in detection time, phi 1 to 12 / phi 1 to 8, published {:.1}",
@@ -127,7 +130,9 @@ pub fn detection(measured: &Stats) -> [Verdict; 4] {
             rise_ratio(times),
             rise_ratio(Z),
             0.01,
-        ),
+        )
+        .published(rise_ratio(DETECTION_TIMES))
+        .not_reproduced(),
     ]
 }
 

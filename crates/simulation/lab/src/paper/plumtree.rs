@@ -40,13 +40,15 @@ pub fn paper(nodes: u32, runner: &Runner<'_>) -> Paper {
         Verdict::range(claim, mean_latency_ms(outcome), 0.0, max_ms)
     };
     let verdicts = vec![
-        Verdict::range("one sender: payloads per broadcast", one.copies, expected, expected),
+        Verdict::range("one sender: payloads per broadcast", one.copies, expected, expected)
+            .published(expected),
         Verdict::range(
             "many senders: payloads per broadcast",
             many.copies,
             expected,
             expected * 1.001,
-        ),
+        )
+        .published(expected),
         Verdict::range("one sender: hops to the last node", max_hops(one), 1.0, 10.0),
         Verdict::range("many senders: hops to the last node", max_hops(many), 1.0, 16.0),
         latency("one sender", slow_one, 318.0),

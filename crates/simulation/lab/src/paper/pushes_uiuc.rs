@@ -93,7 +93,11 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
         let formula = 1.0 - libm::pow(n, 2.0 - c * contacts) / n;
         let claim =
             format!("b={b} c={c}: fraction informed after {rounds} rounds, formula {formula:.6}");
-        paper.verdicts.push(Verdict::near(claim, 1.0 - measured.after(rounds) / n, formula, 0.01));
+        paper.verdicts.push(
+            Verdict::near(claim, 1.0 - measured.after(rounds) / n, formula, 0.01)
+                .published(formula)
+                .percentage(),
+        );
         let claim = format!(
             "b={b}: pushes received per node per round, estimated from the decay of uninformed \
              nodes"

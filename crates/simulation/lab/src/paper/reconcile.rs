@@ -38,9 +38,10 @@ pub struct Size {
     pub sketch: [f64; 3],
 }
 
-/// The maximum round trips for a sketch: the opening message, the connection setup, the cells and
-/// the resulting requests.
-const MAX_SKETCH_TRIPS: f64 = 2.5;
+/// The maximum round trips for a sketch. The opening message, the connection setup, the cells and
+/// the resulting requests take 2.5. A large difference takes another half, because its receiver
+/// must first accept the bulk transfer. This bound is bruit's own, not a published one.
+const MAX_SKETCH_TRIPS: f64 = 3.0;
 
 impl Size {
     /// A million items.
@@ -82,13 +83,20 @@ const METHODS: [Method; 6] = [
 /// The number of runs that [`paper`] performs.
 const RUNS: u64 = 3 * METHODS.len() as u64 + 6;
 
+const INTRODUCTION: &[&str] = &[
+    "Two replicas must find the d items in which they differ. A full exchange lists every item. \
+     A recent list names only new items, and a checksum covers the rest. Peel-back lists items \
+     from the newest until the checksums match. A Merkle tree compares checksums of ever smaller \
+     ranges. A sketch encodes all items in a few cells, from which the difference is decoded.",
+];
+
 /// Reconciles two nodes with each method.
 pub fn paper(size: Size, runner: &Runner<'_>) -> Paper {
     runner.plan(RUNS);
     let seeds = runner.seeds;
     let source = "Demers et al. 1987, section 1.3, and Merkle trees: bytes and round trips of two \
                   nodes that differ in d items";
-    let mut paper = Paper { source, ..Paper::default() };
+    let mut paper = Paper { source, introduction: INTRODUCTION, ..Paper::default() };
     let narrow = common::<0>(size.items);
     let wide = common::<16>(size.items);
     let setup = |i: u64, differ, age| Setup {
@@ -185,7 +193,9 @@ fn range_based_verdict(paper: &mut Paper, differ: u64, published: f64, cost: &Co
         "Merkle, 32 B ids, lists of 32, d={differ}: bytes, bounded by range-based reconciliation"
     );
     let measured = if cost.equal { cost.bytes as f64 } else { f64::NAN };
-    paper.verdicts.push(Verdict::range(claim, measured, published / 10.0, published));
+    paper
+        .verdicts
+        .push(Verdict::range(claim, measured, published / 10.0, published).published(published));
 }
 
 /// Adds the verdicts for the sketch. Its cost to find the difference must lie between the lower

@@ -105,6 +105,12 @@ fn run<S: Scheme>(n: u32, keys: u32, batch: u32, seeds: Seeds, clock: Clock<'_>)
 /// 2014, figure 2).
 const PUBLISHED_STD_DEV: [(u64, f64); 3] = [(10, 0.3151810), (100, 0.0996996), (1000, 0.0315723)];
 
+const INTRODUCTION: &[&str] = &[
+    "Consistent hashing assigns each key to a node by hashing both, so nodes that have the same \
+     member list agree on every owner without a coordinator. Ideally, each of n nodes owns its \
+     fair share of 1/n of the keys, and a join or a leave moves only that many.",
+];
+
 /// Runs each scheme at each cluster size.
 pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
     runner.plan(size.runs());
@@ -131,6 +137,7 @@ pub fn paper(size: Size, clock: Clock<'_>, runner: &Runner<'_>) -> Paper {
     }));
     Paper {
         source,
+        introduction: INTRODUCTION,
         verdicts,
         drawing: table.lines(),
         notes: NOTES.map(String::from).into(),
@@ -182,4 +189,6 @@ fn std_dev_verdict(n: u32, points: u64, published: f64) -> Verdict {
     let claim =
         format!("ketama, {n} nodes with {points} points each: standard deviation of their shares");
     Verdict::near(claim, variance.sqrt(), published, 4.0 / f64::from(2 * (n - 1)).sqrt())
+        .published(published)
+        .percentage()
 }

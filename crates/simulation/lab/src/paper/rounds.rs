@@ -69,7 +69,9 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
             let bar = mode.offset.map(|offset| formula + offset);
             let [low, high] = [bar[0] - slack, bar[1] + slack];
             let claim = format!("{}: {} at 2^{size}, rounds", mode.name, mode.theorem);
-            paper.verdicts.push(Verdict::range(claim, measured.mean(), low, high));
+            paper
+                .verdicts
+                .push(Verdict::range(claim, measured.mean(), low, high).published(formula));
             points.push(Point { x, y: measured.mean(), bar: Some([low, high]) });
         }
         let ends = [points[0].x, points[points.len() - 1].x];

@@ -186,12 +186,15 @@ pub fn paper(each: u64, tolerance: f64, runner: &Runner<'_>) -> Paper {
         curves.push(curve(row, hue, &series[0]));
     }
     let steady = Peaks::mean(unbounded, 0).staleness;
-    claims.push(Verdict::near(
-        "unbounded: staleness at 15 s, in s, published 5",
-        steady,
-        UNBOUNDED_STALENESS,
-        tolerance,
-    ));
+    claims.push(
+        Verdict::near(
+            "unbounded: staleness at 15 s, in s, published 5",
+            steady,
+            UNBOUNDED_STALENESS,
+            tolerance,
+        )
+        .published(5.0),
+    );
     Paper {
         source: "van Renesse et al. 2008, figure 2: 128 participants, 64 keys each, 100 values \
                  per message",
@@ -220,13 +223,15 @@ fn verdicts(row: &Row, peaks: Peaks, tolerance: f64) -> [Verdict; 3] {
             peaks.staleness,
             *staleness,
             tolerance,
-        ),
+        )
+        .published(figure.0),
         Verdict::near(
             format!("{name}: peak number of stale values, published {}", figure.1),
             peaks.stale,
             *stale,
             tolerance,
-        ),
+        )
+        .published(figure.1),
         Verdict::range(
             format!("{name}: time from the last update to convergence in s, published 4 to 10"),
             peaks.convergence,

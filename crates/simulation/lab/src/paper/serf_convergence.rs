@@ -92,7 +92,7 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
             let claim = format!("{group}: median rounds; the recurrence gives {expected}");
             paper.verdicts.push(Verdict::around(claim, measured, expected, 1.0));
             let claim = format!("{group}: rounds relative to the {serf} of Serf's formula");
-            paper.verdicts.push(Verdict::range(claim, measured / serf, 0.0, 1.0));
+            paper.verdicts.push(Verdict::range(claim, measured / serf, 0.0, 1.0).percentage());
             points.push((f64::from(n), measured));
         }
         let label = |name: &str| format!("{name}, {:.0} % loss", 100.0 * loss);

@@ -149,9 +149,6 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
     let source = "Das, Gupta, Motivala 2002, SWIM: a crash is detected after e/(e-1) periods, at \
                   constant load per member";
     let mut paper = Paper { source, ..Paper::default() };
-    let mut row = |claim: String, measured, low, high| {
-        paper.verdicts.push(Verdict::range(claim, measured, low, high))
-    };
     let ours = Config::of(Profile::Lan);
     let e = libm::exp(1.0);
     let expected_periods = e / (e - 1.0);
@@ -162,44 +159,62 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
         let waits = log.waits();
         if name == "independent orders" {
             let claim = format!("{name}: whole periods from crash to first ping, e/(e-1)");
-            row(claim, waits.whole.mean(), expected_periods - 0.02, expected_periods + 0.02);
+            paper.verdicts.push(
+                Verdict::range(
+                    claim,
+                    waits.whole.mean(),
+                    expected_periods - 0.02,
+                    expected_periods + 0.02,
+                )
+                .published(expected_periods),
+            );
         } else {
-            row(
+            paper.verdicts.push(Verdict::range(
                 format!("{name}: maximum time from crash to first ping, in periods"),
                 waits.longest,
                 0.0,
                 2.0,
-            );
+            ));
         }
         let claim = format!("{name}: mean time from crash to first ping, in periods");
-        row(claim, waits.time.mean(), expected - 0.02, expected + 0.02);
-        row(
+        paper.verdicts.push(Verdict::range(
+            claim,
+            waits.time.mean(),
+            expected - 0.02,
+            expected + 0.02,
+        ));
+        paper.verdicts.push(Verdict::range(
             format!("{name}: messages per member per period, {MEMBERS} members"),
             log.load,
             1.95,
             2.05,
-        );
+        ));
         let first =
             Mean::of(&runner.seeded(runs, |seed| suspected_after(&config, seed)), |wait| *wait);
         // An unanswered probe fails at the end of its period.
         let slack = 4.0 * first.error();
         let claim = format!("{name}: periods from crash to first suspicion, {CRASH_GROUP} members");
-        row(claim, first.mean(), 0.0, expected + 1.0 + slack);
+        paper.verdicts.push(Verdict::range(claim, first.mean(), 0.0, expected + 1.0 + slack));
     }
     let small = record_pings(10, published(), seeds.get(1)).load;
-    row(
+    paper.verdicts.push(Verdict::range(
         String::from("independent orders: messages per member per period, 10 members"),
         small,
         1.95,
         2.05,
-    );
+    ));
     let bound = f64::from(2 * (SMALL_GROUP - 1) - 1);
     let claim = format!(
         "independent orders: periods between pings of one target, {SMALL_GROUP} members, at most \
          2(N-1)-1"
     );
     // With an independent order for each pass, the longest gap comes close to the bound.
-    row(claim, longest_gap(published(), seeds.get(1), 6 * SMALL_GROUP).into(), 0.8 * bound, bound);
+    paper.verdicts.push(Verdict::range(
+        claim,
+        longest_gap(published(), seeds.get(1), 6 * SMALL_GROUP).into(),
+        0.8 * bound,
+        bound,
+    ));
     paper.notes = NOTES.map(Into::into).to_vec();
     paper
 }

@@ -78,14 +78,13 @@ pub fn paper(tolerance: f64, runner: &Runner<'_>) -> Paper {
         let by_any = 1.0 - libm::pow(1.0 - b / others, others);
         let e = libm::exp(1.0);
         let row = format!("q={q} k={k}");
-        paper.verdicts.push(Verdict::near(
-            format!("{row}: probe failure rate, b"),
-            failed.mean(),
-            b,
-            tolerance,
-        ));
+        paper.verdicts.push(
+            Verdict::near(format!("{row}: probe failure rate, b"), failed.mean(), b, tolerance)
+                .published(b)
+                .percentage(),
+        );
         let claim = format!("{row}: members convicted per period, exactly 1-(1-b/(n-1))^(n-1)");
-        paper.verdicts.push(Verdict::near(claim, convicted.mean(), by_any, tolerance));
+        paper.verdicts.push(Verdict::near(claim, convicted.mean(), by_any, tolerance).percentage());
         paper.notes.push(format!(
             "{row}: the paper gives {:.3e}, which is b e/(e-1); b is {b:.3e}",
             b * e / (e - 1.0)

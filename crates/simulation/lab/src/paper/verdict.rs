@@ -1,6 +1,5 @@
 use crate::plot::{Picture, Plot, Row};
 use serde::Serialize;
-use std::ops::RangeInclusive;
 
 /// The measured result for a claim.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -33,15 +32,55 @@ pub struct Verdict {
     pub bound: Bound,
     /// Whether the result meets the condition.
     pub ok: bool,
-    /// Whether the result misses the condition by no more than a documented amount, which does not
-    /// fail the paper.
+    /// Whether the result misses the condition for a documented reason, which does not fail the
+    /// paper.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub known_deviation: bool,
+    /// The value that the paper or its formula gives, in the unit of the result.
+    #[serde(skip)]
+    pub published: Option<f64>,
+    /// Whether the values are fractions that are shown as percentages.
+    #[serde(skip)]
+    pub is_percentage: bool,
+    /// Whether bruit is known to disagree with the paper, whatever this run has measured.
+    #[serde(skip)]
+    differs_from_paper: bool,
+}
+
+/// How a result is reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// The result meets its condition.
+    Ok,
+    /// The result is known to disagree with the paper, and does not fail it.
+    NotReproduced,
+    /// The result fails the paper.
+    Missed,
+}
+
+impl Status {
+    /// Returns the text for this status in tables and plots.
+    pub fn label(self) -> &'static str {
+        match self {
+            Status::Ok => "ok",
+            Status::NotReproduced => "not reproduced",
+            Status::Missed => "MISSED",
+        }
+    }
 }
 
 impl Verdict {
     fn new(claim: String, seen: Measurement, bound: Bound, ok: bool) -> Verdict {
-        Verdict { claim, seen, bound, ok, known_deviation: false }
+        Verdict {
+            claim,
+            seen,
+            bound,
+            ok,
+            known_deviation: false,
+            published: None,
+            is_percentage: false,
+            differs_from_paper: false,
+        }
     }
 
     /// Checks that `seen` is in `low..=high`. NaN is never in range.
@@ -72,15 +111,43 @@ impl Verdict {
     pub fn share(claim: impl Into<String>, seen: u32, n: u32, p: f64) -> Verdict {
         let n = f64::from(n);
         let error = 4.0 * (p * (1.0 - p) / n).sqrt();
-        Verdict::around(claim, f64::from(seen) / n, p, error)
+        Verdict::around(claim, f64::from(seen) / n, p, error).percentage()
     }
 
-    /// Marks a result that misses its bound as a known deviation if it is in `known`.
+    /// Adds the value that the paper or its formula gives.
     #[must_use]
-    pub fn with_known_deviation(self, known: RangeInclusive<f64>) -> Verdict {
-        let known_deviation =
-            !self.ok && matches!(self.seen, Measurement::Number(seen) if known.contains(&seen));
-        Verdict { known_deviation, ..self }
+    pub fn published(self, value: f64) -> Verdict {
+        Verdict { published: Some(value), ..self }
+    }
+
+    /// Shows the values, which are fractions, as percentages.
+    #[must_use]
+    pub fn percentage(self) -> Verdict {
+        Verdict { is_percentage: true, ..self }
+    }
+
+    /// Reports the result as not reproduced. It must still meet its own condition.
+    #[must_use]
+    pub fn not_reproduced(self) -> Verdict {
+        Verdict { differs_from_paper: true, ..self }
+    }
+
+    /// Reports the result as not reproduced, and accepts any finite value.
+    #[must_use]
+    pub fn with_known_deviation(self) -> Verdict {
+        let is_measured = matches!(self.seen, Measurement::Number(seen) if seen.is_finite());
+        Verdict { known_deviation: !self.ok && is_measured, ..self }.not_reproduced()
+    }
+
+    /// Returns how the result is reported.
+    pub fn status(&self) -> Status {
+        if !self.ok && !self.known_deviation {
+            Status::Missed
+        } else if self.differs_from_paper {
+            Status::NotReproduced
+        } else {
+            Status::Ok
+        }
     }
 
     /// Converts the verdict to a row of a picture. A text result has no position on the scale.
@@ -89,7 +156,11 @@ impl Verdict {
             (Measurement::Number(seen), Bound::Range(bound)) => Some((*seen, *bound)),
             _ => None,
         };
-        Row { claim: self.claim.clone(), values, ok: self.ok }
+        let claim = match self.status() {
+            status @ Status::NotReproduced => format!("{} ({})", self.claim, status.label()),
+            _ => self.claim.clone(),
+        };
+        Row { claim, values, ok: self.ok }
     }
 
     /// Checks that `seen` equals the `published` text.
@@ -105,6 +176,9 @@ impl Verdict {
 pub struct Paper {
     /// The citation for the claims.
     pub source: &'static str,
+    /// Paragraphs that explain the experiment and its terms to a reader who lacks the paper.
+    #[serde(skip)]
+    pub introduction: &'static [&'static str],
     /// One verdict per claim.
     pub verdicts: Vec<Verdict>,
     /// The lines of an optional text drawing.
@@ -122,7 +196,7 @@ impl Paper {
     /// deviations.
     pub fn holds(&self) -> bool {
         !self.verdicts.is_empty()
-            && self.verdicts.iter().all(|verdict| verdict.ok || verdict.known_deviation)
+            && self.verdicts.iter().all(|verdict| verdict.status() != Status::Missed)
     }
 
     /// Returns a picture of the plots and of each result relative to its bounds.

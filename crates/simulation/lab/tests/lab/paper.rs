@@ -149,13 +149,19 @@ mod hyparview {
 }
 
 mod lifeguard {
-    use crate::{assert_holds, runner};
+    use crate::runner;
+    use bruit_lab::paper::Status;
     use bruit_lab::paper::lifeguard::*;
 
     #[test]
     #[ignore = "a long campaign"]
     fn false_positives_of_each_variant_match_the_paper() {
-        assert_holds(&paper(&Size::QUICK, &runner(2)));
+        let verdicts = paper(&Size::QUICK, &runner(2)).verdicts;
+        // With this seed, even the known deviations are within the widened bounds.
+        assert!(verdicts.iter().all(|verdict| verdict.ok), "{verdicts:#?}");
+        let deviations =
+            verdicts.iter().filter(|verdict| verdict.status() == Status::NotReproduced);
+        assert_eq!(deviations.count(), 3);
     }
 
     #[test]
@@ -439,7 +445,7 @@ mod swim_infection {
 }
 
 mod verdict {
-    use bruit_lab::paper::{Paper, Verdict};
+    use bruit_lab::paper::{Paper, Status, Verdict};
 
     #[test]
     fn verdict_holds_only_within_its_bounds() {
@@ -459,18 +465,16 @@ mod verdict {
     }
 
     #[test]
-    fn known_deviation_passes_but_a_larger_or_opposite_one_fails() {
-        for (seen, ok, holds) in
-            [(2.0, true, true), (2.5, false, true), (3.1, false, false), (0.9, false, false)]
+    fn known_deviation_is_never_ok_and_fails_only_without_a_measurement() {
+        for (seen, status) in
+            [(1.5, Status::NotReproduced), (9.0, Status::NotReproduced), (f64::NAN, Status::Missed)]
         {
-            let verdict = Verdict::range("a", seen, 1.0, 2.0).with_known_deviation(2.0..=3.0);
-            assert_eq!((verdict.ok, verdict.known_deviation), (ok, holds && !ok), "{seen}");
-            assert_eq!(
-                Paper { verdicts: vec![verdict], ..Paper::default() }.holds(),
-                holds,
-                "{seen}"
-            );
+            let verdict = Verdict::range("a", seen, 1.0, 2.0).with_known_deviation();
+            assert_eq!(verdict.status(), status, "{seen}");
+            let paper = Paper { verdicts: vec![verdict], ..Paper::default() };
+            assert_eq!(paper.holds(), status != Status::Missed, "{seen}");
         }
+        assert_eq!(Verdict::range("a", 9.0, 1.0, 2.0).not_reproduced().status(), Status::Missed);
     }
 
     #[test]

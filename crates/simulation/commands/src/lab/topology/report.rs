@@ -126,7 +126,7 @@ impl TopologyReport {
         let LinkSummary { mean, max, unused, .. } = self.summary;
         let busiest =
             self.busiest_link.as_ref().map_or(String::new(), |[a, b]| format!(" ({a} -- {b})"));
-        format!("messages per link: mean {mean:.3}  max {max}{busiest}  unused links {unused}")
+        format!("messages per link: mean {mean:.1}  max {max}{busiest}  unused links {unused}")
     }
 
     /// Prints the traffic of every link, if it was requested.

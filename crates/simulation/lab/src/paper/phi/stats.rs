@@ -73,31 +73,37 @@ impl Stats {
                 self.lost,
                 PUBLISHED_LOSS,
                 TOLERANCE,
-            ),
+            )
+            .published(PUBLISHED_LOSS)
+            .percentage(),
             Verdict::near(
                 "trace: mean inter-arrival time, ms, published 103.9",
                 self.mean,
                 PUBLISHED_MEAN,
                 TOLERANCE,
-            ),
+            )
+            .published(PUBLISHED_MEAN),
             Verdict::near(
                 "trace: std. dev. of inter-arrival time, ms, published 104.1",
                 self.deviation,
                 PUBLISHED_DEVIATION,
                 TOLERANCE,
-            ),
+            )
+            .published(PUBLISHED_DEVIATION),
             Verdict::near(
                 "trace: mean one-way delay, ms, published 141.65",
                 self.delay.0,
                 PUBLISHED_DELAY.0,
                 TOLERANCE,
-            ),
+            )
+            .published(PUBLISHED_DELAY.0),
             Verdict::near(
                 "trace: std. dev. of delay, ms, published 19.3",
                 self.delay.1,
                 PUBLISHED_DELAY.1,
                 TOLERANCE,
-            ),
+            )
+            .published(PUBLISHED_DELAY.1),
         ]
     }
 }
