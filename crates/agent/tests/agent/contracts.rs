@@ -56,7 +56,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("bench kv", "--entries 1000"),
     ("bench overlay", "--virtual --nodes 10 --settle 1"),
     ("bench events", "--agents 2 --rate 10 --for 100ms"),
-    ("lab check", "--seeds 1"),
+    ("lab check", "--seeds 1 --seed 5"),
     ("lab replay", "runs.csv --run 0"),
     ("lab run", "push -n 10"),
     ("lab compare", "push pull -n 10"),

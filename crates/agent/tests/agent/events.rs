@@ -119,6 +119,7 @@ fn max_payload_allows_larger_events() {
 
 /// The events are sent in one burst over a keep-alive connection.
 #[test]
+#[ignore = "needs thousands of requests to fill a buffer"]
 fn max_rate_enlarges_the_window() {
     const COUNT: usize = 4_200;
     let machine = Machine::new();

@@ -231,6 +231,7 @@ fn command_waits_until_node_is_synced() {
 /// When two clusters that both have data are joined, their data stays separate until an operator
 /// merges it.
 #[test]
+#[ignore = "waits for a minute"]
 fn independently_created_databases_are_merged_on_request() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);

@@ -3,6 +3,7 @@
 
 use crate::cluster::Cluster;
 use crate::debian::{require, require_root, run};
+use crate::effort;
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::machine::{
@@ -173,8 +174,8 @@ fn acknowledged_writes_survive_sigkill() {
         let end = SetOnDrop(&done);
         for killed in [&[0][..], &[1], &[2], &[0, 1, 2], &[0, 2]] {
             let before = acknowledged.load(Relaxed);
-            wait::until("100 more writes are acknowledged", || {
-                acknowledged.load(Relaxed) >= before + 100
+            wait::until("more writes are acknowledged", || {
+                acknowledged.load(Relaxed) >= before + effort::sample_or(20, 100)
             });
             for &i in killed {
                 agents[i] = None;

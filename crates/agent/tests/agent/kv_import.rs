@@ -1,5 +1,6 @@
 //! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
 
+use crate::effort;
 use crate::machine::{Machine, assert_exit, assert_stderr, start_one, text};
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
@@ -65,8 +66,11 @@ fn every_format_is_read_in_every_layout_and_encoding() {
         lines(&etcd["kvs"]),
         lines(&expected().into()),
     ];
-    for layout in layouts {
-        for (encoding, file) in encodings(&layout).into_iter().enumerate() {
+    let step = effort::sample_or(4, 1);
+    for (i, layout) in layouts.into_iter().enumerate() {
+        for (encoding, file) in
+            encodings(&layout).into_iter().enumerate().skip(i % step).step_by(step)
+        {
             assert_exit(&import(&machine, file, &[]), 0);
             assert_eq!(take_all(&machine), expected(), "encoding {encoding} of {layout}");
         }

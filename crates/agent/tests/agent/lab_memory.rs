@@ -1,5 +1,6 @@
 //! Simulations that do not fit in memory are refused.
 
+use crate::effort;
 use crate::share::low_priority;
 use std::process::Output;
 
@@ -14,7 +15,7 @@ fn limited(limit: &str, words: &str) -> Output {
 
 #[test]
 fn simulation_beyond_a_resource_limit_is_refused() {
-    for (limit, words) in [
+    for (limit, words) in effort::sample([
         ("-v", "run rumor --nodes 10000000"),
         ("-d", "run rumor --nodes 10000000"),
         ("-v", "run anti-entropy --nodes 100000"),
@@ -23,7 +24,7 @@ fn simulation_beyond_a_resource_limit_is_refused() {
         ("-v", "run cyclon --nodes 1000000 --items 1 --cycles 1"),
         ("-v", "compare push flood --nodes 200000"),
         ("-v", "sweep flood --nodes 30000 --threads 8"),
-    ] {
+    ]) {
         let out = limited(limit, words);
         let error = String::from_utf8_lossy(&out.stderr);
         assert!(

@@ -1,5 +1,6 @@
 //! Test harness that runs agents and commands in an isolated runtime directory.
 
+use crate::http::try_http;
 use crate::share;
 use crate::wait::{Deadline, poll};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
@@ -120,7 +121,7 @@ impl Machine {
 
     /// Returns the address to which an agent is bound.
     pub(crate) fn address_of(&self, name: &str) -> String {
-        self.until(&["info", "--agent", name], |_| true)["bound"]
+        self.until_route(name, "/v1/info", |_| true)["bound"]
             .as_str()
             .expect("an address")
             .to_owned()
@@ -139,11 +140,23 @@ impl Machine {
             .expect("the condition holds")
     }
 
+    /// Like [`until`](Machine::until), but reads a route of the agent, which saves starting a process.
+    #[track_caller]
+    fn until_route(&self, name: &str, path: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        let request = format!("GET {path} HTTP/1.0\r\nHost: x\r\n\r\n");
+        let probe = || {
+            let (status, body) = try_http(self, name, &request).expect("a response");
+            assert_eq!(status, 200, "{path} of {name}: {body}");
+            serde_json::from_str(&body).expect("JSON")
+        };
+        poll(format_args!("{path} of {name}"), probe, predicate)
+    }
+
     /// Waits until each of these agents sees `count` alive members.
     #[track_caller]
     pub(crate) fn wait_for_members(&self, names: &[&str], count: usize) {
         for name in names {
-            self.until(&["members", "--agent", name], |all| count_alive(all) == count);
+            self.until_route(name, "/v1/members", |all| count_alive(all) == count);
         }
     }
 
@@ -151,7 +164,7 @@ impl Machine {
     #[track_caller]
     pub(crate) fn wait_for_status(&self, name: &str, other: &str, status: &str) {
         let matches = |m: &Value| m["name"] == other && m["status"] == status;
-        self.until(&["members", "--agent", name], |all| {
+        self.until_route(name, "/v1/members", |all| {
             all.as_array().is_some_and(|all| all.iter().any(matches))
         });
     }

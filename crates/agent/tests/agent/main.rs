@@ -22,11 +22,14 @@ mod decode;
 mod demo;
 mod disk;
 mod dns;
+#[path = "../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod encryption;
 mod events;
 mod finding_cluster;
 mod forward;
 mod forward_http;
+mod guesses;
 mod handle;
 mod house;
 mod http;

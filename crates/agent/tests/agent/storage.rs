@@ -1,6 +1,7 @@
 //! The key-value store's log file: corruption, a full disk, and the cost of a restart.
 
 use crate::debian::require_root;
+use crate::effort;
 use crate::http::get;
 use crate::kv::{wait_for_absence, wait_for_value};
 use crate::kv_faults::Disk;
@@ -58,14 +59,15 @@ fn a_restart_needs_no_more_memory_than_the_running_agent() {
     let machine = Machine::new();
     let args = ["--data-dir", &machine.path("data")];
     let (agent, _) = machine.start("a", &args);
-    let rows = rows(&machine, 3_000, 20_000);
+    let keys = effort::sample_or(500, 3_000);
+    let rows = rows(&machine, keys, 20_000);
     assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
     let running = agent.memory_kib("VmRSS") as f64;
     // Obsolete records must not cost memory either.
     assert_exit(&machine.bruit(&["kv", "import", &rows]), 0);
     drop(agent);
     let (agent, _) = machine.start("a", &args);
-    assert_eq!(machine.json(&["kv", "status"])["keys"], 3_000);
+    assert_eq!(machine.json(&["kv", "status"])["keys"], keys);
     let peak = agent.memory_kib("VmHWM") as f64;
     assert!(peak < 1.15 * running, "{peak} KiB at the start, {running} KiB while running");
 }

@@ -1,5 +1,6 @@
 //! `/v1/stream`, and slow or idle clients.
 
+use crate::effort;
 use crate::http::connect;
 use crate::machine::{Machine, assert_exit, start_one};
 use crate::metrics::wait_for_metrics;
@@ -89,18 +90,19 @@ fn subscribe(machine: &Machine) -> UnixStream {
     stream
 }
 
-/// Half of a thousand subscribers never read. Each event is 600 bytes, so 300 events overflow a
+/// Half of the subscribers never read. Each event is 600 bytes, so 300 events overflow a
 /// socket's kernel buffer.
 #[test]
 fn stalled_subscribers_do_not_block_others() {
     const EVENTS: usize = 300;
+    let half = effort::sample_or(20, 500);
     raise_descriptors();
     let (machine, a) = start_one(&[]);
-    let stalled: Vec<UnixStream> = (0..500).map(|_| subscribe(&machine)).collect();
+    let stalled: Vec<UnixStream> = (0..half).map(|_| subscribe(&machine)).collect();
     let readers: Vec<_> = (0..5)
         .map(|_| {
             let mut streams: Vec<_> =
-                (0..100).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
+                (0..half / 5).map(|_| BufReader::new(subscribe(&machine)).lines()).collect();
             std::thread::spawn(move || {
                 // A line from each in turn, so that none is left unread until the server closes it.
                 let last = format!("\"e{}\"", EVENTS - 1);
@@ -116,7 +118,7 @@ fn stalled_subscribers_do_not_block_others() {
             })
         })
         .collect();
-    wait_for_metrics(&machine, &["bruit_control_streams 1000"]);
+    wait_for_metrics(&machine, &[&format!("bruit_control_streams {}", 2 * half)]);
     let payload = "x".repeat(500);
     for i in 0..EVENTS {
         let body = format!("{{\"name\":\"e{i}\",\"payload\":\"{payload}\"}}");

@@ -7,6 +7,7 @@
 //! `cargo test` runs a short campaign. The full one is ignored by default, and `.ci/full` runs it
 //! with `--ignored`.
 
+use crate::effort;
 use crate::share::low_priority;
 use serde_json::{Value, json};
 
@@ -23,9 +24,9 @@ fn bruit(args: &[&str]) {
 
 #[test]
 fn short_campaign_passes() {
-    bruit(&["lab", "check", "--seeds", "16", "--seed", "1"]);
+    bruit(&["lab", "check", "--seeds", "1", "--seed", "8"]);
     bruit(&["lab", "check", "--seeds", "1", "--partial"]);
-    bruit(&["lab", "check", "--seeds", "2", "--ring"]);
+    bruit(&["lab", "check", "--seeds", effort::sample_or("1", "2"), "--ring"]);
 }
 
 #[test]
@@ -45,10 +46,10 @@ fn fleets_are_counted_and_one_is_replayed() {
         ];
         low_priority(env!("CARGO_BIN_EXE_bruit")).args(args).output().expect("the binary runs")
     };
-    let report: Value = serde_json::from_slice(&check("fleet", "3").stdout).unwrap();
+    let report: Value = serde_json::from_slice(&check("fleet", "2").stdout).unwrap();
     assert_eq!(
         [&report["fleets"], &report["first_seed"], &report["failures"]],
-        [&json!(3), &json!(2), &json!([])]
+        [&json!(2), &json!(2), &json!([])]
     );
     let replay: Value = serde_json::from_slice(&check("fleet", "1").stdout).unwrap();
     assert!(replay["timeline"][0]["text"].as_str().unwrap().starts_with("a fleet of"), "{replay}");

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 /// Far longer than any step takes on a loaded machine. It only turns a hang into a failure.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
-/// The pause between two polls is a quarter of the time waited so far, within these bounds. Most
+/// The pause between two polls is half of the time waited so far, within these bounds. Most
 /// polls start a process, and would otherwise take the processor from the agents that they wait
 /// for.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
-const MAX_PAUSE: Duration = Duration::from_millis(400);
+const MAX_PAUSE: Duration = Duration::from_millis(800);
 
 /// Paces a polling loop and ends it after [`TIMEOUT`].
 pub(crate) struct Deadline {
@@ -36,7 +36,7 @@ impl Deadline {
     )]
     pub(crate) fn pause(&self, state: impl Display) {
         self.check(state);
-        std::thread::sleep((self.start.elapsed() / 4).clamp(MIN_PAUSE, MAX_PAUSE));
+        std::thread::sleep((self.start.elapsed() / 2).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }
 

@@ -1,5 +1,6 @@
 //! What `wait_for_cluster`, `obstacle` and the log report about each problem.
 
+use crate::effort;
 use crate::log::capture_log;
 use crate::nodes::seeded;
 use bruit::lifecycle::{Obstacle, Wait};
@@ -63,7 +64,7 @@ fn the_name_of_the_seed_is_taken() {
     for (key, membership) in
         [(None, Membership::Full), (Some("1"), Membership::Full), (None, Membership::Partial)]
     {
-        for_each_seed(1..3, async |network| {
+        for_each_seed(effort::sample(1..3), async |network| {
             let a = start(&network, "a", node("a", key).membership(membership)).await;
             let twin = start(&network, "twin", node("a", key).membership(membership)).await;
             let taken = Obstacle::NameTaken { by: Some(a.advertised()[0]) };
@@ -79,7 +80,7 @@ fn the_name_of_the_seed_is_taken() {
 
 #[test]
 fn the_name_of_a_member_is_taken_which_ends_the_wait() {
-    for_each_seed(1..3, async |network| {
+    for_each_seed(effort::sample(1..3), async |network| {
         let _a = start(&network, "a", node("a", None)).await;
         let b = start(&network, "b", node("b", None)).await;
         b.wait_for_cluster(WAIT).await.unwrap();
@@ -138,7 +139,7 @@ async fn a_refused_connection_is_not_blamed_on_loopback() {
 
 #[test]
 fn the_first_hang_up_is_no_obstacle() {
-    for_each_seed(1..3, async |network| {
+    for_each_seed(effort::sample(1..3), async |network| {
         let a = start(&network, "a", node("a", Some("1"))).await;
         let starting = node("b", Some("2")).start_with(Node::events);
         let (b, mut events) = network.host("b").run(starting).await.unwrap();
@@ -152,7 +153,7 @@ fn the_first_hang_up_is_no_obstacle() {
 #[test]
 fn a_node_without_seeds_reports_that_its_stored_members_reject_it() {
     for old_key in [Some(KeyRing::generate([1; 32])), None] {
-        for_each_seed(1..3, async |network| {
+        for_each_seed(effort::sample(1..3), async |network| {
             let durable = |name: &str| {
                 let node = Node::bind("0.0.0.0:7946").name(name).data_dir("data");
                 old_key.iter().cloned().fold(node, Builder::keys)

@@ -1,6 +1,7 @@
 //! Handovers during concurrent changes of the ring. The example `cache` tests them with data.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
+use crate::effort;
 use crate::network::{SECOND, start, start_all};
 use bruit::ring::{RingSnapshot, RingStatus};
 use bruit::testkit::for_each_seed;
@@ -25,7 +26,7 @@ fn receivers(node: &Node, plan: &RingSnapshot) -> String {
 
 #[test]
 fn nodes_that_leave_together_plan_nothing_for_each_other() {
-    for_each_seed(0..4, async |network| {
+    for_each_seed(effort::sample(0..4), async |network| {
         let [_a, _b, c, d] = start_all(&network, ready).await;
         network.set_packet_loss(0.05);
         let leave = async |node: &Node| {
@@ -39,7 +40,7 @@ fn nodes_that_leave_together_plan_nothing_for_each_other() {
 
 #[test]
 fn a_transfer_runs_again_after_each_change_of_the_plan() {
-    for_each_seed(0..2, async |network| {
+    for_each_seed(effort::sample(0..2), async |network| {
         let [a, b, _c, _d] = start_all(&network, ready).await;
         let plans = Mutex::new(Vec::new());
         let transfer = |plan: Arc<RingSnapshot>| {

@@ -1,6 +1,7 @@
 //! Purges through the library: results, refusals, crashes and the data directory.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
+use crate::effort;
 use crate::network::{SECOND, durable, start_all};
 use crate::nodes::seeded;
 use bruit::Node;
@@ -118,7 +119,7 @@ fn purger_that_no_replica_can_follow_reports_a_stall() {
 }
 
 /// Calls `run` with growing delays, until it reports that the work had ended before the fault. A
-/// simulated write takes 2 ms, so each write of the first 60 ms is interrupted.
+/// simulated write takes 2 ms, so an exhaustive run interrupts each write of the first 60 ms.
 fn for_each_delay(run: impl AsyncFn(Network, Duration) -> bool) {
     let mut delay = Duration::ZERO;
     loop {
@@ -126,7 +127,8 @@ fn for_each_delay(run: impl AsyncFn(Network, Duration) -> bool) {
         if simulate(1, async |network| run(network, delay).await) {
             break;
         }
-        delay += if delay < 60 * MS { MS } else { delay / 8 };
+        let step = if delay < 60 * MS { MS } else { delay / 8 };
+        delay += effort::sample_or(2 * delay + MS, step);
     }
     assert!(delay > 2 * MS, "nothing was interrupted");
 }

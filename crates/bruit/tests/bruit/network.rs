@@ -1,6 +1,7 @@
 //! Real nodes on the test kit's simulated network.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
+use crate::effort;
 use crate::nodes::seeded;
 use bruit::query::Answer;
 use bruit::testkit::{Cluster, Network, for_each_seed, simulate};
@@ -82,7 +83,7 @@ fn trace(seed: u64) -> Vec<String> {
 fn a_seed_determines_the_run() {
     let first = trace(1);
     assert!(first.len() > 20, "{first:?}");
-    for _ in 0..3 {
+    for _ in effort::sample(0..3) {
         assert_eq!(std::thread::spawn(|| trace(1)).join().unwrap(), first);
     }
     assert_ne!(trace(2), first);

@@ -1,5 +1,6 @@
 //! Key rotation among library nodes without endpoint state.
 
+use crate::effort;
 use crate::nodes::seeded;
 use bruit::rotation::{ObstacleReason, Phase};
 use bruit::testkit::{Host, KeyRotation, Network, RotationError, for_each_seed, simulate};
@@ -93,7 +94,8 @@ fn no_member_is_locked_out_by_a_crash_or_a_power_cut_at_any_step() {
     let around = |change: &Duration| [0, 1, 2, 3, 4].map(|before| *change - MILLISECOND * before);
     let after_crash = RefCell::new(BTreeSet::new());
     let after_power_cut = RefCell::new(BTreeSet::new());
-    for time in changes.iter().flat_map(around).collect::<BTreeSet<_>>() {
+    let times: BTreeSet<_> = changes.iter().flat_map(around).collect();
+    for time in times.into_iter().step_by(effort::sample_or(11, 1)) {
         for crashes_first in [false, true] {
             for_each_seed([seed], async |network| {
                 println!("fault after {time:?}, crash first: {crashes_first}");
@@ -108,9 +110,11 @@ fn no_member_is_locked_out_by_a_crash_or_a_power_cut_at_any_step() {
             });
         }
     }
-    // Each of the nine writes was interrupted between its rename and its sync.
-    assert_eq!(after_crash.borrow().len(), 9, "{after_crash:?}");
-    assert!(after_power_cut.borrow().len() < 9, "a power cut must undo a rename");
+    if effort::is_exhaustive() {
+        // Each of the nine writes was interrupted between its rename and its sync.
+        assert_eq!(after_crash.borrow().len(), 9, "{after_crash:?}");
+        assert!(after_power_cut.borrow().len() < 9, "a power cut must undo a rename");
+    }
 }
 
 /// Restarts all nodes after a fault, and checks that none has lost a step that it had reported.
@@ -149,7 +153,7 @@ async fn finish_anywhere(network: &Network, nodes: &[Node]) {
 
 #[test]
 fn concurrent_rotations_survive_packet_loss_and_restarts() {
-    for_each_seed(0..4, async |network| {
+    for_each_seed(effort::sample(0..4), async |network| {
         let mut nodes = start_all(&network, &NAMES).await;
         network.set_packet_loss(0.02);
         for _ in 0..6 {
@@ -188,7 +192,7 @@ fn a_rotation_reaches_more_members_than_it_asks_at_once() {
 
 #[test]
 fn the_inbox_receives_the_messages_of_the_program_and_no_others() {
-    for_each_seed(0..3, async |network| {
+    for_each_seed(effort::sample(0..3), async |network| {
         let nodes = start_all(&network, &["a", "b"]).await;
         let mut inboxes: Vec<_> = nodes.iter().map(Node::inbox).collect();
         let mut rotation = KeyRotation::new(&nodes[0]);
@@ -282,7 +286,7 @@ fn a_member_that_takes_no_part_is_named_at_once_and_nothing_changes() {
 #[cfg(feature = "state")]
 #[test]
 fn an_unreachable_member_without_endpoint_state_is_not_called_unsupported() {
-    for_each_seed(1..4, async |network| {
+    for_each_seed(effort::sample(1..4), async |network| {
         let with_state = builder("a").key_rotation().state(bruit::StateConfig::default());
         let a = network.host("a").run(with_state.start()).await.unwrap();
         let others = start_all(&network, &["b", "c"]).await;

@@ -3,6 +3,7 @@
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Change, Peers, plant};
 use bruit_sim::{Direction, World, id};
@@ -58,7 +59,7 @@ fn frozen_catalog_is_detected() {
 
 #[test]
 fn node_that_starts_behind_the_firewall_exchanges_a_large_state() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         for direction in DIRECTIONS {
             let mut world = settled(hosts(6, seed, |_| Some(services(64))));
             let joiner = world.add();
@@ -78,7 +79,7 @@ fn node_that_starts_behind_the_firewall_exchanges_a_large_state() {
 
 #[test]
 fn blocked_node_follows_joins_leaves_and_crashes() {
-    for seed in 0..6 {
+    for seed in effort::sample(0..6) {
         for direction in DIRECTIONS {
             let mut world = blocked(6, seed, direction);
             let joiner = world.add();
@@ -104,7 +105,7 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
 
 #[test]
 fn suspicions_are_refuted_across_the_firewall() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         for (direction, paused) in
             DIRECTIONS.into_iter().flat_map(|direction| [(direction, BLOCKED), (direction, 1)])
         {
@@ -231,7 +232,7 @@ fn is_member(world: &World<Full>, i: u32) -> bool {
 
 #[test]
 fn survivor_reaches_a_rebuilt_seed_before_that_founds_a_cluster() {
-    for seed in 0..40 {
+    for seed in effort::sample(0..40) {
         let mut world = with_rebuilt_seed(seed, Bootstrap::Auto);
         until(&mut world, 10 * MS, 60 * SECOND, |world| is_member(world, 0)).unwrap();
         assert!(world.protocol(0).swim().contains(id(1)), "seed {seed}");
@@ -240,7 +241,7 @@ fn survivor_reaches_a_rebuilt_seed_before_that_founds_a_cluster() {
 
 #[test]
 fn answers_of_another_joiner_do_not_hide_a_member_without_udp() {
-    for seed in 0..40 {
+    for seed in effort::sample(0..40) {
         let mut world = with_rebuilt_seed(seed, Bootstrap::Manual);
         let elapsed = until(&mut world, SECOND, 30 * SECOND, |world| is_member(world, 0));
         assert!(elapsed.is_some(), "seed {seed}");

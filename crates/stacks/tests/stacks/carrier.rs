@@ -1,6 +1,7 @@
 //! Tests of event dissemination by rumor mongering, direct mail and a spanning tree.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
+use crate::effort;
 use bruit_kit::Invalid;
 use bruit_proto::{Duration, Reader, Wire};
 use bruit_stacks::events::{
@@ -184,7 +185,7 @@ fn messages_are_decoded_by_tag() {
 
 #[test]
 fn passes_conformance_tests() {
-    for spread in protocols() {
+    for spread in effort::sample(protocols()) {
         Conformance::new(21, 5_000).check(|process| core(process, spread.clone()), &samples());
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::cluster::world::{self, Hosts, lossy_udp};
 use crate::cluster::{MS, Process, SECOND};
+use crate::effort;
 use bruit_proto::Duration;
 use bruit_sim::{Links, World};
 use bruit_stacks::events::{Counters, Filter, MaxRate, Refused, UserEvent};
@@ -247,7 +248,7 @@ fn restart_with_any_rate_repeats_no_event_and_catches_up() {
         let rate = if process.index == 2 { shared.get() } else { rate(20_000) };
         process.core().with_persistence(&process.restored).with_max_event_rate(rate)
     }));
-    for per_second in [20_000, 20_000, 2_000, 20_000] {
+    for per_second in effort::sample([20_000, 20_000, 2_000, 20_000]) {
         cluster.load(2, 4, 3_000);
         cluster.world.kill(2);
         cluster.load(2, 4, 200);

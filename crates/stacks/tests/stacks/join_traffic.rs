@@ -4,6 +4,7 @@
 
 use crate::cluster::Process;
 use crate::cluster::world::{self, Hosts, lossy_udp};
+use crate::effort;
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Links, World, id, name};
 use bruit_stacks::Full;
@@ -179,7 +180,7 @@ fn joins_cost_about_one_copy_per_node() {
 
 #[test]
 fn lost_batches_are_repaired() {
-    for seed in 1..=4 {
+    for seed in effort::sample(1..=4) {
         for cost in measure(Level::History, 32, seed, lossy_udp(5)) {
             assert!(
                 cost.announced < Duration::from_secs(3) && cost.recorded < WINDOW,

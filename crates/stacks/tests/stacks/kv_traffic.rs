@@ -4,6 +4,7 @@
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{MS, Process, SECOND};
+use crate::effort;
 use bruit_node::KeyRing;
 use bruit_proto::{Duration, Protocol, Reader, Wire};
 use bruit_sim::{Direction, Traffic, World};
@@ -146,7 +147,9 @@ fn has(key: &str) -> impl Fn(&Kv) -> bool {
 
 #[test]
 fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
-    for (n, seed_kind) in [(64, Kind::Agent), (64, Kind::Seedless), (128, Kind::Agent)] {
+    for (n, seed_kind) in
+        effort::sample([(64, Kind::Agent), (64, Kind::Seedless), (128, Kind::Agent)])
+    {
         let mut cluster =
             Cluster::new(n + 1, 1, move |i| if i == 0 { seed_kind } else { Kind::Agent });
         let (start, _) = cluster.measure(|cluster| {
@@ -244,7 +247,7 @@ fn updates_pass_through_nodes_that_have_restarted_unnoticed() {
 
 #[test]
 fn new_nodes_are_never_readable_without_the_data_of_a_single_member() {
-    for seed in 0..6 {
+    for seed in effort::sample(0..6) {
         let mut cluster = Cluster::new(40, seed, |_| Kind::Agent);
         let holder = 1 + seed as u32;
         world::start_all(&mut cluster.world, holder..holder + 1, holder);
@@ -356,7 +359,7 @@ fn the_only_data_is_found_behind_a_udp_firewall() {
 
 #[test]
 fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut cluster = Cluster::new(16, seed, |_| Kind::Agent);
         for (nodes, size) in [(0..12, 1), (12..16, 2)] {
             world::start_all(&mut cluster.world, nodes.clone(), nodes.start);

@@ -1,6 +1,7 @@
 //! Tests of aggregation in clusters with partial membership.
 
 use crate::cluster::{Cluster, Process, SECOND, id, lossy};
+use crate::effort;
 use bruit_proto::harness::Links;
 use bruit_proto::{Duration, Time};
 use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Query, Totals};
@@ -131,7 +132,7 @@ fn every_node_is_counted_once_with_partial_views() {
 /// A node keeps swapping neighbours for two minutes after joining, even while a query is in flight.
 #[test]
 fn former_neighbour_still_responds() {
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         let mut cluster = Aggregation::new(100, seed, 0);
         for query in 0..60 {
             let answer = cluster.query(1 + query, load());
@@ -196,7 +197,7 @@ fn standing_query_has_one_coordinator() {
 
 #[test]
 fn a_standing_query_covers_all_nodes_over_slow_links() {
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         let (n, delay) = (40, Duration::from_millis(200));
         let links = Links { delay: (delay, delay + Duration::from_millis(10)), ..Links::default() };
         let mut cluster = Aggregation::with(
@@ -235,7 +236,7 @@ fn burst(cluster: &mut Aggregation, n: u32) -> Vec<(u32, Totals)> {
 
 #[test]
 fn a_burst_in_a_small_cluster_is_answered_completely() {
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         for (site, totals) in burst(&mut Aggregation::new(8, seed, 0), 8) {
             assert_eq!(
                 (totals.answered, totals.silent(), totals.sum),

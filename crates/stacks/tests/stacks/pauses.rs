@@ -2,6 +2,7 @@
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use bruit_proto::{Change, Duration, Peers};
 use bruit_sim::{Links, World, id};
 use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Status};
@@ -38,7 +39,7 @@ fn members_survive_a_pause_of_nine_seconds() {
     for (n, paused, loss_ppm) in
         [(2, 1, 0), (3, 1, 0), (5, 2, 0), (32, 1, 0), (32, 8, 0), (16, 1, 10_000)]
     {
-        for seed in 1..=3 {
+        for seed in effort::sample(1..=3) {
             let mut world = cluster(n, seed, DEFAULT_PAUSE_TOLERANCE);
             world.set_links(Links { loss_ppm, ..Links::default() });
             for i in 0..paused {
@@ -67,7 +68,7 @@ fn longer_pause_ends_in_death_after_the_tolerance() {
 #[test]
 fn killed_process_and_lost_host_are_detected_as_soon_as_without_the_tolerance() {
     for end in [World::kill, World::unplug] {
-        for seed in 1..=5 {
+        for seed in effort::sample(1..=5) {
             let [without, with] = [Duration::ZERO, DEFAULT_PAUSE_TOLERANCE].map(|tolerance| {
                 let mut world = cluster(16, seed, tolerance);
                 end(&mut world, 0);

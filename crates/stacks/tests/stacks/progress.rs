@@ -4,6 +4,7 @@
 use crate::agent_world::send;
 use crate::cluster::SECOND;
 use crate::cluster::world::{Hosts, lossy_udp};
+use crate::effort;
 use crate::service_world::{services, settled, start, web};
 use bruit_proto::{Origin, Path, Protocol, StreamId};
 use bruit_sim::{Bandwidth, World, name};
@@ -192,7 +193,7 @@ fn difference_too_large_to_list_is_reported() {
 
 #[test]
 fn comparison_whose_sketch_cannot_pass_is_reported() {
-    for seed in 1..=5 {
+    for seed in effort::sample(1..=5) {
         let mut world = cluster(4, seed, Setup::Default);
         for (size, keys) in [(10, 1_000), (1_100, 400)] {
             for key in 0..keys {
@@ -265,7 +266,7 @@ fn full_store_is_reported_only_by_its_node() {
 
 #[test]
 fn busy_cluster_with_loss_suspends_and_crashes_stays_healthy() {
-    for setup in [Setup::Default, Setup::Phi, Setup::Partial, Setup::BareVictim] {
+    for setup in effort::sample([Setup::Default, Setup::Phi, Setup::Partial, Setup::BareVictim]) {
         let mut world = cluster(5, 1, setup);
         // With this latency, some change is always in flight.
         world.set_links(bruit_sim::Links { floor_us: 100_000, ..lossy_udp(10) });

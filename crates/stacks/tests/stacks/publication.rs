@@ -3,6 +3,7 @@
 
 use crate::cluster::world::{lossy_udp, until};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Duration, plant};
 use bruit_sim::{World, name};
@@ -43,7 +44,7 @@ fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
 
 #[test]
 fn all_members_list_the_services_once_they_are_published() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         for (n, count, loss) in [(2, 1, 0), (8, 64, 0), (8, 16, 5), (24, 8, 0), (24, 1, 10)] {
             assert!(
                 is_rolling_restart_safe(n, seed, count, loss),

@@ -3,6 +3,7 @@
 
 use crate::cluster::world::{Hosts, lossy_udp};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::{hosts, settled, start};
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{World, id, name};
@@ -36,10 +37,11 @@ fn status(world: &World<Full>, at: u32, of: u32) -> Option<Status> {
 }
 
 #[test]
-fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
+fn many_prunes_reach_every_member_despite_loss_and_a_partition() {
     // Every tenth job has endpoint state.
     let mut world = settled(hosts(SERVERS, 1, |i| (i < SERVERS || i % 10 == 0).then(Vec::new)));
-    for _ in 0..1_000 {
+    let jobs = effort::sample_or(200, 1_000);
+    for _ in 0..jobs {
         let job = world.add();
         start(&mut world, job);
         world.run(200 * MS);
@@ -54,7 +56,7 @@ fn a_thousand_prunes_reach_every_member_despite_loss_and_a_partition() {
     }
     world.run(10 * SECOND);
     let left = world.protocol(0).left_members();
-    assert_eq!(left.len(), 1_000);
+    assert_eq!(left.len(), jobs);
 
     world.set_links(lossy_udp(10));
     world.partition(&[4]);
@@ -147,7 +149,7 @@ fn missing(world: &World<Full>, at: u32) -> Vec<&str> {
 
 #[test]
 fn a_node_that_wakes_soon_learns_which_forgotten_members_have_left_and_which_have_failed() {
-    for seed in 0..3 {
+    for seed in effort::sample(0..3) {
         let mut world = forgetful_cluster(30, seed);
         world.suspend(1);
         world.run(30 * SECOND);
@@ -233,7 +235,7 @@ fn a_node_that_was_away_learns_of_members_that_restarted_and_failed_meanwhile() 
 
 #[test]
 fn a_leave_is_recorded_although_most_peers_have_just_failed() {
-    for seed in 0..5 {
+    for seed in effort::sample(0..5) {
         let mut world = crate::agent_world::cluster(7, seed);
         // The lowest id is the root of the tree through which entries travel.
         let mut nodes: Vec<u32> = (0..7).collect();

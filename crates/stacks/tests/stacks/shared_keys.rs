@@ -5,6 +5,7 @@
 mod purge;
 
 use crate::cluster::{Cluster, Process, SECOND, id};
+use crate::effort;
 use bruit_kit::Schema;
 use bruit_proto::{Duration, Rng};
 use bruit_stacks::composite::Event;
@@ -358,7 +359,9 @@ fn run_random_scenario(seed: u64) {
 
 #[test]
 fn last_write_wins_in_random_scenarios() {
-    (0..60).for_each(run_random_scenario);
+    for seed in effort::sample(0..60) {
+        run_random_scenario(seed);
+    }
 }
 
 /// Programs built against earlier releases can run the store without endpoint state, and so cannot

@@ -5,6 +5,7 @@ mod wrong_clocks;
 
 use crate::cluster::world::{Hosts, until};
 use crate::cluster::{MS, Process, SECOND};
+use crate::effort;
 use crate::service_world::{lists, services, start};
 use bruit_proto::{Change, Duration, Tags};
 use bruit_sim::{Bandwidth, World};
@@ -137,7 +138,7 @@ fn has_same_deadlines(world: &World<Full>, i: u32) -> bool {
 
 #[test]
 fn largest_value_crosses_once_per_agent_or_per_zone() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         for (has_zones, seconds, kilobytes) in [(false, 60, 14_000), (true, 15, 1_500)] {
             let mut sites = Setup { has_zones, ..TWO_SITES }.start(seed, 0);
             sites.limit(2_000, 300 * MS);
@@ -149,7 +150,7 @@ fn largest_value_crosses_once_per_agent_or_per_zone() {
 
 #[test]
 fn large_value_with_a_ttl_crosses_once() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         for (setup, joiners, seconds) in
             [(DEVICE, 0, 10), (DEVICE, 1, 15), (Setup { has_zones: true, ..TWO_SITES }, 0, 15)]
         {
@@ -167,7 +168,7 @@ fn large_value_with_a_ttl_crosses_once() {
 
 #[test]
 fn import_with_a_ttl_gets_the_deadlines_of_its_writer() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 5, far: 5, has_zones: true, ..DEVICE }.start(seed, 0);
         sites.limit(256, SECOND);
         sites.write_with_ttl(1_000, 500, Some(HOUR));
@@ -177,7 +178,7 @@ fn import_with_a_ttl_gets_the_deadlines_of_its_writer() {
 
 #[test]
 fn joiner_gets_the_deadlines_of_its_donor() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write_with_ttl(400, 500, Some(HOUR));
         sites.world.run(2 * SECOND);
@@ -189,7 +190,7 @@ fn joiner_gets_the_deadlines_of_its_donor() {
 
 #[test]
 fn deadlines_agree_after_a_download_has_filled_the_queue() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 0);
         sites.limit(128, 10 * SECOND);
         for step in 0..800 {
@@ -207,7 +208,7 @@ fn deadlines_agree_after_a_download_has_filled_the_queue() {
 
 #[test]
 fn import_crosses_once_per_agent_or_per_zone() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         for (has_zones, seconds, kilobytes) in [(false, 130, 4_000), (true, 30, 800)] {
             let mut sites = Setup { near: 5, far: 5, has_zones, ..DEVICE }.start(seed, 0);
             sites.limit(256, SECOND);
@@ -219,7 +220,7 @@ fn import_crosses_once_per_agent_or_per_zone() {
 
 #[test]
 fn joiner_copies_the_store_once() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write(400, 500);
         sites.world.run(2 * SECOND);
@@ -231,7 +232,7 @@ fn joiner_copies_the_store_once() {
 
 #[test]
 fn joiner_copies_the_store_from_its_own_zone() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { far: 2, has_zones: true, ..TWO_SITES }.start(seed, 1);
         sites.write(1, 1 << 20);
         sites.world.run(2 * SECOND);
@@ -243,7 +244,7 @@ fn joiner_copies_the_store_from_its_own_zone() {
 
 #[test]
 fn copy_resumes_after_an_outage() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write(1_000, 1_000);
         sites.world.run(2 * SECOND);
@@ -260,7 +261,7 @@ fn copy_resumes_after_an_outage() {
 #[test]
 fn missed_writes_are_repaired_by_one_peer() {
     // Several peers send sketches (4), a suspicion follows another (8), and comparisons cross (11).
-    for seed in SEEDS.chain([4, 8, 11]) {
+    for seed in effort::sample(SEEDS).chain([4, 8, 11]) {
         for (count, size) in [(400, 500), (2, 100_000)] {
             let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 0);
             sites.write(1_000, 1);
@@ -277,7 +278,7 @@ fn missed_writes_are_repaired_by_one_peer() {
 
 #[test]
 fn joiner_fetches_the_catalog_once() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         for (near, kilobytes) in [(3, 270), (18, 380)] {
             let mut sites = Setup { near, instances: 450 / near as usize, ..DEVICE }.start(seed, 1);
             sites.limit(128, 2 * SECOND);
@@ -291,7 +292,7 @@ fn joiner_fetches_the_catalog_once() {
 
 #[test]
 fn backlog_of_events_is_repaired_by_one_peer() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 0);
         sites.world.partition(&[3]);
         sites.world.run(30 * SECOND);
@@ -312,7 +313,7 @@ fn backlog_of_events_is_repaired_by_one_peer() {
 #[test]
 fn backlog_of_events_crosses_once_per_agent() {
     // Sessions cross (11), a survey suspects a member (24), and refusals follow a timeout (97).
-    for seed in SEEDS.chain([11, 24, 97]) {
+    for seed in effort::sample(SEEDS).chain([11, 24, 97]) {
         let mut sites = Setup { far: 3, ..DEVICE }.start(seed, 0);
         sites.world.partition(&[3, 4, 5]);
         sites.world.run(20 * SECOND);
@@ -333,7 +334,7 @@ fn backlog_of_events_crosses_once_per_agent() {
 
 #[test]
 fn queue_that_fills_suddenly_causes_no_death() {
-    for seed in 1..12 {
+    for seed in effort::sample(1..12) {
         let mut sites = Setup { far: 3, has_zones: true, ..DEVICE }.start(seed, 0);
         sites.limit(64, 3 * SECOND);
         sites.write(20, 10_000);
@@ -343,7 +344,7 @@ fn queue_that_fills_suddenly_causes_no_death() {
 
 #[test]
 fn sites_start_together_with_a_catalog() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { far: 3, instances: 100, ..DEVICE }.start(seed, 6);
         sites.limit(256, 2 * SECOND);
         for i in 0..6 {
@@ -358,7 +359,7 @@ fn sites_start_together_with_a_catalog() {
 #[test]
 fn cold_start_settles_within_a_minute() {
     // Refutations take more than 15 s (5), and a verdict overtakes one (6).
-    for seed in SEEDS.chain([5, 6]) {
+    for seed in effort::sample(SEEDS).chain([5, 6]) {
         let mut sites = TWO_SITES.start(seed, 20);
         sites.limit(64, SECOND);
         for i in 0..20 {
@@ -373,7 +374,7 @@ fn cold_start_settles_within_a_minute() {
 
 #[test]
 fn download_causes_no_death() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 2 * SECOND);
         for _ in 0..6_000 {
@@ -386,7 +387,7 @@ fn download_causes_no_death() {
 
 #[test]
 fn member_survives_an_outage_of_four_seconds_but_not_of_seven() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
         for seconds in [4, 4, 4, 4, 7] {
             sites.world.partition(&[10]);
@@ -415,7 +416,7 @@ fn agent_that_no_peer_can_connect_to_notices_it() {
 
 #[test]
 fn acks_of_a_paused_member_are_not_taken_for_congestion() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         for seconds in [8, 13] {
             let mut sites = TWO_SITES.start(seed, 0);
             sites.world.pause(15, seconds * SECOND);
@@ -433,7 +434,7 @@ fn acks_of_a_paused_member_are_not_taken_for_congestion() {
 
 #[test]
 fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 4, ..DEVICE }.start(seed, 0);
         sites.world.pause(0, 8 * SECOND);
         sites.world.run(2 * SECOND);
@@ -447,7 +448,7 @@ fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
 
 #[test]
 fn short_partition_does_not_delay_a_later_death() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 14, far: 3, ..DEVICE }.start(seed, 0);
         sites.world.partition(&sites.far);
         sites.world.run(4 * SECOND);

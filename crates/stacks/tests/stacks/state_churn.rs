@@ -3,6 +3,7 @@
 
 use crate::cluster::SECOND;
 use crate::cluster::world;
+use crate::effort;
 use crate::state_world::{generation, hosts, remove, set, start, state};
 use bruit_proto::{Duration, Rng};
 use bruit_sim::{Links, World, id};
@@ -160,7 +161,8 @@ fn run(seed: u64, older: Older) -> Result<(), String> {
 /// `CHURN_SEEDS=FIRST..END` selects other seeds.
 #[expect(clippy::disallowed_methods, reason = "the variable only selects the seeds")]
 fn check(older: Older) {
-    let seeds = std::env::var("CHURN_SEEDS").unwrap_or_else(|_| "0..4".into());
+    let seeds =
+        std::env::var("CHURN_SEEDS").unwrap_or_else(|_| effort::sample_or("0..1", "0..4").into());
     let (first, end) = seeds.split_once("..").expect("a range");
     for seed in first.parse().unwrap()..end.parse().unwrap() {
         if let Err(why) = run(seed, older) {

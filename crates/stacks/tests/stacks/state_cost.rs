@@ -3,6 +3,7 @@
 
 use crate::cluster::SECOND;
 use crate::cluster::world;
+use crate::effort;
 use crate::state_world::{agree, hosts, remove, set, start, state};
 use bruit_sim::{World, id, name};
 use bruit_stacks::Full;
@@ -83,7 +84,7 @@ fn pass_through(world: &mut World<Full>, nodes: Range<u32>) {
 
 #[test]
 fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
-    let last = 1_020;
+    let last = effort::sample_or(150, 1_020);
     let mut world = hosts(last + 2, 1, None);
     start(&mut world, 0..4);
     world.command(3, |full, cx| {
@@ -103,7 +104,7 @@ fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
     start(&mut world, [last + 1]);
     assert!(agree(&world));
     assert_eq!(state(&world, last + 1).nodes().count(), 6);
-    assert_eq!(state(&world, 0).nodes().count(), 6 + 1_000);
+    assert_eq!(state(&world, 0).nodes().count(), 6 + (last as usize - 4).min(1_000));
     assert!(state(&world, last + 1).get_in("bucket", "w").is_some());
 }
 

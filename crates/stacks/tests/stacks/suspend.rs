@@ -4,6 +4,7 @@
 use crate::agent_world::{cluster, delete, put, receivers, send};
 use crate::cluster::SECOND;
 use crate::cluster::world::{Hosts, start_all};
+use crate::effort;
 use crate::service_world::start;
 use bruit_proto::{Duration, Peers, plant};
 use bruit_sim::{World, id};
@@ -120,7 +121,7 @@ fn event_from_before_a_suspend_is_not_new_to_a_later_member() {
 #[test]
 fn node_that_wakes_after_all_its_peers_were_replaced_finds_their_successors() {
     const SIZE: u32 = 8;
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         let mut world = Hosts::encrypted(2 * SIZE, seed).build(|mut process| {
             Arc::make_mut(&mut process.config.swim).tombstone = 5 * MINUTE;
             process.stateful()

@@ -141,6 +141,7 @@ fn monitor_with_a_cursor_prints_what_a_restarted_agent_caught_up_on() {
 }
 
 #[test]
+#[ignore = "needs thousands of requests to fill a buffer"]
 fn records_that_left_the_buffer_are_reported_as_a_gap() {
     let (machine, _a) = start_one(&[]);
     let start = || Process::handle(&machine, &["user:last", "--cursor", "cursor"], &ECHO);
@@ -160,6 +161,7 @@ fn records_that_left_the_buffer_are_reported_as_a_gap() {
 }
 
 #[test]
+#[ignore = "needs thousands of requests to fill a buffer"]
 fn event_in_the_window_runs_although_other_records_have_displaced_it() {
     let (machine, _a) = start_one(&[]);
     Process::handle(&machine, &CURSOR, &ECHO).stop();

@@ -1,6 +1,7 @@
 //! How simulated nodes find or form their cluster.
 
 use super::agents::{Agents, STEP, secs};
+use crate::effort;
 use bruit::Profile;
 use bruit::lifecycle::{Phase, Wait};
 use bruit::stacks::Full;
@@ -20,7 +21,7 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
         },
     ];
     for (seed, (n, remove)) in
-        (0..).zip([2, 3, 20].into_iter().flat_map(|n| removals.map(|remove| (n, remove))))
+        (0..).zip(effort::sample([2, 3, 20]).flat_map(|n| removals.map(|remove| (n, remove))))
     {
         let mut agents = Agents::star(n, seed);
         let put =
@@ -64,7 +65,7 @@ fn seed_that_is_rebuilt_at_once_is_found_despite_heavy_loss() {
 
 #[test]
 fn seed_that_is_rebuilt_at_once_is_found_with_long_probe_periods() {
-    for seed in 0..20 {
+    for seed in effort::sample(0..20) {
         let mut agents =
             Agents::with_profile(Profile::Wan, vec![vec![], vec![0], vec![0]], 1, seed);
         agents.until_members(0..3);
@@ -79,7 +80,7 @@ fn seed_that_is_rebuilt_at_once_is_found_with_long_probe_periods() {
 
 #[test]
 fn a_sole_survivor_calls_its_seed_long_before_it_has_probed_it() {
-    for seed in 0..5 {
+    for seed in effort::sample(0..5) {
         let mut agents = Agents::star(20, seed);
         for i in 0..19 {
             agents.cluster.world().unplug(i);
@@ -135,7 +136,7 @@ fn a_seed_that_is_searching_confirms_nobody() {
 
 #[test]
 fn joiners_that_ask_each_other_first_find_the_member_beside_a_silent_seed() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut agents = Agents::new(vec![vec![], vec![], vec![3, 0, 1], vec![2, 0, 1]], 1, seed);
         for i in 0..2 {
             agents.cluster.kill(i);

@@ -2,6 +2,7 @@
 //! that.
 
 use super::agents::{Agents, secs};
+use crate::effort;
 use bruit::lifecycle::{Phase, Wait};
 use bruit::testkit::Links;
 use bruit::{Member, PeerId, Status};
@@ -39,7 +40,7 @@ fn skip_two_days(agents: &mut Agents) {
 
 #[test]
 fn a_joiner_lists_dead_members_with_their_age_and_can_remove_them() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut agents = three_of_five(3, seed);
         // The removal must name the member's incarnation, which this raises.
         agents.restart(0);

@@ -4,6 +4,7 @@ use super::simulated::{
     Answer, STALE_FOR, answer, current, large_services, lossy, observe, secs, settle, web_cluster,
 };
 use super::web;
+use crate::effort;
 use bruit::stacks::Full;
 use bruit::stacks::lifecycle::{self, Seed};
 use bruit::testkit::{Cluster, converged};
@@ -41,7 +42,7 @@ fn rolling_restart_never_empties_a_service() {
 
 #[test]
 fn first_answer_of_a_restarted_node_is_complete() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut cluster = Cluster::new(4).seed(seed).links(lossy(5)).services();
         (1..4).for_each(|i| cluster.set_initial_services(i, large_services(64)));
         settle(&mut cluster, 0..4, &current(1..4));
@@ -184,7 +185,7 @@ fn node_that_receives_no_datagrams_is_unavailable_until_it_has_caught_up() {
 
 #[test]
 fn isolated_node_keeps_its_list_for_the_stale_time() {
-    for (seed, n) in (0..9).zip([3, 5, 24].into_iter().cycle()) {
+    for (seed, n) in effort::sample(0..9).zip([3, 5, 24].into_iter().cycle()) {
         let mut cluster = web_cluster(n, seed);
         cluster.partition(&[1]);
         let stale = Answer::Stale((0..n).collect());
@@ -207,7 +208,7 @@ fn isolated_node_keeps_its_list_for_the_stale_time() {
 
 #[test]
 fn stale_list_does_not_shrink_while_the_node_reconnects() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut cluster = web_cluster(6, seed);
         cluster.partition(&[1]);
         cluster.run(secs(90));
@@ -234,7 +235,7 @@ fn node_that_can_only_receive_is_stale() {
 
 #[test]
 fn crashed_hosts_leave_the_list_down_to_the_last_node() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut cluster = web_cluster(4, seed);
         for crashed in (1..4).rev() {
             cluster.world().unplug(crashed);
@@ -266,7 +267,7 @@ fn graceful_leaves_are_never_stale() {
 
 #[test]
 fn each_side_of_a_partition_lists_its_own_instances() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut cluster = web_cluster(7, seed);
         cluster.partition(&[0, 1]);
         assert!(settle(&mut cluster, 0..2, &current(0..2)) < secs(60));

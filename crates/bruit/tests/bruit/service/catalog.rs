@@ -4,6 +4,7 @@ use super::simulated::{
     answer, current, large_services, lossy, observe, secs, settle, web_cluster,
 };
 use super::web;
+use crate::effort;
 use bruit::proto::{Origin, Path, Protocol};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
 use bruit::stacks::composite::Message;
@@ -27,7 +28,7 @@ fn write_unchecked(cluster: &mut Cluster, i: u32, key: &str, value: &str) {
 
 #[test]
 fn instant_restart_shows_no_gap() {
-    for seed in 0..6 {
+    for seed in effort::sample(0..6) {
         let mut cluster = Cluster::new(4).seed(seed).links(lossy(5)).services();
         cluster.set_initial_services(3, large_services(64));
         settle(&mut cluster, 0..4, &current([3]));
@@ -61,7 +62,7 @@ fn removal_of_one_service_shows_no_gap_in_the_others() {
 
 #[test]
 fn restart_does_not_resurrect_an_instance() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut cluster = web_cluster(4, seed);
         if seed % 2 == 0 {
             cluster.leave(3)

@@ -1,5 +1,6 @@
 //! Durability of a table under torn writes, bit flips, a full medium and long sequences of changes.
 
+use crate::effort;
 use bruit_proto::{Batch, Rng};
 use bruit_store::{Damage, MAGIC, MIN_COMPACTION_SIZE, Memory, Rows, Table};
 
@@ -173,7 +174,8 @@ fn oversized_batch_is_refused_without_side_effects() {
 fn acknowledged_writes_survive_repeated_torn_appends() {
     let mut rng = Rng::seeded(11);
     let (mut table, mut acknowledged, mut torn) = (fresh(), Rows::new(), 0);
-    for _ in 0..2_000 {
+    let appends = effort::sample_or(400, 2_000);
+    for _ in 0..appends {
         for _ in 0..rng.below(4) {
             let batch = batch(&mut rng, 20);
             apply(&mut acknowledged, &batch);
@@ -188,7 +190,7 @@ fn acknowledged_writes_survive_repeated_torn_appends() {
         assert!(rows == acknowledged || rows == with_last);
         (table, acknowledged) = (next, rows);
     }
-    assert!((1_000..2_000).contains(&torn), "{torn} of 2,000 were torn");
+    assert!((appends / 2..appends).contains(&torn), "{torn} of {appends} were torn");
 }
 
 /// Pins the documented format byte by byte, because later versions must be able to read it.

@@ -1,6 +1,7 @@
 //! Tests with untrusted plaintext input: decoding never panics, rejects corrupt data, and buffers
 //! no more than it received.
 
+use crate::effort;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Packer, StreamItem, take_message};
 use proptest::prelude::*;
@@ -81,6 +82,8 @@ fn stream(bodies: &[Vec<u8>]) -> Vec<u8> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(effort::sample_or(48, 256)))]
+
     #[test]
     fn packets_decode_independently_and_stay_within_the_limit(
         messages in messages(),

@@ -1,5 +1,7 @@
 //! Integration tests of `bruit-wire`.
 
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod encryption;
 mod hostile;
 mod rotation;

@@ -1,6 +1,7 @@
 //! Tests of encrypted streams: rejection of corrupt, truncated, replayed, foreign and plaintext
 //! input, and limits on buffering.
 
+use crate::effort;
 use bruit_proto::{Malformed, PeerId, Time};
 use bruit_wire::{
     Channel, EncryptionConfig, Envelope, Hello, KeyRing, MAX_FRAME, Mode, StreamItem,
@@ -247,6 +248,8 @@ fn each_mode_accepts_the_expected_streams() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(effort::sample_or(48, 256)))]
+
     #[test]
     fn random_input_is_rejected_without_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..600),

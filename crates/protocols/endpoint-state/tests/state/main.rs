@@ -3,6 +3,8 @@
 mod common;
 mod conformance;
 mod departed;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod figures;
 mod golden_traces;
 mod heartbeats;

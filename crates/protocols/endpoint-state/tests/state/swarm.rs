@@ -1,8 +1,10 @@
 //! Checks the invariants of endpoint state in random fault scenarios.
 
 use crate::common::swarm::{by_heartbeats, by_membership};
+use crate::effort;
 
 fn check(scenario: fn(u64) -> Result<(), String>, count: u64) {
+    let count = effort::sample_or(count / 5, count);
     let broken: Vec<String> = (0..count).filter_map(|seed| scenario(seed).err()).collect();
     assert!(
         broken.is_empty(),

@@ -1,6 +1,7 @@
 //! Continuous load: the work per callback stays bounded, and no node misses an event.
 
 use crate::common::{Cluster, Node};
+use crate::effort;
 use bruit_events::{Config, Event, Filter};
 use bruit_proto::Duration;
 use bruit_proto::harness::{Harness, Links};
@@ -23,7 +24,8 @@ fn day_of_continuous_events_on_slow_links_is_delivered() {
     let mut net =
         Harness::new(3, 1, SLOW, |me| Node::new(me, 1, me.0, config.clone())).without_trace_hash();
     (1..=3).for_each(|i| net.turn(i, |node, _| node.beat.off = true));
-    let (mut delivered, published) = ([0; 3], 24 * 60 * 60);
+    let mut delivered = [0; 3];
+    let published = effort::sample_or(2, 24) * 60 * 60;
     for second in 0..published + 10 {
         if second < published {
             net.turn(1, |node, cx| {
@@ -109,7 +111,7 @@ fn overload_throttles_the_origin_and_receivers_count_losses() {
 /// quiet period.
 #[test]
 fn event_missed_by_most_nodes_is_repaired_under_load() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut cluster = Cluster::new(12, seed, 0);
         cluster.run(3);
         let isolated: Vec<u32> = (4..=12).collect();
@@ -139,7 +141,7 @@ fn event_missed_by_adjacent_nodes_is_repaired_despite_matching_checks() {
     let config = Config { every: minute, every_max: minute, ..Config::default() };
     let links =
         Links { delay: (Duration::from_millis(20), Duration::from_millis(21)), ..Links::default() };
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut cluster = Cluster::new(28, seed, 0);
         cluster.net = Harness::new(28, seed, links, |me| Node::new(me, seed, me.0, config.clone()))
             .without_trace_hash();

@@ -4,6 +4,8 @@ mod behaviour;
 mod common;
 mod conformance;
 mod coverage;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod infection;
 mod load;
 mod losses;

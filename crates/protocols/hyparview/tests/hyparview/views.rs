@@ -1,12 +1,13 @@
 //! Properties of the whole overlay after joins, crashes, partitions and floods.
 
 use crate::common::{Cluster, id, record};
+use crate::effort;
 use bruit_hyparview::{Config, HyParView, Message, PeerDescriptor, Priority};
 use bruit_proto::{Duration, Origin, Path, Peers, Protocol, Record, Tags};
 
 #[test]
 fn sequential_joins_form_one_overlay_with_full_views() {
-    for seed in 1..=2 {
+    for seed in effort::sample(1..=2) {
         let cluster = Cluster::joined(100, seed, Duration::from_millis(100));
         assert_eq!((cluster.islands(), cluster.one_sided()), (vec![100], 0), "seed {seed}");
         assert!(cluster.degree() > 4.8, "seed {seed}: {}", cluster.degree());
@@ -16,7 +17,7 @@ fn sequential_joins_form_one_overlay_with_full_views() {
 /// The simulator's tests cover a thousand nodes that join through one contact.
 #[test]
 fn simultaneous_joins_through_one_contact_form_one_overlay() {
-    for seed in 1..=2 {
+    for seed in effort::sample(1..=2) {
         let cluster = Cluster::joined(150, seed, Duration::ZERO);
         assert_eq!((cluster.islands(), cluster.one_sided()), (vec![150], 0), "seed {seed}");
         assert!(cluster.degree() > 4.7, "seed {seed}: {}", cluster.degree());
@@ -40,7 +41,7 @@ fn small_cluster_is_fully_connected() {
 /// Links stop changing once the views are full.
 #[test]
 fn links_stabilise_after_repair() {
-    for seed in 1..=2 {
+    for seed in effort::sample(1..=2) {
         let mut cluster = Cluster::joined(60, seed, Duration::from_millis(10));
         (1..=30).for_each(|site| cluster.net.kill(site * 2));
         cluster.run(120);
@@ -87,7 +88,7 @@ fn partition_of_any_length_heals() {
 /// links that bridged it.
 #[test]
 fn small_island_merges_with_many_links() {
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         let mut cluster = Cluster::new(220, seed, Config::default(), 0);
         for site in 2..=220 {
             if site != 201 {

@@ -1,6 +1,7 @@
 //! Whole-cluster behaviour of SWIM in the protocol harness, without a node or the wire codec.
 
 use crate::common::{Cluster, secs};
+use crate::effort;
 use bruit_proto::harness::Links;
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol, Record, Tags};
 use bruit_swim::{Event, Message, Status, Update};
@@ -28,13 +29,13 @@ fn only_the_crashed_member_is_declared_dead() {
 /// same time.
 #[test]
 fn node_survives_thousands_of_simultaneous_deaths() {
-    const MANY: u64 = 5_050;
+    let many = effort::sample_or(2_050, 5_050);
     let mut c = Cluster::joined(2, 4);
     let by = c.id(2);
     let origin = Origin { peer: Some(by), path: Path::new(by.0, None) };
     let mut deliver =
         |update| c.h.turn(1, |s, cx| s.on_message(cx, origin, Message::Update(update)));
-    for i in 0..MANY {
+    for i in 0..many {
         let record = Record::new(
             &format!("far-{i}"),
             i,
@@ -48,7 +49,7 @@ fn node_survives_thousands_of_simultaneous_deaths() {
     }
     let gone = |c: &Cluster| c.h.site(1).members().filter(|m| m.is_live()).count() == 2;
     c.until(secs(120), gone).expect("all are declared dead");
-    assert!(c.h.site(1).counters().declared_dead > MANY / 2, "{:?}", c.h.site(1).counters());
+    assert!(c.h.site(1).counters().declared_dead > many / 2, "{:?}", c.h.site(1).counters());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! When a partition heals, the verdicts of one side do not become deaths on the other.
 
 use crate::common::secs;
+use crate::effort;
 use crate::simulated::{detection_time, idle};
 use bruit_proto::{Change, Duration, Peers, plant};
 use bruit_sim::{Links, id};
@@ -48,9 +49,14 @@ fn node_that_was_cut_off_kills_no_member() {
 
 #[test]
 fn no_side_of_a_partition_kills_a_member_of_the_other() {
-    for (n, side, seeds) in
-        [(4, 2, 200), (5, 2, 200), (10, 5, 100), (24, 4, 60), (32, 16, 40), (64, 32, 20)]
-    {
+    for (n, side, seeds) in effort::sample([
+        (4, 2, 200),
+        (5, 2, 200),
+        (10, 5, 100),
+        (24, 4, 60),
+        (32, 16, 40),
+        (64, 32, 20),
+    ]) {
         assert_eq!(failing_seeds(n, side, seeds), [], "{side} of {n} nodes");
     }
 }
@@ -76,7 +82,9 @@ fn mean_detection_time(n: u32, victims: u32, loss_ppm: u32, is_unplugged: bool) 
 
 #[test]
 fn checking_verdicts_does_not_delay_crash_detection() {
-    for (n, victims, loss_ppm) in [(3, 1, 0), (8, 1, 0), (32, 1, 0), (32, 1, 50_000), (48, 24, 0)] {
+    for (n, victims, loss_ppm) in
+        effort::sample([(3, 1, 0), (8, 1, 0), (32, 1, 0), (32, 1, 50_000), (48, 24, 0)])
+    {
         for is_unplugged in [false, true] {
             plant(MUTANT);
             let unchecked = mean_detection_time(n, victims, loss_ppm, is_unplugged);

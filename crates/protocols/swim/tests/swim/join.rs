@@ -1,6 +1,7 @@
 //! Joining a cluster. Every explicit join gets a result, regardless of other activity.
 
 use crate::common::{Cluster, secs};
+use crate::effort;
 use crate::simulated::{join, join_all, started};
 use bruit_proto::{CloseReason, Duration, Origin, Path, PeerId, Peers, Protocol, StreamId};
 use bruit_sim::{Links, World};
@@ -120,7 +121,7 @@ fn set_seeds_replaces_earlier_seeds() {
 /// completed the join.
 #[test]
 fn burst_of_joins_succeeds_while_a_third_crashes() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut c = Cluster::new(100, 100 + seed);
         c.join_all();
         c.h.run(bruit_proto::Duration::from_millis(20 + 40 * seed));
@@ -138,7 +139,7 @@ fn burst_of_joins_succeeds_while_a_third_crashes() {
 /// contact served it.
 #[test]
 fn few_concurrent_joins_are_broadcast_immediately() {
-    for seed in 1..=20 {
+    for seed in effort::sample(1..=20) {
         let mut c = Cluster::new(6, seed);
         (2..=4).for_each(|i| c.join(i));
         c.h.run(secs(10));
@@ -160,7 +161,7 @@ fn join_fails_on_a_leaving_node() {
 
 #[test]
 fn seed_serves_a_burst_of_64_in_one_step() {
-    for seed in 0..5 {
+    for seed in effort::sample(0..5) {
         let mut world = started(64, seed, Links::default(), Profile::Lan);
         let took = join_all(&mut world);
         let bytes = world.total_traffic().bytes();
@@ -223,7 +224,7 @@ fn seed_redirects_joiners_beyond_its_byte_budget() {
 
 #[test]
 fn a_joiner_is_synced_only_once_it_has_all_members() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut c = Cluster::new(12, seed);
         (2..12).for_each(|i| c.join(i));
         c.h.run(secs(30));

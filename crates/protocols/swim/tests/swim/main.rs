@@ -3,6 +3,8 @@
 mod cluster;
 mod common;
 mod conformance;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod healing;
 mod isolation;
 mod join;

@@ -2,6 +2,7 @@
 //! failed does not imitate them.
 
 use crate::common::secs;
+use crate::effort;
 use crate::simulated::{deaths, idle};
 use bruit_proto::{Change, Duration, Peers, plant};
 use bruit_sim::{Direction, Links, World, id};
@@ -41,7 +42,7 @@ fn assert_stayed_together(world: &mut World<Swim>, survivors: u32) {
 
 #[test]
 fn three_survivors_detect_45_silent_hosts_and_are_idle_again() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut world = idle(48, seed, Links::default());
         assert!(lose(&mut world, 3, World::unplug, secs(15)).is_some(), "seed {seed}");
         world.run(secs(5));
@@ -59,7 +60,7 @@ fn three_survivors_detect_45_silent_hosts_and_are_idle_again() {
 
 #[test]
 fn three_survivors_detect_60_killed_processes() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut world = idle(63, seed, Links::default());
         assert!(lose(&mut world, 3, World::kill, secs(15)).is_some(), "seed {seed}");
         assert_stayed_together(&mut world, 3);
@@ -76,7 +77,7 @@ fn a_hundred_survivors_detect_900_silent_hosts() {
 
 #[test]
 fn two_survivors_find_each_other_despite_packet_loss() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut world = idle(48, seed, Links::default());
         world.set_links(Links { loss_ppm: 50_000, ..Links::default() });
         assert!(lose(&mut world, 2, World::unplug, secs(30)).is_some(), "seed {seed}");
@@ -86,7 +87,7 @@ fn two_survivors_find_each_other_despite_packet_loss() {
 
 #[test]
 fn survivors_cope_with_the_failure_of_their_helpers() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut world = idle(48, seed, Links::default());
         assert_eq!(lose(&mut world, 12, World::unplug, secs(3)), None);
         for node in 3..12 {
@@ -112,7 +113,7 @@ fn survivors_that_probe_one_member_at_a_time_take_over_a_minute() {
 
 #[test]
 fn a_survivor_that_answers_only_over_tcp_stays_alive() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut world = idle(48, seed, Links::default());
         world.block_udp(3, Direction::Both);
         lose(&mut world, 4, World::unplug, secs(20));
@@ -125,7 +126,7 @@ fn a_survivor_that_answers_only_over_tcp_stays_alive() {
 
 #[test]
 fn members_that_pause_together_stay_alive() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut world = idle(48, seed, Links::default());
         world.set_links(Links { loss_ppm: 50_000, ..Links::default() });
         for node in 4..48 {

@@ -1,5 +1,6 @@
 //! The rules for creating, joining, resuming and merging clusters, each with its mutant.
 
+use crate::effort;
 use bruit_kv::{Kv, MergeEffect, Mutation, SyncState};
 use bruit_lab::cluster::{encryption_config, full_with, id, name, report_seeds};
 use bruit_node::Mode;
@@ -158,7 +159,7 @@ impl Agents {
 /// Checks that a rule holds with every seed, and that its mutant breaks it with some.
 fn check(mutant: &'static str, rule: fn(&mut Agents)) {
     let holds = |seed| std::panic::catch_unwind(|| rule(&mut Agents::new(seed))).is_ok();
-    for seed in 0..SEEDS {
+    for seed in effort::sample(0..SEEDS) {
         assert!(holds(seed), "seed {seed} breaks the rule of the mutant {mutant:?}");
     }
     #[cfg(feature = "mutants")]

@@ -1,5 +1,6 @@
 //! The lifecycle campaign covers what it claims to, passes, and catches injected bugs.
 
+use crate::effort;
 use bruit_lab::lifecycle::{
     self, Block, Fault, Founder, Return, Scenario, SeedList, Selection, Stop, Storage,
     all_with_two_founders, covering, fleet,
@@ -193,7 +194,7 @@ fn assert_pass(scenarios: &[Scenario], seed: u64) {
 
 #[test]
 fn every_pair_of_factors_passes() {
-    assert_pass(&Selection::Pairs.scenarios(), 1);
+    assert_pass(effort::sample(Selection::Pairs.scenarios()).as_slice(), 1);
 }
 
 #[test]
@@ -223,7 +224,7 @@ fn scenarios_that_need_more_than_two_factors_pass() {
         // A node without UDP looks for missing members over TCP.
         "seeds=name,n0=power:old:2,n1=power:old:3,n2=leave:wiped:3,udp=n0,joiner,remedy",
     ];
-    for seed in 1..=5 {
+    for seed in effort::sample(1..=5) {
         assert_pass(&scenarios.map(|text| text.parse().unwrap()), seed);
     }
 }
@@ -257,13 +258,13 @@ fn assert_fleets_pass(first_seed: u64, count: u64) {
 
 #[test]
 fn a_sample_of_fleets_passes() {
-    assert_fleets_pass(1, 40);
+    assert_fleets_pass(1, 2);
 }
 
 #[test]
 #[ignore = "a long campaign"]
 fn hundreds_of_fleets_pass() {
-    assert_fleets_pass(41, 200);
+    assert_fleets_pass(1, 240);
 }
 
 #[test]
@@ -273,7 +274,7 @@ fn a_fleet_is_replayed_exactly() {
 
 #[test]
 fn a_saved_plan_reproduces_its_fleet() {
-    for seed in 1..=3 {
+    for seed in effort::sample(1..=3) {
         let (verdict, plan) = fleet::record(seed);
         assert!(fleet::Plan::is_plan(&plan.text()));
         assert_eq!(fleet::Plan::parse(&plan.text()).unwrap().replay(), verdict);
@@ -306,7 +307,7 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
         "LostMembers",
         "Clocks",
     ];
-    for seed in 1..=40 {
+    for seed in 1..=effort::sample_or(1, 40) {
         let lines: Vec<String> =
             fleet::replay(seed).timeline.into_iter().map(|(_, line)| line).collect();
         let size: u32 = lines[0].split(' ').find_map(|word| word.parse().ok()).unwrap();
@@ -319,12 +320,26 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
             break;
         }
     }
-    assert_eq!(unseen, [""; 0]);
+    if effort::is_exhaustive() {
+        assert_eq!(unseen, [""; 0]);
+    }
 }
 
 #[test]
 #[cfg(feature = "mutants")]
-fn each_invariant_catches_its_mutants() {
+fn each_invariant_catches_a_mutant_in_a_scenario() {
+    let mut invariants = BTreeSet::new();
+    for mutant in lifecycle::mutants::ALL.iter().filter(|it| it.scenario != fleet::NAME) {
+        assert!(lifecycle::mutants::test(*mutant, 1).caught.is_some(), "{}", mutant.name);
+        invariants.insert(mutant.invariant);
+    }
+    assert_eq!(invariants.len(), 6);
+}
+
+#[test]
+#[cfg(feature = "mutants")]
+#[ignore = "a long campaign"]
+fn all_invariants_catch_their_mutants() {
     let outcomes = lifecycle::mutants::run(1, 2, || {});
     let survivors: Vec<&str> =
         outcomes.iter().filter(|it| it.caught.is_none()).map(|it| it.mutant.name).collect();

@@ -1,11 +1,14 @@
 //! The probability that a rumor misses a node.
 
+use crate::effort;
 use crate::runner;
 use bruit_lab::miss::*;
 
 #[test]
 fn computed_counter_meets_the_target_miss_probability() {
-    for (nodes, loss_ppm, miss) in [(300, 0, 0.01), (300, 200_000, 0.02), (20, 300_000, 0.01)] {
+    for (nodes, loss_ppm, miss) in
+        effort::sample([(20, 300_000, 0.01), (300, 0, 0.01), (300, 200_000, 0.02)])
+    {
         let runs = 400_000 / u64::from(nodes);
         let proof =
             prove(nodes, loss_ppm, miss, runs, &runner(2)).expect("a counter meets the target");

@@ -1,5 +1,6 @@
 //! Tests of the [`Solo`] engine with real protocols.
 
+use crate::effort;
 use bruit_lab::epidemic::One;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::Complete;
@@ -41,7 +42,7 @@ fn result_is_independent_of_order_within_a_bucket() {
         Links { burst, bandwidth, ..plain },
     ];
     let span = Duration::from_secs(3);
-    for links in all {
+    for links in effort::sample(all) {
         let run = |order, shards| {
             let mut solo = epidemic(&links, shards);
             solo.set_order(order);

@@ -2,6 +2,7 @@
 //! the checks work.
 
 use super::cluster::{Cluster, STEP, Seen};
+use crate::effort;
 use bruit_proto::{Duration, Rng, plant};
 use bruit_sim::{Links, name};
 use bruit_stacks::query::{ANSWER_GRACE, Answer, Cause, Outcome, Query, QueryId, Reply, Request};
@@ -285,7 +286,7 @@ fn guarantees_hold_under_faults() {
             .map_or_else(|| number(text)..number(text) + 1, |(from, to)| number(from)..number(to))
     });
     let mut outcomes = BTreeSet::new();
-    for seed in chosen.clone().unwrap_or(0..SEEDS) {
+    for seed in chosen.clone().unwrap_or(0..effort::sample_or(4, SEEDS)) {
         let scenario = Scenario::run(seed).unwrap_or_else(|(guarantee, details)| {
             panic!(
                 "{guarantee}: {details}\nreplay: QUERY_SEEDS={seed} cargo test -p bruit-stacks \
@@ -297,14 +298,16 @@ fn guarantees_hold_under_faults() {
     }
     let expected = ["ok", "failed", "unsupported", "silent", "skipped"];
     assert!(
-        chosen.is_some() || expected.iter().all(|name| outcomes.contains(name)),
+        chosen.is_some()
+            || !effort::is_exhaustive()
+            || expected.iter().all(|name| outcomes.contains(name)),
         "the scenarios miss an outcome"
     );
 }
 
 #[test]
 fn every_mutant_is_detected() {
-    for (mutant, guarantee) in [
+    for (mutant, guarantee) in effort::sample([
         ("answered queries are forgotten", TWICE),
         ("queries are repeated after a restart", TWICE),
         ("expired queries are accepted", LATE),
@@ -312,7 +315,7 @@ fn every_mutant_is_detected() {
         ("a restarted member gives up its turn", TOO_PARALLEL),
         ("an unacknowledged request counts as unsent", WRONG_OUTCOME),
         ("a skipped member is not reported", OUTCOMES),
-    ] {
+    ]) {
         plant(mutant);
         let seed = (0..SEEDS)
             .find(|seed| Scenario::run(*seed).is_err_and(|(broken, _)| broken == guarantee));

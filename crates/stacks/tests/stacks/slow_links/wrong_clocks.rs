@@ -3,6 +3,7 @@
 use super::{DEVICE, HOUR, SEEDS, Setup, Sites, has_all_keys, has_same_deadlines, kv};
 use crate::cluster::world::{lossy_udp, until};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::start;
 use bruit_sim::Direction;
 
@@ -112,7 +113,7 @@ fn fast_clock_causes_no_audit_among_replicas_that_have_seen_all_members() {
 
 #[test]
 fn fast_clock_behind_a_slow_link_expires_no_key_that_others_have() {
-    for seed in SEEDS {
+    for seed in effort::sample(SEEDS) {
         let mut sites = with_fast_device(seed, true);
         // The audit must outlast the time that the auditor's own auditors wait in silence.
         sites.limit(24, 2 * SECOND);

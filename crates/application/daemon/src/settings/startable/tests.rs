@@ -1,5 +1,8 @@
 //! Contracts that hold for every row of the settings table.
 
+#[path = "../../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
+
 use crate::settings::{
     AgentOptions, Faults, KEY_FILE, Loaded, PREFIX, SETTINGS, Setting, load_with,
 };
@@ -129,7 +132,8 @@ async fn agent_starts_with_every_valid_configuration() {
                 .chain([&*long, &longer])
                 .collect(),
         };
-        for (value, base) in values.iter().flat_map(|value| bases.map(|base| (value, base))) {
+        let cases = values.iter().flat_map(|value| bases.map(|base| (value, base)));
+        for (value, base) in cases.step_by(effort::sample_or(7, 1)) {
             let address = addresses.next().unwrap();
             let mut all = [&[("BRUIT_BIND", "127.0.0.1:0")], base, &[(&variable, value)]].concat();
             for (_, value) in all.iter_mut().filter(|(_, value)| *value == OWN_ADDRESS) {
