@@ -291,6 +291,18 @@ fn every_page_with_examples_is_run() {
 }
 
 #[test]
+fn every_command_in_the_readmes_table_succeeds() {
+    let readme = std::fs::read_to_string(root().join("README.md")).expect("the README");
+    let commands = between(&readme, "| `bruit ", "`");
+    assert!(commands.len() >= 10, "{commands:?}");
+    let sandbox = Sandbox::new(31);
+    for (_, command) in commands {
+        let (succeeded, log) = sandbox.run(&format!("bruit {command}"));
+        assert!(succeeded, "bruit {command}:\n{log}");
+    }
+}
+
+#[test]
 fn hidden_commands_run_in_page_order() {
     let page =
         "\n<!-- test a -->\n```sh\nb\n```\n<!-- test\n| c\nd\n-->\n<!-- e -->\n```sh\nf\n```";

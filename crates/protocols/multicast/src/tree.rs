@@ -9,7 +9,8 @@
 //!      (`on_ack_timer`), and its parent retransmits the others (`on_report`).
 //!    * **NAK**, in `tree/nak.rs`: a node that finds a gap in the numbers requests the item
 //!      (`request_gaps`), and any node that has it may retransmit it (`on_nak`, `repair`). Both
-//!      wait for a random delay, and hold back if another node sends first.
+//!      wait for a random delay, and hold back if another node sends first. The origin announces
+//!      its latest number, so that the loss of the last item shows too.
 
 mod ack;
 mod config;

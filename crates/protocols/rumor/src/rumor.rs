@@ -9,8 +9,8 @@
 //! 3. With *feedback*, a contact counts against the rumor only if the peer replies that it already
 //!    had it (`on_feedback`). Without feedback (*blind*), every copy sent counts.
 //! 4. **The node stops** spreading the rumor by one of these rules, and is then *removed*:
-//!    * **Counter:** after k cycles in which contacts counted against the rumor, and no peer
-//!      reported it as new (`stays_hot` in `hot.rs`).
+//!    * **Counter**, the default with k = 3: after k cycles in which contacts counted against the
+//!      rumor. By default, a peer that lacked it resets the count (`stays_hot` in `hot.rs`).
 //!    * **Coin:** with probability 1/k at each contact that counts (`count_contact`).
 //!    * **Linked:** once its peers are all known to have the rumor (`stays_hot`).
 //!

@@ -9,7 +9,7 @@
 //! 4. A suspect that is running refutes the suspicion with a higher incarnation number
 //!    (`on_update_about_self` in `updates.rs`).
 //! 5. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
-//!    `suspicion.rs`).
+//!    `suspicion.rs`). That happens sooner if its host refuses connections (`port_watch.rs`).
 
 use crate::port_watch::Visit;
 use crate::reachability::Reachability;

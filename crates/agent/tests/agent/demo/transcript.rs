@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the stall is the fault that is injected")]
 fn a_stalled_demo_tells_its_story_and_succeeds() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bruit"));
     command.args(["demo", "--nodes", "3"]).stdout(Stdio::piped());

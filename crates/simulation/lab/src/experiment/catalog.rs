@@ -233,7 +233,8 @@ pub const CATALOG: [Entry; 15] = [
                 "repair",
                 "ack|nak|none",
                 "How lost copies are resent. ack: a parent resends until its child acknowledges; \
-                 nak: a child that detects a gap requests the item. Default: none",
+                 nak: the origin announces its latest sequence number, and a child that lacks an \
+                 item requests it. Default: none",
             ),
             setting("every", "CYCLES", "With ack: cycles between two acknowledgements. Default: 4"),
             setting(
@@ -257,13 +258,13 @@ pub const CATALOG: [Entry; 15] = [
     ),
     entry(
         "aggregate",
-        "Tree aggregation: one node queries all others every second and sends them the average",
+        "Tree aggregation: every second, sums travel up a tree, and the root sends the average down",
         &[ACCURACY, setting("fan-out", "N", "Children that each node queries. Default: 8")],
     ),
     entry(
         "push-sum",
         "Gossip averaging by Push-Sum: in every cycle, a node sends half of its sum and weight \
-         to a random peer, and their ratio approaches the average",
+         to a random peer, and their ratio approaches the average. They start as its value and 1",
         &[ACCURACY],
     ),
     entry(

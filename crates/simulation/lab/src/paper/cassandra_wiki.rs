@@ -19,6 +19,7 @@ const INTRODUCTION: &[&str] = &[
     "Here 10.0.0.2 is behind on 10.0.0.1 (version 324, not 325) and ahead on itself (63, not \
      61). It has an old generation of 10.0.0.3 and nothing of 10.0.0.4, so it requests both from \
      version 0.",
+    "State is written as key=value:version. The heartbeat is a version that rises in every round.",
 ];
 
 /// Builds both nodes and runs one exchange between them.

@@ -15,7 +15,7 @@ const HEADER: [&str; 10] =
     ["missed", "copies", "messages", "bytes", "wasted", "t50", "t99", "last", "cycles", "error"];
 const LEGEND: &str = "missed: live nodes that never got the item. Per node: copies of it sent, \
                       all messages received, bytes sent. t50, t99, last: the cycle (round) in \
-                      which it reached 50%, 99% and its last node.";
+                      which it reached 50%, 99% and its last node. cycles: the length of the run.";
 const AVERAGING_LEGEND: &str = "The item is the average of all nodes' values: a node has it if \
                                 its estimate is accurate, by default to 1%. error: of the final \
                                 estimates (root mean square).";
