@@ -194,7 +194,8 @@ async fn remedy(agent: &Agent, if_gone: &str) -> Result<String, Stopped> {
     }
     let Some((address, reason)) = agent.node.last_rejection().await? else {
         return Ok(format!(
-            "check that other agents are running, and that UDP and TCP reach them{if_gone}"
+            "check that other agents are running at the addresses in `join`, and that UDP and TCP \
+             reach them{if_gone}"
         ));
     };
     let host = address.ip();

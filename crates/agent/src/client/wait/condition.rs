@@ -323,10 +323,11 @@ fn at_least(min: u64, count: u64, noun: &str) -> Observation {
 }
 
 fn state_key(key: &str, node: Option<&str>) -> String {
-    node.map_or_else(
-        || format!("state key {key:?}"),
-        |node| format!("state key {key:?} of node {node:?}"),
-    )
+    match node {
+        _ if key.contains('/') => format!("state key {key:?}"),
+        Some(node) => format!("state key {key:?} of node {node:?}"),
+        None => format!("the agent's own state key {key:?}"),
+    }
 }
 
 /// Quotes a value for a message, shortening a long one.
