@@ -99,13 +99,21 @@ pub(crate) fn command() -> clap::Command {
     help::group_agent_options(help::hide_unused_options(Cli::command()))
 }
 
-/// Parses the command line, or exits. Negative numbers are accepted as values, which is unambiguous
-/// because no flag is a digit.
+/// Parses the command line, or exits.
 pub(crate) fn parse() -> Cli {
-    let mut root = allow_negative_values(help::grouped(command()));
+    let root = Cli::command();
     let mut words: Vec<OsString> = std::env::args_os().collect();
     guess::resolve_command(&root, &mut words);
-    let matches = root.try_get_matches_from_mut(&words).unwrap_or_else(|mut error| {
+    // Preparing the help takes twice as long as parsing, so a valid command skips it.
+    let matches = root.try_get_matches_from(&words).unwrap_or_else(|_| parse_with_help(words));
+    Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
+}
+
+/// Parses the command line, or exits with the help or an error. Negative numbers are accepted as
+/// values, which is unambiguous because no flag is a digit.
+fn parse_with_help(mut words: Vec<OsString>) -> clap::ArgMatches {
+    let mut root = allow_negative_values(help::grouped(command()));
+    root.try_get_matches_from_mut(&words).unwrap_or_else(|mut error| {
         if error.use_stderr() {
             guess::suggest_synonym(guess::resolve_command(&root, &mut words), &mut error);
             let message = error.to_string();
@@ -119,8 +127,7 @@ pub(crate) fn parse() -> Cli {
         // This is the help or the version. `exit` would ignore a failure to print it.
         crate::output::checked(error.print());
         std::process::exit(0)
-    });
-    Cli::from_arg_matches(&matches).unwrap_or_else(|e| e.exit())
+    })
 }
 
 fn allow_negative_values(command: clap::Command) -> clap::Command {
