@@ -248,7 +248,10 @@ impl Fixture {
         for leaf in
             first.into_iter().chain(last).chain(COMMANDS.iter().filter(|leaf| leaf.name == "leave"))
         {
-            self.populate();
+            if ["state", "agg", "service", "kv", "wait"].iter().any(|it| leaf.name.starts_with(it))
+            {
+                self.populate();
+            }
             let mut command =
                 self.command(&format!("-o {format} {} {}", leaf.name, leaf.example()));
             let mut child = command

@@ -257,12 +257,13 @@ fn write_during_partition(id: u32, has_disks: bool) {
 fn node_with_wiped_disk_recovers_all_data() {
     let (cluster, mut agents) = start_replicas();
     let machine = &cluster.machine;
-    let mut written = writes(machine, &NAMES, 0, 60);
+    let count = effort::sample_or(15, 60);
+    let mut written = writes(machine, &NAMES, 0, count);
     for (i, name) in NAMES.into_iter().enumerate() {
         check(machine, &written);
         agents[i] = None;
         fs::remove_dir_all(machine.path(name)).expect("the directory is removed");
-        written.extend(writes(machine, &others(i), i + 1, 60));
+        written.extend(writes(machine, &others(i), i + 1, count));
         agents[i] = Some(restart(&cluster, i));
         // The command blocks until the node is synced.
         assert_exit(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);

@@ -1,6 +1,7 @@
 //! Sync state and handover of the key-value store, as operators see them: status, probes, exit
 //! codes and logs.
 
+use crate::effort;
 use crate::http::get_from;
 use crate::kv::wait_for_value;
 use crate::machine::{
@@ -131,12 +132,12 @@ fn new_nodes_that_name_each_other_as_seeds_need_no_operator() {
 #[test]
 fn a_rolling_restart_without_disks_keeps_every_key() {
     let machine = Machine::new();
-    // A leave waits until another replica has all 8 MB, which can take a slow machine longer than
+    // A leave waits until another replica has up to 8 MB, which can take a slow machine longer than
     // the default allows.
     let (a, first) = machine.start("a", &["--leave-within", "1m"]);
     let (b, second) = machine.start("b", &["--leave-within", "1m", "--join", &first]);
     let (c, third) = machine.start("c", &["--leave-within", "1m", "--join", &first]);
-    import(&machine, "a", 400, 20_000);
+    import(&machine, "a", 400, effort::sample_or(2_000, 20_000));
     let seeds = ["--join", &first, "--join", &second, "--join", &third];
     let mut restarted: Vec<Agent> = Vec::new();
     for (name, at, agent) in [("a", &first, a), ("b", &second, b), ("c", &third, c)] {

@@ -25,8 +25,16 @@ fn bruit(args: &[&str]) {
 #[test]
 fn short_campaign_passes() {
     bruit(&["lab", "check", "--seeds", "1", "--seed", "8"]);
-    bruit(&["lab", "check", "--seeds", "1", "--partial"]);
-    bruit(&["lab", "check", "--seeds", effort::sample_or("1", "2"), "--ring"]);
+    bruit(&["lab", "check", "--seeds", "1", "--seed", effort::sample_or("5", "1"), "--partial"]);
+    bruit(&[
+        "lab",
+        "check",
+        "--seeds",
+        effort::sample_or("1", "2"),
+        "--seed",
+        effort::sample_or("5", "1"),
+        "--ring",
+    ]);
 }
 
 #[test]

@@ -1,8 +1,5 @@
 //! The cache under simulated faults, timed by a seed. A failure prints how to replay it.
 
-#[path = "../../tests/bruit/effort.rs"]
-mod effort;
-
 use crate::cache::Cache;
 use bruit::Node;
 use bruit::testkit::{Network, for_each_seed};
@@ -46,7 +43,7 @@ async fn assert_readable(network: &Network, cache: &Cache, keys: impl IntoIterat
 
 #[test]
 fn concurrent_joins_and_leaves_lose_nothing() {
-    for_each_seed(effort::sample(SEEDS), async |network| {
+    for_each_seed(SEEDS, async |network| {
         let [a, b, c] = filled(&network, ["a", "b", "c"]).await;
         let leave = async |cache: Cache| {
             random_delay(&network, 600).await;
@@ -71,7 +68,7 @@ fn concurrent_joins_and_leaves_lose_nothing() {
 
 #[test]
 fn a_handover_outlives_the_crash_of_a_receiver() {
-    for_each_seed(effort::sample(SEEDS), async |network| {
+    for_each_seed(SEEDS, async |network| {
         let [a, b, _c] = filled(&network, ["a", "b", "c"]).await;
         let keys: Vec<String> = b.entries().keys().cloned().collect();
         network.set_latency(Duration::from_millis(20));
@@ -87,7 +84,7 @@ fn a_handover_outlives_the_crash_of_a_receiver() {
 
 #[test]
 fn a_joiner_that_crashes_takes_nothing_with_it() {
-    for_each_seed(effort::sample(SEEDS), async |network| {
+    for_each_seed(SEEDS, async |network| {
         let [a, _b] = filled(&network, ["a", "b"]).await;
         network.set_latency(Duration::from_millis(20));
         let joiner = network.host("c");

@@ -105,7 +105,7 @@ fn idle_nodes_stay_alive_for_a_minute() {
 
 #[test]
 fn a_crash_keeps_the_disk_and_a_wipe_erases_it() {
-    for_each_seed(0..3, async |network| {
+    for_each_seed(effort::sample(0..3), async |network| {
         let [a] = start_all(&network, durable).await;
         assert!(a.kv().ready(30 * SECOND).await.unwrap());
         a.kv().put("colour", "blue").await.unwrap();
@@ -128,7 +128,7 @@ fn a_crash_keeps_the_disk_and_a_wipe_erases_it() {
 
 #[test]
 fn a_restarted_node_does_not_deliver_an_event_again() {
-    for_each_seed(0..3, async |network| {
+    for_each_seed(effort::sample(0..3), async |network| {
         let [a, b] = start_all(&network, |builder| builder.data_dir("data")).await;
         let mut events = b.events();
         a.event("deploy", "v2").await.unwrap();
@@ -151,7 +151,7 @@ fn a_restarted_node_does_not_deliver_an_event_again() {
 
 #[test]
 fn a_pause_is_tolerated_but_a_crash_and_a_partition_are_not() {
-    for_each_seed(0..3, async |network| {
+    for_each_seed(effort::sample(0..3), async |network| {
         let [a, _b, _c, _d, _e] = start_all(&network, |builder| builder).await;
         network.host("b").pause();
         sleep(8 * SECOND).await;

@@ -1,6 +1,7 @@
 //! One-way partitions, suspends and wrong MTUs have the same effects in both parts of the test kit.
 #![cfg(all(feature = "kv", feature = "ring"))]
 
+use crate::effort;
 use crate::network::{SECOND, start_all, status};
 use bruit::testkit::{Cluster, Network, converged, for_each_seed, simulate};
 use bruit::{KeyRing, Node, Status};
@@ -23,7 +24,7 @@ async fn has(node: &Node, key: &str) -> bool {
 
 #[test]
 fn a_one_way_partition_passes_only_the_datagrams_of_the_other_direction() {
-    for_each_seed(0..2, async |network| {
+    for_each_seed(effort::sample(0..2), async |network| {
         let [a, b] = replicas(&network).await;
         network.partition_one_way(["a"], ["b"]);
         a.kv().put("from-a", "1").await.unwrap();
@@ -41,7 +42,7 @@ fn a_one_way_partition_passes_only_the_datagrams_of_the_other_direction() {
 
 #[test]
 fn a_wrong_mtu_stalls_only_large_messages_on_its_path() {
-    for_each_seed(0..2, async |network| {
+    for_each_seed(effort::sample(0..2), async |network| {
         let [a, b, c] = start_all(&network, |builder| builder).await;
         let _inboxes = [a.inbox(), b.inbox(), c.inbox()];
         let arrives = async |from: &Node, to: &Node, bytes| {
@@ -93,7 +94,7 @@ fn a_suspended_host_loses_the_datagrams_that_a_paused_one_buffers() {
 
 #[test]
 fn a_suspended_node_is_declared_dead_and_returns_with_the_right_time() {
-    for_each_seed(0..2, async |network| {
+    for_each_seed(effort::sample(0..2), async |network| {
         let [a, _b, c] = replicas(&network).await;
         let before = c.now();
         network.host("c").suspend();

@@ -1,6 +1,7 @@
 //! Key ownership in the hash ring.
 #![cfg(feature = "ring")]
 
+use crate::effort;
 use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until_event};
@@ -288,7 +289,7 @@ fn a_stopped_node_claims_no_keys() {
 
 #[test]
 fn simulated_nodes_keep_their_role_across_restarts() {
-    for seed in 0..5 {
+    for seed in effort::sample(0..5) {
         let config = Config { on_crash: OnCrash::Hold, ..Config::default() };
         let mut cluster =
             bruit::testkit::Cluster::new(3).seed(seed).ring(config, RingStatus::Ready);

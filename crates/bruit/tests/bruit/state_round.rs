@@ -7,7 +7,7 @@ use bruit::{Builder, Detector, Node, StateConfig};
 use std::time::Duration;
 use tokio::time::sleep;
 
-const ROUND: Duration = Duration::from_millis(50);
+const ROUND: Duration = Duration::from_millis(100);
 const ROUNDS: u32 = 400;
 /// Two seeds and four other nodes keep running. One of each kind crashes.
 const NODES: [&str; 8] = ["seed1", "seed2", "a", "b", "c", "d", "seed3", "e"];

@@ -4,6 +4,7 @@
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::{lists, settled, start, web};
 use bruit_proto::{Duration, Wire};
 use bruit_sim::{Direction, World, id};
@@ -87,7 +88,7 @@ fn members_without_state_do_not_delay_a_restarted_agent() {
 
 #[test]
 fn lost_queries_and_answers_are_repeated() {
-    for seed in 0..16 {
+    for seed in effort::sample(0..16) {
         let mut world = cluster(6, seed, Others::NoState);
         world.set_links(lossy_udp(20));
         let elapsed = restart(&mut world);

@@ -4,6 +4,7 @@
 use crate::agent_world::{WINDOW, cluster, put, receivers, send};
 use crate::cluster::world::{join, lossy_udp};
 use crate::cluster::{MS, SECOND};
+use crate::effort;
 use crate::service_world::start;
 use bruit_proto::plant;
 use bruit_sim::{Direction, World, name};
@@ -92,7 +93,7 @@ fn mutant_that_ignores_events_at_a_leave_loses_one() {
 
 #[test]
 fn job_that_sends_and_leaves_at_its_start_reaches_all_members() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut world = old_cluster(seed);
         world.set_links(lossy_udp(2 * seed as u32));
         start(&mut world, JOB);
@@ -105,7 +106,7 @@ fn job_that_sends_and_leaves_at_its_start_reaches_all_members() {
 
 #[test]
 fn searching_peer_supplies_neither_the_clock_nor_a_confirmation() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut world = with_unjoined_job(old_cluster(seed));
         start(&mut world, JOB + 1);
         join(&mut world, JOB + 1, JOB);

@@ -172,7 +172,9 @@ fn values_of_any_size_reach_all_nodes_promptly_and_once() {
     let mut cluster = Cluster::idle(64, 2);
     // Each writer is the root of another tree, whose handshakes and streams are new. The sizes lie
     // on both sides of the limits of a packet and of a piece.
-    for (writer, size) in (0..).zip([1085, 1100, 2000, 32_720, 32_730, MAX_VALUE]) {
+    for (writer, size) in
+        (0..).zip([1085, 1100, 2000, 32_720, 32_730, MAX_VALUE]).step_by(effort::sample_or(2, 1))
+    {
         let key = format!("{size:024}");
         let (datagram_bytes, traffic) = cluster.measure(|cluster| {
             cluster.put(writer, &key, size, 1);

@@ -250,7 +250,7 @@ fn a_burst_in_a_small_cluster_is_answered_completely() {
 #[test]
 fn overload_neither_inflates_counts_nor_affects_later_queries() {
     // The slow links of the first cluster and the size of the second both fill the tables.
-    for (n, millis) in [(8, 60), (16, 2)] {
+    for (n, millis) in effort::sample([(8, 60), (16, 2)]) {
         let links = Links {
             delay: (Duration::from_millis(millis / 2), Duration::from_millis(millis)),
             ..Links::default()

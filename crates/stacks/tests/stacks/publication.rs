@@ -45,7 +45,9 @@ fn is_rolling_restart_safe(n: u32, seed: u64, count: usize, loss: u32) -> bool {
 #[test]
 fn all_members_list_the_services_once_they_are_published() {
     for seed in effort::sample(0..4) {
-        for (n, count, loss) in [(2, 1, 0), (8, 64, 0), (8, 16, 5), (24, 8, 0), (24, 1, 10)] {
+        for (n, count, loss) in
+            effort::sample([(8, 16, 5), (2, 1, 0), (8, 64, 0), (24, 8, 0), (24, 1, 10)])
+        {
             assert!(
                 is_rolling_restart_safe(n, seed, count, loss),
                 "seed {seed}, {n} nodes, {count} services, {loss} % loss"

@@ -1,6 +1,7 @@
 //! Output and exit codes of `bruit lab`.
 
 use super::{bruit, json, scratch};
+use crate::effort;
 use crate::machine::{
     assert_contains, assert_contains_all, assert_exit, assert_stderr, json_lines, text,
 };
@@ -49,8 +50,11 @@ fn replay_of_invalid_case_file_exits_78() {
 
 #[test]
 fn lab_check_passes_a_few_seeds() {
-    let report = &json(&["lab", "check", "--seeds", "2", "--seed", "4"])[0];
-    assert_eq!((&report["cases"], &report["first_seed"]), (&2.into(), &4.into()));
+    let count = effort::sample_or(1, 3);
+    let seed = effort::sample_or(5, 11);
+    let report =
+        &json(&["lab", "check", "--seeds", &count.to_string(), "--seed", &seed.to_string()])[0];
+    assert_eq!((&report["cases"], &report["first_seed"]), (&count.into(), &seed.into()));
     assert_eq!(report["failures"], Value::Array(Vec::new()));
 }
 

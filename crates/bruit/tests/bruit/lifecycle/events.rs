@@ -1,5 +1,6 @@
 //! The events of a node that leaves.
 
+use crate::effort;
 use crate::nodes::seeded;
 use bruit::testkit::{Network, for_each_seed};
 use bruit::{CallError, Event, Node};
@@ -16,7 +17,7 @@ async fn start(network: &Network, name: &str) -> Node {
 /// the two. The next process would not deliver it either.
 #[test]
 fn subscribers_get_every_event_that_is_delivered_before_a_leave_ends() {
-    for_each_seed(0..4, async |network| {
+    for_each_seed(effort::sample(0..4), async |network| {
         let _a = start(&network, "a").await;
         let b = start(&network, "b").await;
         let mut events = b.events();
@@ -42,7 +43,7 @@ fn subscribers_get_every_event_that_is_delivered_before_a_leave_ends() {
 
 #[test]
 fn leave_fails_until_an_event_has_reached_the_cluster() {
-    for_each_seed(0..4, async |network| {
+    for_each_seed(effort::sample(0..4), async |network| {
         // The name of the seed resolves, but no node runs there.
         _ = network.host("a");
         let b = start(&network, "b").await;

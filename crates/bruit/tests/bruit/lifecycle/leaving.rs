@@ -1,6 +1,7 @@
 //! A leave hands the data over or reports that it could not, for a `Node` and in the test kit's
 //! `Cluster`.
 
+use crate::effort;
 use crate::nodes::named;
 use crate::simulation::in_simulation;
 use crate::wait::TIMEOUT;
@@ -61,7 +62,7 @@ fn simulated_cut_off_writer(seed: u64) -> Cluster {
 
 #[test]
 fn simulated_leave_hands_over_and_stops() {
-    for seed in 0..5 {
+    for seed in effort::sample(0..5) {
         let mut cluster = simulated_cut_off_writer(seed);
         cluster.leave(2);
         cluster.run(Duration::from_secs(1));

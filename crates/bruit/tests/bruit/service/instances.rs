@@ -2,6 +2,7 @@
 
 use super::simulated::{current, lossy, observe, secs, settle, web_cluster};
 use super::web;
+use crate::effort;
 use crate::network::start;
 use bruit::Node;
 use bruit::service::{Address, Selector, Service, Status};
@@ -33,7 +34,7 @@ fn port_for_old_agents(cluster: &mut Cluster) -> Option<u16> {
 
 #[test]
 fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut cluster = Cluster::new(3).seed(seed).links(lossy(10)).services();
         cluster.set_initial_services(0, [web()]);
         settle(&mut cluster, 0..3, &current([0]));

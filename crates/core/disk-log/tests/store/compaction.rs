@@ -1,5 +1,6 @@
 //! Incremental compaction with concurrent writes, crashes and corruption at every step.
 
+use crate::effort;
 use crate::table::apply;
 use bruit_proto::{Batch, Rng};
 use bruit_store::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
@@ -111,7 +112,7 @@ fn fresh() -> Table<Crashing> {
 
 #[test]
 fn compaction_preserves_rows_during_concurrent_writes() {
-    for seed in 0..3 {
+    for seed in effort::sample(0..3) {
         let (mut table, mut expected, _, mut rng) = due_for_compaction(seed);
         let (before, mut slices) = (table.length(), 0);
         while table.step() {
@@ -138,7 +139,8 @@ fn compaction_preserves_rows_during_concurrent_writes() {
 fn crash_during_compaction_leaves_one_complete_log() {
     let (table, rows_before, _, rng) = due_for_compaction(1);
     let mut crash_points = 0;
-    for calls_left in 0.. {
+    let step = effort::sample_or(5, 1);
+    for calls_left in (0..).step_by(step) {
         let (mut table, mut expected, mut rng) = (table.clone(), rows_before.clone(), rng.clone());
         table.medium_mut().calls_left = calls_left;
         let mut last = Batch::new();
@@ -160,7 +162,7 @@ fn crash_during_compaction_leaves_one_complete_log() {
         }
         crash_points += 1;
     }
-    assert!(crash_points > 20, "only {crash_points} crash points were tested");
+    assert!(crash_points > 20 / step, "only {crash_points} crash points were tested");
 }
 
 #[test]
@@ -205,7 +207,7 @@ fn write_aborts_a_compaction_that_took_its_space() {
 #[test]
 fn compaction_skips_and_reports_a_damaged_record() {
     let (table, _, batches, mut rng) = due_for_compaction(4);
-    for i in 0..32 {
+    for i in effort::sample(0..32) {
         let mut table = table.clone();
         let hit = rng.below(batches.len() as u32) as usize;
         let (start, end) =

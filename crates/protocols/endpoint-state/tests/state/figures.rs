@@ -2,6 +2,7 @@
 //! The results are kept as a golden file. The harness's links have a latency of 0.5 to 2 ms.
 
 use crate::common::{Cluster, World, id, secs, story};
+use crate::effort;
 use bruit_proto::{Duration, Wire};
 use bruit_state::{Ack, Ack2, Config, Exchange, Message, Round, Syn};
 
@@ -63,6 +64,6 @@ fn idle() -> String {
 
 #[test]
 fn measurements_match_the_recorded_values() {
-    let table: String = (1..=3).map(times).chain([idle()]).collect();
-    story::check("figures", &table);
+    let table: String = effort::sample(1..=3).map(times).chain([idle()]).collect();
+    story::check_rows("figures", &table, effort::is_exhaustive());
 }

@@ -5,6 +5,7 @@
 
 use crate::common::stack::Members;
 use crate::common::{World, swarm};
+use crate::effort;
 use bruit_proto::plant;
 use bruit_state::{Config, Detector};
 
@@ -37,10 +38,14 @@ fn replicates(config: Config) -> bool {
 
 #[test]
 fn every_mutant_is_detected() {
-    assert_breaks_invariants("gaps are not seen");
-    assert_breaks_invariants("the earliest stamp is shown");
-    assert_breaks_invariants("a removal is a drop");
-    assert_breaks_invariants("a life that was forgotten is not renewed");
+    for fault in effort::sample([
+        "the earliest stamp is shown",
+        "gaps are not seen",
+        "a removal is a drop",
+        "a life that was forgotten is not renewed",
+    ]) {
+        assert_breaks_invariants(fault);
+    }
     assert_blocks_replication("no sum is said", Detector::Swim);
     assert_blocks_replication("a delta that was cut keeps its heartbeat", Detector::Both);
 }

@@ -1,6 +1,7 @@
 //! Coverage tracking: deliveries are reported up the infection tree to the origin.
 
 use crate::common::{self, Cluster, story};
+use crate::effort;
 use bruit_events::{Answer, Covered, EventId, Filter, Have, Message, Report};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 
@@ -38,12 +39,12 @@ fn measure(n: u32, loss: u32, trials: u64) -> String {
 #[test]
 fn measurements_match_the_golden_file() {
     let mut table = String::from("nodes   loss recvd: med max  sent/node  ms: med  max\n");
-    for (n, trials) in [(8, 40), (32, 40), (256, 10), (1_000, 3)] {
+    for (n, trials) in effort::sample([(8, 40), (32, 40), (256, 10), (1_000, 3)]) {
         for loss in [0, 20] {
             table += &measure(n, loss, trials);
         }
     }
-    story::check("coverage", &table);
+    story::check_rows("coverage", &table, effort::is_exhaustive());
 }
 
 #[test]

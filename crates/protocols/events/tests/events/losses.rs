@@ -1,6 +1,7 @@
 //! Each event is delivered or counted as missed, exactly once, also when members send concurrently.
 
 use crate::common::Cluster;
+use crate::effort;
 use bruit_events::Config;
 use bruit_proto::{Change, Duration, PeerId, Protocol};
 use std::collections::BTreeMap;
@@ -29,7 +30,7 @@ fn accounted(cluster: &mut Cluster, i: u32) -> u64 {
 
 #[test]
 fn senders_whose_events_have_all_been_evicted_are_counted() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut cluster = cluster(4, seed);
         cluster.isolate(4);
         send(&mut cluster, &[1, 2, 3], 50);
@@ -178,7 +179,7 @@ fn losses_from_a_partition_are_counted_after_a_full_restart_during_which_events_
 
 #[test]
 fn losses_are_counted_although_their_sender_continues_before_the_ledgers_spread() {
-    for seed in 0..30 {
+    for seed in effort::sample(0..30) {
         let mut cluster = cluster(6, seed);
         send(&mut cluster, &[6], 3);
         cluster.run(1);

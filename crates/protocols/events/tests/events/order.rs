@@ -1,6 +1,7 @@
 //! The order of delivery.
 
 use crate::common::{Cluster, InEvents, Node};
+use crate::effort;
 use bruit_events::{Config, Delivered, MAX_ORDER_WAIT, Mark, Message};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol, Restored};
 
@@ -114,7 +115,7 @@ fn event_that_was_waiting_at_a_crash_is_delivered_after_the_restart() {
 
 #[test]
 fn bursts_keep_their_order_under_packet_loss() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut cluster = Cluster::new(12, seed, 10);
         cluster.run(3);
         for k in 0..300 {

@@ -2,6 +2,7 @@
 //! results.
 
 use crate::common::{Cluster, story};
+use crate::effort;
 use bruit_proto::Duration;
 
 /// Sizes in bytes of a packet's envelope, a 64-byte event and a digest, for estimating the total
@@ -53,10 +54,10 @@ fn measure(n: u32, loss: u32, trials: u64) -> String {
 fn measurements_match_the_golden_file() {
     let mut table =
         String::from("nodes    loss copies/node     checks     asked median ms    max    bytes\n");
-    for (n, trials) in [(8, 100), (64, 100), (256, 20)] {
+    for (n, trials) in effort::sample([(8, 100), (64, 100), (256, 20)]) {
         for loss in [0, 5, 20] {
             table += &measure(n, loss, trials);
         }
     }
-    story::check("spread", &table);
+    story::check_rows("spread", &table, effort::is_exhaustive());
 }

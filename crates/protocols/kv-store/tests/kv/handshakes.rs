@@ -1,13 +1,14 @@
 //! Handshakes that arrive out of order.
 
 use crate::common::{Cluster, millis};
+use crate::effort;
 use bruit_kv::{Message, Origin};
 use bruit_proto::{Path, PeerId, Protocol};
 
 /// A handshake from before the database existed makes its sender look new until the next tick.
 #[test]
 fn a_write_is_repaired_as_soon_as_an_outdated_handshake_is_corrected() {
-    for seed in 1..=10 {
+    for seed in effort::sample(1..=10) {
         for (sender, receiver) in [(1, 2), (2, 1)] {
             let mut cluster = Cluster::new(8, seed, 0);
             cluster.h.run(millis(20_000));

@@ -6,6 +6,8 @@ mod blocked_udp;
 mod clocks;
 mod common;
 mod conformance;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod handover;
 mod handshakes;
 mod merge;

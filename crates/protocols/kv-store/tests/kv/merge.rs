@@ -2,6 +2,7 @@
 //! recorded.
 
 use crate::common::{Cluster, del, millis, put};
+use crate::effort;
 use bruit_kv::{Config, HandoverState, Kv, Message, Origin, SyncState};
 use bruit_proto::{Path, PeerId, Protocol, Restored};
 
@@ -62,7 +63,7 @@ fn assert_merged(cluster: &mut Cluster) {
 
 #[test]
 fn the_older_database_keeps_its_entries_whatever_its_age_and_id() {
-    for seed in 0..12 {
+    for seed in effort::sample(0..12) {
         let mut cluster = partitioned(seed, [100, 10_000, 120_000][seed as usize % 3]);
         // Wall clocks have no influence.
         cluster.h.set_clock(seed as u32 % 4 + 1, millis(3_600_000));

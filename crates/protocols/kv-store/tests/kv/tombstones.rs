@@ -1,6 +1,7 @@
 //! The collection of the tombstones of keys with a TTL, and nodes that return afterwards.
 
 use crate::common::{Cluster, del, millis, put};
+use crate::effort;
 use bruit_kv::{Change, Config, Mutation};
 use bruit_proto::{Duration, Restored};
 
@@ -206,7 +207,7 @@ fn a_late_boot_does_not_undo_a_delete_that_followed_an_outage() {
 /// The clocks also start in 1970, so the corrected age cannot be stored.
 #[test]
 fn a_backup_does_not_undo_collected_deletes_under_packet_loss() {
-    for seed in 80..85 {
+    for seed in effort::sample(80..85) {
         let mut cluster = Cluster::new(3, seed, 100_000);
         for i in 1..=3 {
             cluster.h.set_clock(i, DAY);
@@ -249,7 +250,7 @@ fn reusing_a_key_does_not_prolong_its_tombstone() {
 
 #[test]
 fn a_corrected_fast_clock_expires_nothing_on_other_nodes() {
-    for seed in 100..160 {
+    for seed in effort::sample(100..160) {
         let mut cluster = cluster(seed);
         for _ in 0..=seed % 2 {
             cluster.write(1 + seed as u32 / 20 % 3, &[lease("session", DAY)]).unwrap();

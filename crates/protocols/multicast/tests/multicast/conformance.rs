@@ -1,6 +1,7 @@
 //! The conformance tests that every protocol must pass.
 
 use crate::common::{MailNode, Node, Number, computed, mail, node};
+use crate::effort;
 use bruit_multicast::mail::{self, Ack};
 use bruit_multicast::tree::{Config, Key, Message, Report};
 use bruit_multicast::{Build, Repair, Root, Scope};
@@ -77,7 +78,7 @@ fn all_tree_variants_pass_conformance_tests() {
         (Build::Joined(PeerId(1)), Repair::ACK),
         (Build::Joined(PeerId(1)), Repair::NAK),
     ];
-    for (build, repair) in configs {
+    for (build, repair) in configs.into_iter().step_by(effort::sample_or(3, 1)) {
         let config = Config { build, repair, window: 4, streams: 3, queue: 64, ..computed() };
         let greet = |site: u32, tree: &mut Node, cx: &mut Context<'_, Node>| {
             tree.publish(cx, Number(site.into()));

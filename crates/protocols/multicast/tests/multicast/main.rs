@@ -2,5 +2,7 @@
 
 mod common;
 mod conformance;
+#[path = "../../../../bruit/tests/bruit/effort.rs"]
+mod effort;
 mod mail;
 mod tree;

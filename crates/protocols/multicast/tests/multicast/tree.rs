@@ -1,6 +1,7 @@
 //! Tree multicast: its cost, the effect of failures, and repair.
 
 use crate::common::{Node, Number, cluster, computed, lacking, node};
+use crate::effort;
 use bruit_kit::Set;
 use bruit_multicast::tree::{Config, Event, Key, Message, Report};
 use bruit_multicast::{Build, Pace, Repair, Root, Scope};
@@ -126,7 +127,7 @@ fn delivery_under_loss_requires_ack_or_nak_repair() {
     ];
     for (name, config) in all {
         let mut missed = 0;
-        for seed in 0..5 {
+        for seed in effort::sample(0..5) {
             let mut net = cluster(N, seed, 5, &config);
             net.run(Duration::from_secs(20));
             (1..=20).for_each(|number| publish(&mut net, 17, number));

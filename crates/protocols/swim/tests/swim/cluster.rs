@@ -183,7 +183,7 @@ fn restart_at_the_same_incarnation_raises_it() {
 /// members are sent the leave.
 #[test]
 fn leave_during_a_partition_reaches_all_after_healing() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut c = Cluster::joined(8, 30 + seed);
         for (a, b) in (1..=3).flat_map(|a| (4..=8).map(move |b| (a, b))) {
             c.h.cut(a, b);
@@ -206,7 +206,7 @@ fn leave_during_a_partition_reaches_all_after_healing() {
 /// 12184).
 #[test]
 fn leave_missed_during_a_pause_is_learned_on_accusing() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut c = Cluster::joined(6, 50 + seed);
         (2..=6).for_each(|i| c.h.cut(i, 1));
         c.h.turn(6, |s, cx| s.leave(cx));

@@ -42,7 +42,7 @@ fn failing_seeds(n: u32, side: u32, seeds: u64) -> Vec<u64> {
 
 #[test]
 fn node_that_was_cut_off_kills_no_member() {
-    for (n, seeds) in [(3, 200), (4, 200), (8, 100), (32, 40)] {
+    for (n, seeds) in effort::sample([(3, 200), (4, 200), (8, 100), (32, 40)]) {
         assert_eq!(failing_seeds(n, 1, seeds), [], "{n} nodes");
     }
 }
@@ -102,7 +102,7 @@ fn checking_verdicts_does_not_delay_crash_detection() {
 #[test]
 fn node_that_was_cut_off_regains_all_members_within_seconds() {
     const NODES: u32 = 32;
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut world = idle(NODES, seed, Links::default());
         world.partition(&[0]);
         world.run(secs(150));

@@ -2,6 +2,7 @@
 //! isolation.
 
 use crate::common::{Cluster, secs};
+use crate::effort;
 use bruit_proto::Tags;
 use bruit_swim::{Config, Event, Profile, Status};
 
@@ -61,7 +62,7 @@ fn queued_update_reaches_the_next_joiner() {
 /// report isolation.
 #[test]
 fn last_survivor_is_isolated_but_healthy() {
-    for seed in 0..10 {
+    for seed in effort::sample(0..10) {
         let mut c = Cluster::joined(3, 20 + seed);
         [1, 2].into_iter().for_each(|i| c.h.kill(i));
         c.until(secs(60), |c| [1, 2].iter().all(|i| c.sees(3, *i) == Some(Status::Dead)))
@@ -102,7 +103,7 @@ fn live_count(c: &Cluster) -> usize {
 /// To the node, this looks the same as being cut off.
 #[test]
 fn node_that_loses_all_peers_at_once_is_never_synced_with_a_shorter_list() {
-    for seed in 0..8 {
+    for seed in effort::sample(0..8) {
         let mut c = Cluster::joined(6, seed);
         c.until(secs(10), |c| c.h.site(1).has_synced()).expect("the node syncs");
         (2..=6).for_each(|i| c.h.kill(i));

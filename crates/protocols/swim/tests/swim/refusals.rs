@@ -2,6 +2,7 @@
 //! firewall.
 
 use crate::common::secs;
+use crate::effort;
 use crate::simulated::{deaths, detection_time, idle, join, settle, started};
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Links, World, id};
@@ -93,7 +94,7 @@ fn paused_process_survives_if_its_watcher_cannot_connect_anywhere() {
 /// The firewall rejects all connections, and passes the datagrams of a single member.
 #[test]
 fn member_that_is_reachable_on_one_path_survives() {
-    for seed in 0..4 {
+    for seed in effort::sample(0..4) {
         let mut world = idle(NODES, 10 + seed, Links::default());
         let watcher = watcher(&world);
         let exempt = others(VICTIM).find(|i| *i != watcher).unwrap();

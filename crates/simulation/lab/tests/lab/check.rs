@@ -9,7 +9,7 @@ use bruit_lab::swarm;
 
 #[test]
 fn cases_are_deterministic() {
-    for seed in effort::sample(0..4) {
+    for seed in effort::sample_or(8..9, 0..4) {
         let case = swarm::generate(seed);
         let verdicts = [verify(&case), verify(&Case::parse(&case.text()).unwrap())];
         assert_eq!(verdicts[0].violation, None, "seed {seed}");

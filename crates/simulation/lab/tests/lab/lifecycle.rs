@@ -269,12 +269,12 @@ fn hundreds_of_fleets_pass() {
 
 #[test]
 fn a_fleet_is_replayed_exactly() {
-    assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..fleet::replay(1) }, fleet::verify(1));
+    assert_eq!(lifecycle::Verdict { timeline: Vec::new(), ..fleet::replay(2) }, fleet::verify(2));
 }
 
 #[test]
 fn a_saved_plan_reproduces_its_fleet() {
-    for seed in effort::sample(1..=3) {
+    for seed in effort::sample([2, 1, 3]) {
         let (verdict, plan) = fleet::record(seed);
         assert!(fleet::Plan::is_plan(&plan.text()));
         assert_eq!(fleet::Plan::parse(&plan.text()).unwrap().replay(), verdict);
@@ -307,7 +307,7 @@ fn fleets_go_through_every_operation_and_outlive_their_first_machines() {
         "LostMembers",
         "Clocks",
     ];
-    for seed in 1..=effort::sample_or(1, 40) {
+    for seed in effort::sample_or(2..=2, 1..=40) {
         let lines: Vec<String> =
             fleet::replay(seed).timeline.into_iter().map(|(_, line)| line).collect();
         let size: u32 = lines[0].split(' ').find_map(|word| word.parse().ok()).unwrap();

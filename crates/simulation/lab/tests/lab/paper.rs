@@ -112,7 +112,7 @@ mod gupta_2001 {
 
     #[test]
     fn load_is_a_constant_multiple_of_the_lower_bound() {
-        assert_holds(&paper(&SIZES[..2], 60_000, &runner(2)));
+        assert_holds(&paper(&SIZES[..crate::effort::sample_or(1, 2)], 60_000, &runner(2)));
     }
 
     #[test]
@@ -308,7 +308,9 @@ mod ring {
 
     #[test]
     fn each_scheme_meets_its_balance_and_movement_bounds() {
-        assert_holds(&paper(Size::QUICK, &|| Duration::ZERO, &runner(2)));
+        let size =
+            Size { keys: crate::effort::sample_or(100_000, Size::QUICK.keys), ..Size::QUICK };
+        assert_holds(&paper(size, &|| Duration::ZERO, &runner(2)));
     }
 }
 

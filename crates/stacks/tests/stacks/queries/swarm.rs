@@ -308,13 +308,13 @@ fn guarantees_hold_under_faults() {
 #[test]
 fn every_mutant_is_detected() {
     for (mutant, guarantee) in effort::sample([
+        ("a skipped member is not reported", OUTCOMES),
+        ("one member too many runs a query", TOO_PARALLEL),
         ("answered queries are forgotten", TWICE),
         ("queries are repeated after a restart", TWICE),
         ("expired queries are accepted", LATE),
-        ("one member too many runs a query", TOO_PARALLEL),
         ("a restarted member gives up its turn", TOO_PARALLEL),
         ("an unacknowledged request counts as unsent", WRONG_OUTCOME),
-        ("a skipped member is not reported", OUTCOMES),
     ]) {
         plant(mutant);
         let seed = (0..SEEDS)

@@ -54,7 +54,10 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
                     count_status(Status::Dead)
                 ),
                 format!("SWIM: first suspected by {first}, {accusers} accusers"),
-                format!("missing heartbeats: phi {phi:.1} of {PHI_THRESHOLD}  {}", "▉".repeat((phi * 2.0) as usize)),
+                format!(
+                    "missing heartbeats: phi {phi:.1} of {PHI_THRESHOLD}  {}",
+                    "▉".repeat((phi * 2.0) as usize)
+                ),
             ]);
             let summary = format!(
                 "{name} is {seen} {}, first suspected by {first}, {accusers} accusers; phi \
