@@ -3,7 +3,7 @@
 mod instances;
 
 use crate::debian::{require, run};
-use crate::machine::{Agent, Machine, assert_exit, assert_stderr};
+use crate::machine::{Agent, Machine, assert_exit, assert_stderr, kill};
 use crate::metrics::metric;
 use crate::pages::blocks;
 use crate::share;
@@ -134,8 +134,7 @@ fn agent_fails_until_it_has_synced_and_marks_stale_answers() {
         &["127.0.0.1", "1 1 8080 b.node.bruit."],
     );
     // One command stops both, so that `c` has no time to confirm the failure of `b`.
-    b.signal("-STOP");
-    c.signal("-STOP");
+    assert!(kill("-STOP", format_args!("{} {}", b.child.id(), c.child.id())));
     wait_for_output(port, "web.service.bruit", &["status: NOERROR", "ANSWER: 1", "EDE: 3"]);
 }
 

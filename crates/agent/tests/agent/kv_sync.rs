@@ -15,11 +15,6 @@ fn until_status(machine: &Machine, agent: &str, check: impl Fn(&Value) -> bool) 
     machine.until(&["kv", "status", "--agent", agent], check)
 }
 
-#[track_caller]
-fn until_ready(machine: &Machine, agent: &str) {
-    until_status(machine, agent, |_| get_from(machine, agent, "/readyz").0 == 200);
-}
-
 fn import(machine: &Machine, agent: &str, keys: usize, bytes: usize) {
     let lines: Vec<String> = (0..keys)
         .map(|i| json!({ "key": format!("k/{i}"), "value": "x".repeat(bytes) }).to_string())
@@ -121,7 +116,7 @@ fn new_nodes_that_name_each_other_as_seeds_need_no_operator() {
         .map(|(name, at)| machine.start_at(name, at, &seeds))
         .collect();
     for name in ["a", "b", "c"] {
-        until_ready(&machine, name);
+        machine.wait_until_ready(&[name]);
     }
     assert_exit(
         &machine.bruit(&["kv", "put", "k", "v", "--ack", "3", "--wait", "50s", "--agent", "c"]),
@@ -144,7 +139,7 @@ fn a_rolling_restart_without_disks_keeps_every_key() {
         assert_exit(&machine.bruit(&["leave", "--agent", name]), 0);
         assert!(agent.wait().0.success());
         restarted.push(machine.start_at(name, at, &seeds).0);
-        until_ready(&machine, name);
+        machine.wait_until_ready(&[name]);
         assert_eq!(machine.json(&["kv", "status", "--agent", name])["keys"], 400, "at {name}");
     }
 }
@@ -180,7 +175,7 @@ fn the_last_replica_names_a_dead_member_and_leaves_once_it_is_removed() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
     let (b, _) = machine.start("b", &["--join", &at]);
-    until_ready(&machine, "b");
+    machine.wait_until_ready(&["b"]);
     drop(b);
     assert_exit(&machine.bruit(&["kv", "put", "k", "1", "--agent", "a"]), 0);
     assert_exit(&machine.bruit(&["wait", "--member", "b", "--status", "dead", "--agent", "a"]), 0);

@@ -1,6 +1,6 @@
 //! Test harness that runs agents and commands in an isolated runtime directory.
 
-use crate::http::try_http;
+use crate::http::{get_from, try_http};
 use crate::share;
 use crate::wait::{Deadline, poll};
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
@@ -157,6 +157,15 @@ impl Machine {
     pub(crate) fn wait_for_members(&self, names: &[&str], count: usize) {
         for name in names {
             self.until_route(name, "/v1/members", |all| count_alive(all) == count);
+        }
+    }
+
+    /// Waits until each of these agents is ready.
+    #[track_caller]
+    pub(crate) fn wait_until_ready(&self, names: &[&str]) {
+        for name in names {
+            let probe = || get_from(self, name, "/readyz");
+            poll(format_args!("{name} is ready"), probe, |(status, _)| *status == 200);
         }
     }
 
@@ -413,12 +422,14 @@ pub(crate) fn start_three(extra_args: &[&str]) -> (Machine, [Agent; 3]) {
     (machine, agents)
 }
 
-/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive. `b` has the tag
-/// `role=web`.
+/// Starts the agents `a`, `b` and `c` and waits until each sees all three alive and is ready. A
+/// member that failed any earlier could hold the cluster's data, so the others would wait for it.
+/// `b` has the tag `role=web`.
 pub(crate) fn start_three_on(machine: &Machine, extra_args: &[&str]) -> [Agent; 3] {
     let (a, at) = machine.start("a", extra_args);
     let (b, _) = machine.start("b", &[&["--join", &at, "--tag", "role=web"], extra_args].concat());
     let (c, _) = machine.start("c", &[&["--join", &at], extra_args].concat());
     machine.wait_for_members(&["a", "b", "c"], 3);
+    machine.wait_until_ready(&["a", "b", "c"]);
     [a, b, c]
 }
