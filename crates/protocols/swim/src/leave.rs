@@ -253,7 +253,7 @@ impl Swim {
         // suspicion timeout.
         let max_suspicion = self
             .paced(suspicion_timeout(&self.config, self.members.count(), 0))
-            .max(self.suspicion_floor(peer));
+            .max(self.evidence(peer).floor());
         let since = dead_since
             - (self.config.probe_every * u32::from(self.config.health_limit) + max_suspicion);
         let mut left: Vec<_> = self

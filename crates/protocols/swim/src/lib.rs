@@ -53,6 +53,7 @@ mod admission;
 mod broadcast_queue;
 mod config;
 mod counters;
+mod deadline;
 mod deprecated;
 mod dialect;
 mod disruptions;

@@ -11,11 +11,6 @@ use bruit_proto::{Duration, PeerId, Peers};
 const LAN_OUTAGE_TOLERANCE: Duration = Duration::from_secs(4);
 /// The maximum outage tolerance.
 pub const MAX_OUTAGE_TOLERANCE: Duration = Duration::from_secs(3_600);
-/// A suspicion lasts this many of the suspect's round trips, so that two refutations may be lost.
-const ROUND_TRIPS: u32 = 3;
-/// Members that fall silent together may share a link whose queue has just filled. This further
-/// time lets the first late answer show that.
-const SHARED_LINK_ALLOWANCE: Duration = Duration::from_secs(2);
 /// Longer round trips count as this. They are more likely due to a pause than to a queue.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 
@@ -47,32 +42,6 @@ impl Swim {
         }
     }
 
-    pub(crate) fn suspicion_floor(&self, peer: PeerId) -> Duration {
-        match self.active.outage_tolerance {
-            Duration::ZERO => Duration::ZERO,
-            tolerance => (tolerance + SHARED_LINK_ALLOWANCE * self.other_suspects(peer).min(1))
-                .max(Peers::round_trip(self, peer) * ROUND_TRIPS)
-                .max(self.congestion_floor(peer)),
-        }
-    }
-
-    /// Returns the floor if there were several suspicions and acks have been late. Their
-    /// refutations then compete for one queue, so another member's verdict does not shorten it.
-    pub(crate) fn congestion_floor(&self, peer: PeerId) -> Duration {
-        if self.active.outage_tolerance.is_zero() {
-            return Duration::ZERO;
-        }
-        let Some(suspicion) = self.active.suspicions.get(peer) else { return Duration::ZERO };
-        let limit = MAX_ROUND_TRIP * ROUND_TRIPS;
-        // Only the delay itself can exceed the limit, not the number of suspects.
-        let floor = |late: Duration| {
-            (late * suspicion.most_others * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
-        };
-        // A delay from before the suspicion counts until it expires, however long a period lasts.
-        let until_expiry = self.late_round_trip_expiry().since(suspicion.since);
-        floor(suspicion.longest_delay).max(floor(self.late_round_trip()).min(until_expiry))
-    }
-
     /// Returns whether the time that `peer` took to refute a suspicion was spent in the network.
     ///
     /// After a short partition, the suspects of a survey learn of their suspicions one by one, as
@@ -80,9 +49,5 @@ impl Swim {
     pub(crate) fn refutation_shows_delay(&self, peer: PeerId, is_surveyed: bool) -> bool {
         let is_slow = Peers::round_trip(self, peer) > self.config.probe_timeout;
         self.pause_evidence(peer).is_none() && (is_slow || !is_surveyed)
-    }
-
-    fn other_suspects(&self, peer: PeerId) -> u32 {
-        self.active.suspicions.get(peer).map_or(0, |suspicion| suspicion.most_others)
     }
 }

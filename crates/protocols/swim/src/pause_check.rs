@@ -80,7 +80,7 @@ impl Swim {
                 let shortest =
                     self.paced(suspicion_timeout(&self.config, members, MAX_ACCUSERS as u32));
                 // A slow member has refuted by then, and needs the rest for a connection.
-                let shortest = shortest.max(self.suspicion_floor(suspicion.peer) * 2 / 3);
+                let shortest = shortest.max(self.evidence(suspicion.peer).floor() * 2 / 3);
                 suspicion.since
                     + shortest.saturating_sub(
                         self.probe_timeout() * (ATTEMPTS - suspicion.pause_checks) / ATTEMPTS,

@@ -1,10 +1,11 @@
+use crate::deadline::Evidence;
 use crate::member::{Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
 use crate::pause_check::Host;
 use crate::suspicion_log::SuspicionLog;
 use crate::verdict::PendingVerdict;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time, mutant};
 use std::collections::BTreeMap;
 
 /// The active suspicions, and the log of past ones.
@@ -307,14 +308,31 @@ impl Swim {
         suspicion.accusers.len() > before
     }
 
+    /// Collects what decides how long `peer` stays suspect, or would if it were suspected now.
+    pub(crate) fn evidence(&self, peer: PeerId) -> Evidence {
+        let confirmations = self.accusers(peer).len().saturating_sub(1) as u32;
+        let lifeguard = suspicion_timeout(&self.config, self.members.count(), confirmations);
+        let mut evidence = Evidence {
+            lifeguard: self.paced(lifeguard),
+            outage_tolerance: self.active.outage_tolerance,
+            round_trip: Peers::round_trip(self, peer),
+            ..Evidence::default()
+        };
+        if let Some(suspicion) = self.active.suspicions.get(peer) {
+            evidence.other_suspects = suspicion.most_others;
+            evidence.longest_delay = suspicion.longest_delay;
+            evidence.last_delay = self.late_round_trip();
+            evidence.last_delay_expiry = self.late_round_trip_expiry().since(suspicion.since);
+            evidence.verdict = suspicion.verdict.map(|verdict| verdict.at.since(suspicion.since));
+            if let Host::Accepting(until) = suspicion.host {
+                evidence.paused = until.since(suspicion.since);
+            }
+        }
+        evidence
+    }
+
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
-        let confirmations = suspicion.accusers.len().saturating_sub(1) as u32;
-        let timeout =
-            self.paced(suspicion_timeout(&self.config, self.members.count(), confirmations));
-        let end = suspicion.since + timeout.max(self.suspicion_floor(suspicion.peer));
-        let end = suspicion.verdict.map_or(end, |verdict| end.min(verdict.at));
-        let end = end.max(suspicion.since + self.congestion_floor(suspicion.peer));
-        if let Host::Accepting(until) = suspicion.host { end.max(until) } else { end }
+        suspicion.since + self.evidence(suspicion.peer).deadline()
     }
 
     /// Returns the time of the suspicion's next last call, or else of its expiry.

@@ -60,7 +60,8 @@ impl Swim {
         let is_paused = suspicion.is_some_and(
             |suspicion| matches!(suspicion.host, Host::Accepting(until) if cx.now < until),
         );
-        let is_early = suspicion.is_some_and(|it| cx.now < it.since + self.congestion_floor(peer));
+        let is_early =
+            suspicion.is_some_and(|it| cx.now < it.since + self.evidence(peer).congestion_floor());
         if is_confirmed && !is_paused && !is_early {
             return self.accept_verdict(cx, peer, incarnation, verdict);
         }
