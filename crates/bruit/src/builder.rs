@@ -23,7 +23,7 @@ use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::parts::Parts;
 use bruit_stacks::swim::Status;
-use bruit_stacks::{CoreConfig, Full, Membership, history, kv, lifecycle};
+use bruit_stacks::{CoreConfig, Full, Membership, kv, lifecycle};
 use bruit_store::Options;
 use starting::{Built, Contents, Starting};
 use std::pin::Pin;
@@ -257,13 +257,9 @@ pub(crate) fn base_stack(
     membership: Membership,
     local: &Local,
 ) -> Full {
-    let mut full = Full::full(
-        local.seed,
-        config,
-        history::Config::default(),
-        Arc::clone(&local.record),
-        &local.restored,
-    );
+    let history = config.history();
+    let mut full =
+        Full::full(local.seed, config, history, Arc::clone(&local.record), &local.restored);
     if let Some(rate) = max_event_rate {
         full = full.with_max_event_rate(rate);
     }

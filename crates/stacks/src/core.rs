@@ -6,6 +6,7 @@ pub(crate) use wiring::{CoreWiring, compose_with_core};
 
 use crate::carrier::{Carrier, Spread};
 use bruit_events::{self as events, Delivered, EventId, Events, Filter};
+use bruit_history as history;
 use bruit_hyparview::{self as hyparview, HyParView};
 use bruit_proto::{
     Change, CloseReason, Context, Duration, PeerId, Record, Restored, Rng, Tags, Wiring,
@@ -71,6 +72,13 @@ impl CoreConfig {
         });
         let events = events::Config { quiet, ..events::Config::default() };
         CoreConfig { swim: Arc::new(swim::Config::of(profile)), events, spread: Spread::default() }
+    }
+
+    /// Returns the default settings of the history. It is compared every second, or once per probe
+    /// if those are rarer, so that its digest needs no packet of its own.
+    pub fn history(&self) -> history::Config {
+        let default = history::Config::default();
+        history::Config { compare: default.compare.max(self.swim.probe_every), ..default }
     }
 }
 

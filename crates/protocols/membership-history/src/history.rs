@@ -320,7 +320,7 @@ impl History {
 
     /// Piggybacks the digest on an outgoing packet if a comparison is due.
     ///
-    /// The failure detector probes a random member every second, so the digest normally needs no
+    /// The failure detector probes a random member in every interval, so the digest normally needs no
     /// packet or wakeup of its own.
     fn piggyback_digest(
         &mut self,

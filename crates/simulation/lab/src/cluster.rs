@@ -6,7 +6,7 @@ use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::lifecycle::Seed;
 use bruit_stacks::parts::AggregatePart;
-use bruit_stacks::{CoreConfig, Full, history, state};
+use bruit_stacks::{CoreConfig, Full, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -24,13 +24,8 @@ pub fn full_with(
 ) -> Node<Full> {
     let record = Record::new(name, start.seed, vec![start.address], Tags::default());
     let record = Arc::new(record.expect("the record is within the size limits"));
-    let full = Full::full(
-        start.seed,
-        config.clone(),
-        history::Config::default(),
-        record,
-        &start.disk.restored(),
-    );
+    let full =
+        Full::full(start.seed, config.clone(), config.history(), record, &start.disk.restored());
     let settings = Settings {
         encryption,
         group: start.group,

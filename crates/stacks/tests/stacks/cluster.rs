@@ -13,7 +13,7 @@ use bruit_proto::{Composition, Context, Duration, PeerId, Protocol, Record, Rest
 use bruit_stacks::aggregate::{self, Aggregate};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{self, Kv};
-use bruit_stacks::{Composite, Core, CoreConfig, Event, Full, history};
+use bruit_stacks::{Composite, Core, CoreConfig, Event, Full};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -81,7 +81,7 @@ impl Process {
         Full::full(
             self.seed,
             self.config.clone(),
-            history::Config::default(),
+            self.config.history(),
             self.record(),
             &self.restored,
         )

@@ -7,7 +7,8 @@ use crate::cluster::{Process, SECOND};
 use crate::effort;
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Delay, Links, World, id};
-use bruit_stacks::{Full, kv};
+use bruit_stacks::swim::Profile;
+use bruit_stacks::{CoreConfig, Full, kv};
 use std::sync::Arc;
 
 const NODES: u32 = 64;
@@ -53,4 +54,16 @@ fn a_mix_of_near_and_far_peers_adds_little_traffic() {
     let (idle, crash) =
         measure(Links { delay: Delay::Pairs, spread_us: 250_000, ..Links::default() });
     assert!(idle <= 130 && crash <= 6 * SECOND, "{idle} B/s, {crash:?}");
+}
+
+/// A node sends one ping and one ack in each period of five seconds, and a few checks of its store.
+#[test]
+fn an_idle_wan_node_sends_little_more_than_its_probes() {
+    let config = CoreConfig::of(Profile::Wan);
+    let mut world = Hosts::encrypted(4, 1)
+        .build(move |process| agent(Process { config: config.clone(), ..process }));
+    world::start_all(&mut world, 0..4, 0);
+    world.run(120 * SECOND);
+    let packets = world::traffic(&mut world, 500 * SECOND).packets / 4;
+    assert!((200..=250).contains(&packets), "{packets} packets");
 }
