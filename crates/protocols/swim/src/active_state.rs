@@ -10,6 +10,7 @@ use crate::pacing::Pacing;
 use crate::pause_check::PauseChecks;
 use crate::persistence::Persistence;
 use crate::port_watch::{PortWatch, Visit};
+use crate::probe::ActiveProbe;
 use crate::reachability::Reachability;
 use crate::record_check::RecordChecks;
 use crate::relay::PingRelays;
@@ -24,6 +25,8 @@ use bruit_proto::Duration;
 pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
+    /// The probe of a member whose timeout exceeds a period, until its direct ping times out.
+    pub(crate) slow_probe: Option<ActiveProbe>,
     pub(crate) outage_tolerance: Duration,
     pub(crate) survey: Option<Box<Survey>>,
     pub(crate) port_watch: PortWatch,
@@ -50,6 +53,7 @@ pub(crate) struct ActiveState {
 bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
+    slow_probe: None,
     outage_tolerance: Duration::ZERO,
     survey: None,
     port_watch: PortWatch::FRESH,

@@ -1,64 +1,147 @@
 //! Decides how long a suspicion lasts.
+//!
+//! Confirmations show that no member reaches the suspect, but not for how long that will last. So
+//! besides Lifeguard's timeout, a suspicion covers a short outage and the suspect's own delay. The
+//! delays of other members say little about this one, and would postpone real deaths. They count
+//! only if it has never answered.
+//!
+//! No suspicion outlasts the longest of Lifeguard's timeout, the pause tolerance and the floor,
+//! which is at most [`LONGEST_LAN_FLOOR`] by default.
 
-use crate::outage::MAX_ROUND_TRIP;
+use crate::{Config, Profile, Swim};
 use bruit_proto::Duration;
 
-/// A suspicion lasts this many of the suspect's round trips, so that two refutations may be lost.
-const ROUND_TRIPS: u32 = 3;
-/// Members that fall silent together may share a link whose queue has just filled. This further
-/// time lets the first late answer show that.
-const SHARED_LINK_ALLOWANCE: Duration = Duration::from_secs(2);
+/// The outage tolerance of an agent on a LAN. It equals memberlist's shortest suspicion.
+const LAN_OUTAGE_TOLERANCE: Duration = Duration::from_secs(4);
+/// The maximum outage tolerance.
+pub const MAX_OUTAGE_TOLERANCE: Duration = Duration::from_secs(3_600);
+/// A suspicion allows for this many of the suspect's delays, so that two refutations may be lost.
+const DELAYS: u32 = 3;
+/// Longer delays count as this. They are more likely due to a pause than to a queue.
+const MAX_DELAY: Duration = Duration::from_secs(4);
+/// The longest time for which an outage and delays keep a member suspect with the defaults of a
+/// LAN: 4 s + 3 x 4 s.
+pub const LONGEST_LAN_FLOOR: Duration =
+    LAN_OUTAGE_TOLERANCE.saturating_add(MAX_DELAY.saturating_mul(DELAYS));
 
 /// What a node knows about a suspect. All times count from the start of the suspicion.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Evidence {
-    /// Lifeguard's timeout for the confirmations so far, lengthened by any slowdown.
+    /// Lifeguard's timeout for the confirmations so far, lengthened by any overload.
     pub(crate) lifeguard: Duration,
+    /// With zero, neither an outage nor a delay is allowed for.
     pub(crate) outage_tolerance: Duration,
-    /// The suspect's last round trip.
-    pub(crate) round_trip: Duration,
-    /// The highest number of other suspects so far.
-    pub(crate) other_suspects: u32,
-    /// The longest delay of any member's ack or refutation during the suspicion.
-    pub(crate) longest_delay: Duration,
-    /// The last such delay, which may precede the suspicion, and when it expires.
-    pub(crate) last_delay: Duration,
-    pub(crate) last_delay_expiry: Duration,
+    /// The suspect's last round trip, if it has ever answered this node.
+    pub(crate) round_trip: Option<Duration>,
+    /// Whether a packet of it has arrived during the suspicion. A member refutes on receipt, so the
+    /// suspicion or the refutation is stuck in a queue.
+    pub(crate) is_sending: bool,
+    /// Whether an ack of any member has recently taken longer than a period.
+    pub(crate) is_any_link_full: bool,
     /// When another member's verdict takes effect.
     pub(crate) verdict: Option<Duration>,
-    /// Until when the suspect counts as paused.
-    pub(crate) paused: Duration,
+    /// Until when the suspect counts as [paused](crate::pause_check).
+    pub(crate) paused_until: Duration,
 }
 
 impl Evidence {
-    /// Returns how long the suspicion lasts.
+    /// Returns when the suspect is declared dead.
     pub(crate) fn deadline(&self) -> Duration {
         let own = self.lifeguard.max(self.floor());
-        let shortened = self.verdict.map_or(own, |verdict| own.min(verdict));
-        shortened.max(self.congestion_floor()).max(self.paused)
+        own.min(self.verdict.unwrap_or(own)).max(self.earliest_verdict())
     }
 
     /// Returns the time that confirmations do not shorten.
     pub(crate) fn floor(&self) -> Duration {
-        if self.outage_tolerance.is_zero() {
-            return Duration::ZERO;
-        }
-        (self.outage_tolerance + SHARED_LINK_ALLOWANCE * self.other_suspects.min(1))
-            .max(self.round_trip * ROUND_TRIPS)
-            .max(self.congestion_floor())
+        // A member that has never answered may be behind a full queue.
+        let guess = match self.round_trip {
+            None if self.is_any_link_full => self.allowance_for(MAX_DELAY),
+            None => self.outage_tolerance,
+            Some(_) => Duration::ZERO,
+        };
+        self.outage_tolerance + self.delay_allowance().max(guess)
     }
 
-    /// Returns the floor if there were several suspicions and acks have been late. Their
-    /// refutations then compete for one queue, so another member's verdict does not shorten it.
-    pub(crate) fn congestion_floor(&self) -> Duration {
-        if self.outage_tolerance.is_zero() {
-            return Duration::ZERO;
+    /// Returns the time that a verdict does not shorten either, because its author may not know
+    /// that the suspect is slow or paused.
+    pub(crate) fn earliest_verdict(&self) -> Duration {
+        self.delay_allowance().max(self.paused_until)
+    }
+
+    fn delay_allowance(&self) -> Duration {
+        let delay = if self.is_sending { MAX_DELAY } else { self.round_trip.unwrap_or_default() };
+        self.allowance_for(delay)
+    }
+
+    fn allowance_for(&self, delay: Duration) -> Duration {
+        if self.outage_tolerance.is_zero() { Duration::ZERO } else { delay.min(MAX_DELAY) * DELAYS }
+    }
+}
+
+impl Swim {
+    /// Sets the shortest time for which a silent member stays suspect, up to
+    /// [`MAX_OUTAGE_TOLERANCE`]. Slow round trips to that member lengthen it. With zero, which is
+    /// the initial value, only [`Config`] times a suspicion.
+    pub fn set_outage_tolerance(&mut self, tolerance: Duration) {
+        self.active.outage_tolerance = tolerance.min(MAX_OUTAGE_TOLERANCE);
+    }
+
+    /// Returns the outage tolerance of an agent: 4 s with the timeouts of [`Profile::Lan`], and
+    /// zero with any others.
+    pub fn default_outage_tolerance(&self) -> Duration {
+        let timeouts = |it: &Config| (it.probe_every, it.probe_timeout, it.suspicion_tenths);
+        if timeouts(&self.config) == timeouts(&Config::of(Profile::Lan)) {
+            LAN_OUTAGE_TOLERANCE
+        } else {
+            Duration::ZERO
         }
-        let limit = MAX_ROUND_TRIP * ROUND_TRIPS;
-        // Only the delay itself can exceed the limit, not the number of suspects.
-        let floor = |late: Duration| {
-            (late * self.other_suspects * ROUND_TRIPS).min((late * 2).clamp(limit, limit * 2))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(milliseconds: u64) -> Duration {
+        Duration::from_millis(milliseconds)
+    }
+
+    #[test]
+    fn deadline_follows_the_evidence() {
+        let near = Evidence {
+            lifeguard: ms(800),
+            outage_tolerance: ms(4_000),
+            round_trip: Some(ms(1)),
+            is_sending: false,
+            is_any_link_full: false,
+            verdict: None,
+            paused_until: Duration::ZERO,
         };
-        floor(self.longest_delay).max(floor(self.last_delay).min(self.last_delay_expiry))
+        let slow = Evidence { round_trip: Some(ms(2_500)), ..near };
+        let unmeasured = Evidence { round_trip: None, ..near };
+        let perhaps_slow = Evidence { is_any_link_full: true, ..unmeasured };
+        let verdict = Some(ms(300));
+        let paused_until = ms(10_000);
+        let table = [
+            ("confirmed", near, 4_003),
+            ("unconfirmed", Evidence { lifeguard: ms(4_800), ..near }, 4_800),
+            ("slow", slow, 11_500),
+            ("very slow", Evidence { round_trip: Some(ms(60_000)), ..near }, 16_000),
+            ("still sending", Evidence { is_sending: true, ..near }, 16_000),
+            ("another link is full", Evidence { is_any_link_full: true, ..near }, 4_003),
+            ("never measured", unmeasured, 8_000),
+            ("paused", Evidence { paused_until, ..near }, 10_000),
+            ("verdict", Evidence { verdict, ..near }, 300),
+            ("late verdict", Evidence { verdict: Some(ms(9_000)), ..near }, 4_003),
+            ("verdict, never measured", Evidence { verdict, ..perhaps_slow }, 300),
+            ("verdict, slow", Evidence { verdict, ..slow }, 7_500),
+            ("verdict, paused", Evidence { verdict, paused_until, ..near }, 10_000),
+            ("no tolerance", Evidence { outage_tolerance: Duration::ZERO, ..slow }, 800),
+            ("perhaps on that link", perhaps_slow, 16_000),
+        ];
+        for (name, evidence, expected) in table {
+            assert_eq!(evidence.deadline(), ms(expected), "{name}");
+        }
+        assert_eq!(LONGEST_LAN_FLOOR, ms(16_000));
     }
 }

@@ -34,7 +34,7 @@
 //! |---|---|
 //! | `members`, `member` | the member table, and the precedence of statuses |
 //! | `updates`, `broadcast_queue` | applying and disseminating membership updates |
-//! | `probe`, `survey`, `suspicion`, `port_watch`, `pause_check`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
+//! | `probe`, `survey`, `suspicion`, `deadline`, `port_watch`, `pause_check`, `suspicion_log` | failure detection, and the evidence behind each suspicion |
 //! | `verdict` | checking the deaths that other members declare |
 //! | `sync`, `join`, `admission` | stream sessions: delta sync and both sides of a join |
 //! | `leave` | graceful and forced leave |
@@ -68,7 +68,6 @@ mod members;
 mod message;
 mod missing;
 mod notation;
-mod outage;
 mod pacing;
 mod partial_view;
 mod pause_check;
@@ -90,6 +89,7 @@ mod wire;
 
 pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
+pub use deadline::{LONGEST_LAN_FLOOR, MAX_OUTAGE_TOLERANCE};
 #[allow(deprecated)]
 pub use deprecated::*;
 pub use disruptions::{Disruptions, NameClaim, Series, StallLengths};
@@ -97,7 +97,6 @@ pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
 pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 pub use missing::{MAX_MISSING_LIST, MissingMember, call_index};
-pub use outage::MAX_OUTAGE_TOLERANCE;
 pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
 pub use suspicion::suspicion_timeout;
@@ -422,7 +421,7 @@ impl Peers for Swim {
         let own = self.members.get(peer).and_then(Member::rtt);
         // A member that has never answered may be behind the same queue as one that was late.
         let assumed = || self.members.round_trip().max(self.late_round_trip());
-        own.map_or_else(assumed, |own| own.0).min(outage::MAX_ROUND_TRIP)
+        own.map_or_else(assumed, |own| own.0).min(pacing::MAX_ROUND_TRIP)
     }
     fn zone(&self, peer: PeerId) -> Option<&str> {
         self.members.get(peer)?.record.tags().get("zone")

@@ -6,10 +6,11 @@
 //! lengthens only the probe period.
 //!
 //! So each probe measures a round trip, even if its ack arrives after the probe has failed. The
-//! estimate is the smaller of the last two samples: one slow peer does not raise it, and one prompt
-//! ack resets it. While 1.5 times the estimate exceeds the probe timeout, every timeout and
-//! interval is multiplied by the excess. Failure detection then behaves as on a fast network, only
-//! slower, and its traffic falls by the same factor.
+//! estimate is the smaller of the last two samples: one prompt ack resets it. A slow ack is
+//! followed by a ping to the nearest member, so the estimate rises only if the whole network is
+//! slow, and not for a slow site. While 1.5 times the estimate exceeds the probe timeout, every
+//! timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast
+//! network, only slower, and its traffic falls by the same factor.
 //!
 //! If only some peers are far away, the near ones keep resetting that estimate, and most probes of
 //! the far ones would time out. A second estimate therefore smooths only the slow samples. It
@@ -17,29 +18,39 @@
 //! interval.
 
 use crate::{Member, Status, Swim, Timer};
-use bruit_proto::{Context, Duration, PeerId, Time};
+use bruit_proto::{Context, Duration, PeerId, Peers, Time};
 
 /// A slowdown of one, in thousandths.
 const UNIT: u32 = 1_000;
 /// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an
 /// overload within that time.
 const MAX_SLOWDOWN: u32 = 16 * UNIT;
+/// A round trip that would multiply the slowdown by this is checked against the nearest member. On
+/// a LAN that starts at 600 ms, which is more than distance alone explains.
+const RECHECK_FACTOR: u32 = 3;
+/// Longer round trips count as this. They are more likely due to a pause than to a queue.
+pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
 /// The maximum number of timed-out pings tracked. Periods lengthen after each failure, so eight
 /// cover more than half a minute.
 const MAX_OVERDUE: usize = 8;
 /// An estimate is dropped after this many configured periods without a sample.
 const SAMPLE_LIFETIME: u32 = 60;
-/// A late answer indicates congestion for this many periods.
+/// For this many periods, a late ack stands in for the round trips that have not been measured.
 const LATE_LIFETIME: u32 = 15;
-/// The maximum number of last calls per period. Every node pings every suspect, so without a limit
-/// a partition would cause n^2 pings at once. The suspects of a survey do not count, because its
-/// own rate limits them.
-const MAX_LAST_CALLS: u32 = 8;
-/// The maximum number of pings per period that check other members' verdicts. They are needed only
-/// when a partition heals.
-const MAX_VERDICT_CHECKS: u32 = 32;
-/// The maximum number of connections per period that check whether a suspect is paused.
-const MAX_PAUSE_CHECKS: u32 = 32;
+/// The maximum number per period of each [`Limited`] check.
+const MAX_CHECKS: [u32; 3] = [8, 32, 32];
+
+/// A check that is limited to so many per period.
+#[derive(Clone, Copy)]
+pub(crate) enum Limited {
+    /// Every node pings every suspect, so without a limit a partition would cause n^2 pings at
+    /// once. The suspects of a survey do not count, because its own rate limits them.
+    LastCall,
+    /// Pings that check other members' verdicts are needed only when a partition heals.
+    VerdictCheck,
+    /// A connection that checks whether a suspect is paused.
+    PauseCheck,
+}
 
 /// The round-trip estimate and the limits that follow from it.
 pub(crate) struct Pacing {
@@ -55,12 +66,8 @@ pub(crate) struct Pacing {
     far: (Duration, Time),
     /// The last sample that exceeded the probe timeout, or zero, and its time.
     late: (Duration, Time),
-    /// When the current window of last calls ends, and how many were made in it.
-    last_calls: (Time, u32),
-    /// The same for the pings that check verdicts.
-    verdict_checks: (Time, u32),
-    /// The same for the connections that check for a pause.
-    pause_checks: (Time, u32),
+    /// For each [`Limited`] check, when the current period ends and how many were made in it.
+    checks: [(Time, u32); 3],
     /// No delta sync begins before this time.
     next_delta: Time,
 }
@@ -72,9 +79,7 @@ bruit_kit::idle!(Pacing {
     slowdown: UNIT,
     far: (Duration::ZERO, Time::ZERO),
     late: (Duration::ZERO, Time::ZERO),
-    last_calls: (Time::ZERO, 0),
-    verdict_checks: (Time::ZERO, 0),
-    pause_checks: (Time::ZERO, 0),
+    checks: [(Time::ZERO, 0); 3],
     next_delta: Time::ZERO,
 });
 
@@ -96,22 +101,9 @@ impl Swim {
         self.members.round_trip()
     }
 
-    /// Records how long an ack or a refutation took.
-    pub(crate) fn note_delay(&mut self, now: Time, delay: Duration) {
-        if delay > self.config.probe_timeout {
-            self.active.pacing.late = (delay, now);
-            self.active.suspicions.note_delay(delay);
-        }
-    }
-
     /// Returns the last round trip that exceeded the probe timeout, or zero if none has lately.
     pub(crate) fn late_round_trip(&self) -> Duration {
         self.active.pacing.late.0
-    }
-
-    /// Returns when that round trip stops indicating congestion.
-    pub(crate) fn late_round_trip_expiry(&self) -> Time {
-        self.active.pacing.late.1 + self.config.probe_every * LATE_LIFETIME
     }
 
     /// Returns the factor, from 1 to 16, by which slow round trips currently lengthen all timeouts
@@ -152,6 +144,15 @@ impl Swim {
         }
     }
 
+    /// Returns how long a probe waits for `peer`. Suspecting a member that is known to be slow
+    /// would only add to the queue that delays it.
+    pub(crate) fn probe_timeout_for(&self, peer: PeerId) -> Duration {
+        match self.active.outage_tolerance {
+            Duration::ZERO => self.probe_timeout(),
+            _ => self.probe_timeout().max(Peers::round_trip(self, peer) * 3 / 2),
+        }
+    }
+
     /// Returns the time left for indirect pings after a direct ping has timed out. If far peers
     /// have raised the probe timeout, the period is extended: an indirect ping takes two round
     /// trips, so it gets the increase twice.
@@ -186,7 +187,7 @@ impl Swim {
 
     /// Returns the target of each recent ping that was lost, although that member stayed alive.
     pub fn lost_pings(&self, now: Time) -> impl Iterator<Item = PeerId> {
-        let ages = crate::outage::MAX_ROUND_TRIP..self.config.probe_every * SAMPLE_LIFETIME;
+        let ages = MAX_ROUND_TRIP..self.config.probe_every * SAMPLE_LIFETIME;
         let is_lost = move |ping: &&Overdue| {
             let was_alive =
                 |member: &Member| member.status == Status::Alive && member.since < ping.sent;
@@ -237,8 +238,10 @@ impl Swim {
             let previous = self.active.pacing.far.0.max(self.config.probe_timeout * 2 / 3);
             self.active.pacing.far = (smooth(previous, sample), cx.now);
         }
-        self.note_delay(cx.now, sample);
         let pacing = &mut self.active.pacing;
+        if sample > self.config.probe_timeout {
+            pacing.late = (sample, cx.now);
+        }
         // A peer that was paused answers several pings at once. They count as one sample.
         if pacing.sampled.0 != peer || pacing.sampled.1 <= sent {
             pacing.samples[1] = pacing.samples[0];
@@ -247,13 +250,27 @@ impl Swim {
         pacing.sampled = (peer, cx.now);
         let before = pacing.slowdown;
         self.update_slowdown(cx);
-        // The delay may already be over, as when several peers were paused. Measure again now
-        // instead of a long period later.
-        if self.active.pacing.slowdown >= 2 * before && !self.is_leaving() {
+        // The delay may concern only some members, or be over. The nearest one shows at once
+        // whether it does.
+        if self.slowdown_for(sample) >= RECHECK_FACTOR * before && !self.is_leaving() {
+            let nearest = self.nearest_member().unwrap_or(peer);
             let seq = self.next_seq();
-            self.send_ping(cx, peer, seq);
-            self.expect_late_ack(peer, seq, cx.now);
+            self.send_ping(cx, nearest, seq);
+            self.expect_late_ack(nearest, seq, cx.now);
         }
+    }
+
+    fn nearest_member(&self) -> Option<PeerId> {
+        let alive = self.members.iter_overrides().filter(|member| member.status == Status::Alive);
+        let (_, peer) = alive.filter_map(|member| Some((member.rtt()?.0, member.id()))).min()?;
+        Some(peer)
+    }
+
+    /// Returns the slowdown at which the probe timeout is 1.5 times `round_trip`.
+    fn slowdown_for(&self, round_trip: Duration) -> u32 {
+        let needed = (round_trip * 3 / 2).as_micros() * u128::from(UNIT);
+        let slowdown = needed / self.config.probe_timeout.as_micros().max(1);
+        slowdown.clamp(UNIT.into(), MAX_SLOWDOWN.into()) as u32
     }
 
     /// Drops the estimates that no peer has confirmed for a long time.
@@ -263,9 +280,8 @@ impl Swim {
         if !far.0.is_zero() && cx.now.since(far.1) > lifetime {
             self.active.pacing.far.0 = Duration::ZERO;
         }
-        if !late.0.is_zero() && cx.now > self.late_round_trip_expiry() {
+        if !late.0.is_zero() && cx.now.since(late.1) > self.config.probe_every * LATE_LIFETIME {
             self.active.pacing.late.0 = Duration::ZERO;
-            self.schedule_suspicion_timer(cx);
         }
         if samples != [Duration::ZERO; 2] && cx.now.since(sampled.1) > lifetime {
             self.active.pacing.samples = [Duration::ZERO; 2];
@@ -282,12 +298,9 @@ impl Swim {
     }
 
     fn update_slowdown(&mut self, cx: &mut Context<'_, Self>) {
-        let pacing = &mut self.active.pacing;
-        let needed = pacing.samples[0].min(pacing.samples[1]) * 3 / 2;
-        let slowdown =
-            needed.as_micros() * u128::from(UNIT) / self.config.probe_timeout.as_micros().max(1);
-        let new = slowdown.clamp(UNIT.into(), MAX_SLOWDOWN.into()) as u32;
-        let old = std::mem::replace(&mut pacing.slowdown, new);
+        let [newer, older] = self.active.pacing.samples;
+        let new = self.slowdown_for(newer.min(older));
+        let old = std::mem::replace(&mut self.active.pacing.slowdown, new);
         if new == old || self.is_leaving() {
             return;
         }
@@ -302,24 +315,16 @@ impl Swim {
         cx.set(Timer::Probe, self.probe_period() + awaited.unwrap_or_default());
     }
 
-    /// Counts a last call and returns whether it is within the limit for the current period.
-    pub(crate) fn admit_last_call(&mut self, now: Time) -> bool {
-        let window = self.paced(self.config.probe_every);
-        count_in_window(&mut self.active.pacing.last_calls, now, window) <= MAX_LAST_CALLS
-    }
-
-    /// Counts a ping that checks a verdict, and returns whether it is within the limit for the
-    /// current period.
-    pub(crate) fn admit_verdict_check(&mut self, now: Time) -> bool {
-        let window = self.paced(self.config.probe_every);
-        count_in_window(&mut self.active.pacing.verdict_checks, now, window) <= MAX_VERDICT_CHECKS
-    }
-
-    /// Counts a connection that checks for a pause, and returns whether it is within the limit for
-    /// the current period.
-    pub(crate) fn admit_pause_check(&mut self, now: Time) -> bool {
-        let window = self.paced(self.config.probe_every);
-        count_in_window(&mut self.active.pacing.pause_checks, now, window) <= MAX_PAUSE_CHECKS
+    /// Counts a check, and returns whether it is within the limit for the current period.
+    pub(crate) fn admit_check(&mut self, check: Limited, now: Time) -> bool {
+        let period = self.paced(self.config.probe_every);
+        let (until, count) = &mut self.active.pacing.checks[check as usize];
+        if now >= *until {
+            *until = now + period;
+            *count = 0;
+        }
+        *count += 1;
+        *count <= MAX_CHECKS[check as usize]
     }
 
     /// Returns whether a delta sync may begin now. Always `true` on a healthy network.
@@ -334,16 +339,6 @@ impl Swim {
         }
         is_due
     }
-}
-
-/// Counts an occurrence, in a new window if the last one has ended, and returns the count.
-fn count_in_window((until, count): &mut (Time, u32), now: Time, window: Duration) -> u32 {
-    if now >= *until {
-        *until = now + window;
-        *count = 0;
-    }
-    *count += 1;
-    *count
 }
 
 /// Moves an estimate towards a sample: quickly upwards, so that it covers the farthest peers, but

@@ -12,6 +12,7 @@
 //! suspect. Each node collects its own evidence, so no new message is needed.
 
 use crate::message::MAX_ACCUSERS;
+use crate::pacing::Limited;
 use crate::suspicion::Suspicion;
 use crate::{Message, Swim, suspicion_timeout};
 use bruit_proto::{Class, CloseReason, Context, Duration, PeerId, StreamEvent, StreamId, Time};
@@ -101,7 +102,7 @@ impl Swim {
         let is_affordable = suspicion.pause_checks <= 1
             || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS
             || self.active.suspicions.are_mostly_paused();
-        if is_useful && has_room && is_affordable && self.admit_pause_check(cx.now) {
+        if is_useful && has_room && is_affordable && self.admit_check(Limited::PauseCheck, cx.now) {
             let stream = cx.open(peer, Class::Ask, left);
             cx.label(stream, "check for a paused process");
             self.active.pause_checks.connections.push(Connection {

@@ -9,7 +9,8 @@
 //! 4. A suspect that is running refutes the suspicion with a higher incarnation number
 //!    (`on_update_about_self` in `updates.rs`).
 //! 5. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
-//!    `suspicion.rs`). That happens sooner if its host refuses connections (`port_watch.rs`).
+//!    `suspicion.rs`). `deadline.rs` decides when. It happens sooner if the host refuses
+//!    connections (`port_watch.rs`).
 
 use crate::port_watch::Visit;
 use crate::reachability::Reachability;
@@ -39,9 +40,11 @@ pub(crate) struct Probe {
 /// The resolution of a probe's round-trip time, in microseconds.
 const FRACTION_MICROS: u64 = 4;
 
-/// The probe in flight.
-struct ActiveProbe {
+/// A probe in flight.
+pub(crate) struct ActiveProbe {
     target: PeerId,
+    /// The target's incarnation at the start. A failure says nothing about a later one.
+    incarnation: u64,
     seq: u32,
     /// The start time, in milliseconds modulo 2^16. It is read only until the direct ping times
     /// out, which is within 65 s.
@@ -121,6 +124,9 @@ impl Swim {
     pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
         self.drop_probe(cx);
         self.cancel_survey(cx);
+        if let Some(active) = self.active.get_mut() {
+            active.slow_probe = None;
+        }
         if !self.active.ping_relays.relays.is_empty() {
             self.active.ping_relays.relays.clear();
         }
@@ -175,7 +181,13 @@ impl Swim {
         cx.set(Timer::Probe, self.probe_period());
         self.maintain(cx);
         self.await_visit();
-        self.start_probe(cx, false);
+        match self.take_overdue_slow_probe(cx.now) {
+            Some(probe) => {
+                self.probe.current = Some(probe);
+                self.ask_helpers(cx);
+            }
+            None => self.start_probe(cx, false),
+        }
         self.ping_watched(cx);
     }
 
@@ -186,18 +198,42 @@ impl Swim {
             self.probe.unanswered = 0;
             return;
         };
+        let timeout = self.probe_timeout_for(target);
+        // One probe of a slow member at a time waits beside the others. A slow site then neither
+        // holds up the probes of near members, nor has its link filled with pings.
+        let is_slow = timeout > self.probe_period();
+        if is_slow && self.active.slow_probe.is_some() {
+            return;
+        }
         let seq = self.next_seq();
-        let began = millis(cx.now);
-        let began_fraction = (cx.now.0 % 1000 / FRACTION_MICROS) as u8;
-        self.probe.current =
-            Some(ActiveProbe { target, seq, began, began_fraction, is_catch_up, indirect: None });
+        let probe = Some(ActiveProbe {
+            target,
+            incarnation: self.members.get(target).expect("the target is a member").incarnation,
+            seq,
+            began: millis(cx.now),
+            began_fraction: (cx.now.0 % 1000 / FRACTION_MICROS) as u8,
+            is_catch_up,
+            indirect: None,
+        });
         self.probes += 1;
         self.send_ping(cx, target, seq);
-        let timeout = self.probe_timeout_for(target);
+        if is_slow {
+            self.active.slow_probe = probe;
+            return;
+        }
+        self.probe.current = probe;
         cx.set(Timer::Indirect, timeout);
         if timeout > self.probe_timeout() {
             cx.set(Timer::Probe, timeout + self.probe_period());
         }
+    }
+
+    fn take_overdue_slow_probe(&mut self, now: Time) -> Option<ActiveProbe> {
+        let probe = self.active.slow_probe.as_ref()?;
+        if now.since(probe.began(now)) < self.probe_timeout_for(probe.target) {
+            return None;
+        }
+        self.active.slow_probe.take().filter(|probe| self.contains(probe.target))
     }
 
     /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the
@@ -356,7 +392,7 @@ impl Swim {
     /// Handles a probe that got no ack: raises the local health score and suspects the target.
     fn probe_failed(&mut self, cx: &mut Context<'_, Self>) {
         let Some(current) = &mut self.probe.current else { return };
-        let target = current.target;
+        let ActiveProbe { target, incarnation, .. } = *current;
         current.step(cx.now, ProbeAction::Silence);
         let got_response = current
             .indirect
@@ -392,8 +428,7 @@ impl Swim {
             accusers.extend(nacks);
         }
         self.drop_probe(cx);
-        let probed = self.members.get(target).filter(|m| m.is_live());
-        if let Some(incarnation) = probed.map(|m| m.incarnation) {
+        if self.members.get(target).is_some_and(|m| m.is_live() && m.incarnation == incarnation) {
             self.accuse(cx, target, incarnation, &accusers, None);
             self.active.suspicions.log.probed(target, steps, health);
         }
@@ -450,6 +485,12 @@ impl Swim {
             if let Some(peer) = from.peer {
                 self.unwatch(peer);
                 self.detect_merge(peer, seq);
+                if self.active.slow_probe.as_ref().is_some_and(|probe| probe.seq == seq)
+                    && let Some(probe) = self.active.slow_probe.take()
+                {
+                    self.expect_late_ack(probe.target, seq, probe.began(cx.now));
+                    self.health.lower();
+                }
                 self.on_late_ack(cx, peer, seq);
             }
             self.compare(cx, from, digest);

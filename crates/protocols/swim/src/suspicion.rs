@@ -1,11 +1,12 @@
 use crate::deadline::Evidence;
-use crate::member::{Status, is_far_ahead, supersedes};
+use crate::member::{Member, Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
+use crate::pacing::Limited;
 use crate::pause_check::Host;
 use crate::suspicion_log::SuspicionLog;
 use crate::verdict::PendingVerdict;
 use crate::{Config, Event, Swim, Timer, Update, earlier};
-use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time, mutant};
+use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::BTreeMap;
 
 /// The active suspicions, and the log of past ones.
@@ -33,11 +34,6 @@ pub(crate) struct Suspicion {
     /// Whether a local survey has found the member silent. The survey's rate then limits the last
     /// calls.
     pub(crate) is_surveyed: bool,
-    /// The highest number of other suspects so far. The last refutation of many is the slowest.
-    /// A recent suspicion of the same member counts as one, since it points to a full queue too.
-    pub(crate) most_others: u32,
-    /// The longest delay of any member's ack or refutation that arrived during the suspicion.
-    pub(crate) longest_delay: Duration,
     /// Whether a sync has reported the member as dead.
     pub(crate) is_dead_elsewhere: bool,
 }
@@ -54,22 +50,8 @@ impl Suspicions {
         self.by_peer.len()
     }
 
-    fn begin(&mut self, suspicion: Suspicion) {
-        self.by_peer.insert(suspicion.peer, suspicion);
-        let others = self.count() as u32 - 1;
-        for suspicion in self.by_peer.values_mut() {
-            suspicion.most_others = suspicion.most_others.max(others);
-        }
-    }
-
     pub(crate) fn get(&self, peer: PeerId) -> Option<&Suspicion> {
         self.by_peer.get(&peer)
-    }
-
-    pub(crate) fn note_delay(&mut self, delay: Duration) {
-        for suspicion in self.by_peer.values_mut() {
-            suspicion.longest_delay = suspicion.longest_delay.max(delay);
-        }
     }
 
     pub(crate) fn note_synced_death(&mut self, peer: PeerId, incarnation: u64) {
@@ -254,7 +236,6 @@ impl Swim {
             return false;
         }
         if begins {
-            let is_repeated = !self.was_in_contact(peer, cx.now);
             // A dead or left member that is suspected at a higher incarnation has returned,
             // although an accuser cannot reach it.
             let returned = (!held.is_live()).then(|| held.record.clone());
@@ -279,11 +260,9 @@ impl Swim {
                 host: Host::Unknown,
                 pause_checks: 0,
                 is_surveyed: false,
-                most_others: u32::from(is_repeated),
-                longest_delay: Duration::ZERO,
                 is_dead_elsewhere: false,
             };
-            self.active.suspicions.begin(suspicion);
+            self.active.suspicions.by_peer.insert(peer, suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
             self.active.counters.suspicions += 1;
             cx.notify(Event::Suspected { peer, by });
@@ -312,23 +291,21 @@ impl Swim {
     pub(crate) fn evidence(&self, peer: PeerId) -> Evidence {
         let confirmations = self.accusers(peer).len().saturating_sub(1) as u32;
         let lifeguard = suspicion_timeout(&self.config, self.members.count(), confirmations);
-        let mut evidence = Evidence {
+        let member = self.members.get(peer);
+        let suspicion = self.active.suspicions.get(peer);
+        let age_at = |time: Time| suspicion.map_or(Duration::ZERO, |it| time.since(it.since));
+        Evidence {
             lifeguard: self.paced(lifeguard),
             outage_tolerance: self.active.outage_tolerance,
-            round_trip: Peers::round_trip(self, peer),
-            ..Evidence::default()
-        };
-        if let Some(suspicion) = self.active.suspicions.get(peer) {
-            evidence.other_suspects = suspicion.most_others;
-            evidence.longest_delay = suspicion.longest_delay;
-            evidence.last_delay = self.late_round_trip();
-            evidence.last_delay_expiry = self.late_round_trip_expiry().since(suspicion.since);
-            evidence.verdict = suspicion.verdict.map(|verdict| verdict.at.since(suspicion.since));
-            if let Host::Accepting(until) = suspicion.host {
-                evidence.paused = until.since(suspicion.since);
-            }
+            round_trip: member.and_then(Member::rtt).map(|(round_trip, _)| round_trip),
+            is_sending: member.is_some_and(|it| !age_at(it.heard).is_zero()),
+            is_any_link_full: self.late_round_trip() > self.config.probe_every,
+            verdict: suspicion.and_then(|it| it.verdict).map(|verdict| age_at(verdict.at)),
+            paused_until: match suspicion.map(|it| it.host) {
+                Some(Host::Accepting(until)) => age_at(until),
+                _ => Duration::ZERO,
+            },
         }
-        evidence
     }
 
     fn ends_at(&self, suspicion: &Suspicion) -> Time {
@@ -402,7 +379,7 @@ impl Swim {
                 let suspicion =
                     self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists");
                 suspicion.last_calls += 1;
-                if suspicion.is_surveyed || self.admit_last_call(cx.now) {
+                if suspicion.is_surveyed || self.admit_check(Limited::LastCall, cx.now) {
                     self.last_call(cx, peer);
                 }
             } else {

@@ -111,12 +111,8 @@ impl Swim {
         } else if matches!(was, Status::Suspect | Status::Dead) {
             self.active.suspicions.log.recovered(peer, cx.now);
         }
-        let is_surveyed = self.active.suspicions.get(peer).is_some_and(|it| it.is_surveyed);
         if self.active.suspicions.end(peer) {
             self.active.counters.refuted += 1;
-            if !replaced && self.has_suspects() && self.refutation_shows_delay(peer, is_surveyed) {
-                self.note_delay(cx.now, cx.now.since(since));
-            }
             let end = SuspicionEnd { at: cx.now, how: SuspicionOutcome::Refuted, from: from.peer };
             self.active.suspicions.log.close(peer, incarnation, end, self.health.score());
             self.schedule_suspicion_timer(cx);

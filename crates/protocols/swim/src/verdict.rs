@@ -6,7 +6,7 @@
 //! because every node makes its own last calls. Otherwise the verdict counts as an accusation, and
 //! the member is pinged at once.
 
-use crate::pause_check::Host;
+use crate::pacing::Limited;
 use crate::{Status, Swim, Update};
 use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 
@@ -57,18 +57,15 @@ impl Swim {
             suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now)
                 || (is_credible && suspicion.since + timeout <= cx.now)
         });
-        let is_paused = suspicion.is_some_and(
-            |suspicion| matches!(suspicion.host, Host::Accepting(until) if cx.now < until),
-        );
         let is_early =
-            suspicion.is_some_and(|it| cx.now < it.since + self.evidence(peer).congestion_floor());
-        if is_confirmed && !is_paused && !is_early {
+            suspicion.is_some_and(|it| cx.now < it.since + self.evidence(peer).earliest_verdict());
+        if is_confirmed && !is_early {
             return self.accept_verdict(cx, peer, incarnation, verdict);
         }
         self.accuse(cx, peer, incarnation, &[by], from.peer);
         match self.active.suspicions.get(peer).and_then(|suspicion| suspicion.pinged) {
             Some(at) => verdict.at = at + timeout / 2,
-            None if self.admit_verdict_check(cx.now) => {
+            None if self.admit_check(Limited::VerdictCheck, cx.now) => {
                 self.last_call(cx, peer);
                 self.check_pause(cx, peer);
                 verdict.at = cx.now + timeout;
@@ -98,7 +95,7 @@ impl Swim {
     }
 
     /// Returns whether `member` is alive, and has not been suspect or dead recently.
-    pub(crate) fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
+    fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
         let window = self.paced(self.config.probe_every) * RETURN_PERIODS;
         self.members.get(member).is_some_and(|m| {
             m.status == Status::Alive && (m.incarnation == 0 || now.since(m.since) >= window)

@@ -1,6 +1,7 @@
 //! Agents in two sites that share a slow link with a deep queue.
 #![cfg(feature = "state")]
 
+mod detection;
 mod wrong_clocks;
 
 use crate::cluster::world::{Hosts, until};
@@ -358,44 +359,17 @@ fn sites_start_together_with_a_catalog() {
 
 #[test]
 fn cold_start_settles_within_a_minute() {
-    // Refutations take more than 15 s (5), and a verdict overtakes one (6).
     for seed in effort::sample(SEEDS).chain([5, 6]) {
         let mut sites = TWO_SITES.start(seed, 20);
         sites.limit(64, SECOND);
         for i in 0..20 {
             start(&mut sites.world, i);
         }
-        // A node may declare a death before it has measured any delay.
+        // The link drops most refutations, so a few of the 380 views may briefly have a death.
         sites.world.run(60 * SECOND);
-        assert!(sites.deaths() < 5, "seed {seed}");
+        let deaths = sites.deaths();
+        assert!(deaths <= 12, "seed {seed}: {deaths}");
         sites.finish(has_all_keys).assert_within(0, 40);
-    }
-}
-
-#[test]
-fn download_causes_no_death() {
-    for seed in effort::sample(SEEDS) {
-        let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
-        sites.limit(1_000, 2 * SECOND);
-        for _ in 0..6_000 {
-            sites.world.load_site_link(1_500);
-            sites.world.run(10 * MS);
-        }
-        assert_eq!(sites.deaths(), 0, "seed {seed}");
-    }
-}
-
-#[test]
-fn member_survives_an_outage_of_four_seconds_but_not_of_seven() {
-    for seed in effort::sample(SEEDS) {
-        let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
-        for seconds in [4, 4, 4, 4, 7] {
-            sites.world.partition(&[10]);
-            sites.world.run(seconds * SECOND);
-            sites.world.heal();
-            sites.world.run(20_250 * MS);
-            assert_eq!(sites.deaths() > 0, seconds == 7, "seed {seed}");
-        }
     }
 }
 
@@ -411,54 +385,5 @@ fn agent_that_no_peer_can_connect_to_notices_it() {
         let has_noticed = |i: &u32| sites.world.protocol(*i).swim().failed_visitor().is_some();
         assert_eq!(Vec::from_iter((0..4).filter(has_noticed)), expected);
         sites.world.heal();
-    }
-}
-
-#[test]
-fn acks_of_a_paused_member_are_not_taken_for_congestion() {
-    for seed in effort::sample(SEEDS) {
-        for seconds in [8, 13] {
-            let mut sites = TWO_SITES.start(seed, 0);
-            sites.world.pause(15, seconds * SECOND);
-            sites.world.run((seconds + 1) * SECOND);
-            sites.world.partition(&sites.far);
-            let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
-                (0..20).all(|i| {
-                    world.protocol(i).swim().members().filter(|it| it.is_live()).count() == 10
-                })
-            });
-            assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
-        }
-    }
-}
-
-#[test]
-fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
-    for seed in effort::sample(SEEDS) {
-        let mut sites = Setup { near: 4, ..DEVICE }.start(seed, 0);
-        sites.world.pause(0, 8 * SECOND);
-        sites.world.run(2 * SECOND);
-        sites.world.partition(&sites.far);
-        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
-            (1..4).all(|i| world.protocol(i).swim().members().any(|it| !it.is_live()))
-        });
-        assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
-    }
-}
-
-#[test]
-fn short_partition_does_not_delay_a_later_death() {
-    for seed in effort::sample(SEEDS) {
-        let mut sites = Setup { near: 14, far: 3, ..DEVICE }.start(seed, 0);
-        sites.world.partition(&sites.far);
-        sites.world.run(4 * SECOND);
-        sites.world.heal();
-        sites.world.run(6 * SECOND);
-        sites.world.partition(&[0]);
-        let silent = sites.world.protocol(0).swim().me().id();
-        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
-            (1..world.len()).all(|i| !world.protocol(i).swim().member(silent).unwrap().is_live())
-        });
-        assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
     }
 }

@@ -2,7 +2,9 @@
 
 use crate::common::{Cluster, secs};
 use crate::simulated::{byte_rate, deaths, detection_time, idle};
+use bruit_proto::Tags;
 use bruit_sim::{Delay, Links, id};
+use bruit_swim::Status;
 
 /// Most nodes are close to each other, and some are up to 440 ms away.
 fn regions() -> Links {
@@ -70,9 +72,9 @@ fn a_sample_ages_while_direct_pings_are_lost_and_ends_with_its_process() {
     assert_eq!(rtt(&c, 3), None);
 }
 
-/// The late acks of the pause make a probe of that member last for more than 20 s.
+/// The late acks of the pause give that member the longest suspicion.
 #[test]
-fn a_delay_expires_during_a_long_probe() {
+fn a_crash_after_an_unrecognised_pause_is_detected_in_time() {
     for seed in 0..20 {
         let mut world = idle(12, seed, Links::default());
         for i in 0..world.len() {
@@ -86,5 +88,20 @@ fn a_delay_expires_during_a_long_probe() {
         world.unplug(1);
         let took = detection_time(&mut world, 1);
         assert!(took < secs(20), "seed {seed}: {took:?}");
+    }
+}
+
+#[test]
+fn a_failed_probe_does_not_accuse_a_later_incarnation() {
+    let mut world = idle(2, 1, Links::default());
+    world.cut(0, 1);
+    world.run_until(secs(2), |world| world.protocol(0).probing().is_some()).expect("a probe");
+    let tags = Tags::from_iter([("role", "web")]);
+    world.command(1, |swim, cx| swim.set_tags(cx, tags)).expect("the tags are valid");
+    for (failures, status) in [(1, Status::Alive), (2, Status::Suspect)] {
+        let failed = world
+            .run_until(secs(9), |world| world.protocol(0).counters().probes_failed == failures);
+        assert!(failed.is_some());
+        assert_eq!(world.protocol(0).member(id(1)).expect("a member").status, status);
     }
 }

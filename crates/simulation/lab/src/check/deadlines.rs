@@ -3,12 +3,12 @@
 use super::excuses::{Excuse, Excuses};
 use super::timing::{Overdue, Wait};
 use bruit_proto::PeerId;
-use bruit_swim::Swim as View;
+use bruit_swim::{LONGEST_LAN_FLOOR, Swim as View};
 use std::time::Duration;
 
-/// The deadline for a crash: one or two periods to detect it, plus the longest suspicion, 6 x 1.5 s
-/// x log10 41 = 14.5 s.
-const CRASH_DEADLINE: Duration = Duration::from_secs(20);
+/// The deadline for a crash: four periods until a probe fails and the verdict has spread, plus the
+/// longest suspicion. Lifeguard's is shorter in the largest case: 6 x 0.8 s x log10 41 = 7.7 s.
+const CRASH_DEADLINE: Duration = LONGEST_LAN_FLOOR.saturating_add(Duration::from_secs(4));
 /// The deadline for a change that a member makes to its own record.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(2);
 
