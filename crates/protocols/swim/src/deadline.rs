@@ -2,8 +2,8 @@
 //!
 //! Confirmations show that no member reaches the suspect, but not for how long that will last. So
 //! besides Lifeguard's timeout, a suspicion covers a short outage and the suspect's own delay. The
-//! delays of other members say little about this one, and would postpone real deaths. They count
-//! only if it has never answered.
+//! delays of other members say little about this one, and would postpone real deaths. They are only
+//! one sign that it is behind a full queue.
 //!
 //! No suspicion outlasts the longest of Lifeguard's timeout, the pause tolerance and the floor,
 //! which is at most [`LONGEST_LAN_FLOOR`] by default.
@@ -34,7 +34,7 @@ pub(crate) struct Evidence {
     /// The suspect's last round trip, if it has ever answered this node.
     pub(crate) round_trip: Option<Duration>,
     /// Whether a packet of it has arrived during the suspicion. A member refutes on receipt, so the
-    /// suspicion or the refutation is stuck in a queue.
+    /// suspicion or the refutation is late or lost.
     pub(crate) is_sending: bool,
     /// Whether an ack of any member has recently taken longer than a period.
     pub(crate) is_any_link_full: bool,
@@ -53,9 +53,8 @@ impl Evidence {
 
     /// Returns the time that confirmations do not shorten.
     pub(crate) fn floor(&self) -> Duration {
-        // A member that has never answered may be behind a full queue.
         let guess = match self.round_trip {
-            None if self.is_any_link_full => self.allowance_for(MAX_DELAY),
+            _ if self.suggests_full_queue() => self.allowance_for(MAX_DELAY),
             None => self.outage_tolerance,
             Some(_) => Duration::ZERO,
         };
@@ -68,9 +67,16 @@ impl Evidence {
         self.delay_allowance().max(self.paused_until)
     }
 
+    /// Returns the allowance that the suspect's own packets justify.
     fn delay_allowance(&self) -> Duration {
-        let delay = if self.is_sending { MAX_DELAY } else { self.round_trip.unwrap_or_default() };
-        self.allowance_for(delay)
+        let is_queued = self.is_sending && self.suggests_full_queue();
+        self.allowance_for(if is_queued { MAX_DELAY } else { self.round_trip.unwrap_or_default() })
+    }
+
+    /// One sign is not enough: the suspect may be new, unable to receive, or on another link.
+    fn suggests_full_queue(&self) -> bool {
+        let signs = [self.round_trip.is_none(), self.is_sending, self.is_any_link_full];
+        signs.into_iter().filter(|sign| *sign).count() >= 2
     }
 
     fn allowance_for(&self, delay: Duration) -> Duration {
@@ -120,6 +126,7 @@ mod tests {
         let slow = Evidence { round_trip: Some(ms(2_500)), ..near };
         let unmeasured = Evidence { round_trip: None, ..near };
         let perhaps_slow = Evidence { is_any_link_full: true, ..unmeasured };
+        let queued = Evidence { is_sending: true, is_any_link_full: true, ..near };
         let verdict = Some(ms(300));
         let paused_until = ms(10_000);
         let table = [
@@ -127,7 +134,9 @@ mod tests {
             ("unconfirmed", Evidence { lifeguard: ms(4_800), ..near }, 4_800),
             ("slow", slow, 11_500),
             ("very slow", Evidence { round_trip: Some(ms(60_000)), ..near }, 16_000),
-            ("still sending", Evidence { is_sending: true, ..near }, 16_000),
+            ("cannot receive", Evidence { is_sending: true, ..near }, 4_003),
+            ("queued", queued, 16_000),
+            ("new and sending", Evidence { is_sending: true, ..unmeasured }, 16_000),
             ("another link is full", Evidence { is_any_link_full: true, ..near }, 4_003),
             ("never measured", unmeasured, 8_000),
             ("paused", Evidence { paused_until, ..near }, 10_000),
@@ -135,6 +144,7 @@ mod tests {
             ("late verdict", Evidence { verdict: Some(ms(9_000)), ..near }, 4_003),
             ("verdict, never measured", Evidence { verdict, ..perhaps_slow }, 300),
             ("verdict, slow", Evidence { verdict, ..slow }, 7_500),
+            ("verdict, queued", Evidence { verdict, ..queued }, 12_000),
             ("verdict, paused", Evidence { verdict, paused_until, ..near }, 10_000),
             ("no tolerance", Evidence { outage_tolerance: Duration::ZERO, ..slow }, 800),
             ("perhaps on that link", perhaps_slow, 16_000),

@@ -36,6 +36,18 @@ fn members_that_return_from_an_outage_do_not_delay_the_death_of_another() {
 }
 
 #[test]
+fn host_that_cannot_receive_is_not_taken_for_a_slow_one() {
+    for seed in effort::sample(SEEDS) {
+        let mut sites = Setup { near: 7, ..DEVICE }.start(seed, 0);
+        for i in 0..7 {
+            sites.world.cut(i, 7);
+        }
+        sites.world.run(7 * SECOND);
+        assert!(sites.is_dead(7, 0..7), "seed {seed}");
+    }
+}
+
+#[test]
 fn full_link_to_another_site_does_not_delay_a_local_death() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 6, far: 6, ..DEVICE }.start(seed, 0);
