@@ -35,11 +35,12 @@ impl Node {
         if self.has_lost_name().await? {
             return Ok(Some(Obstacle::NameTaken { by: None }));
         }
-        if let Some(obstacle) = self.peer_obstacle().await? {
-            return Ok(Some(obstacle));
-        }
+        // A seed in the other part of a split may have rejected this node too, which says less.
         if let Some(split) = find_split(self.handle.commands()).await? {
             return Ok(Some(split));
+        }
+        if let Some(obstacle) = self.peer_obstacle().await? {
+            return Ok(Some(obstacle));
         }
         let is_seed_unknown = |full: &Full| {
             full.is_alone_without_seed() && full.lifecycle().missing_seeds().next().is_none()

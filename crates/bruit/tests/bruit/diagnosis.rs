@@ -183,7 +183,7 @@ fn a_node_without_seeds_reports_that_its_stored_members_reject_it() {
 fn nodes_that_missed_a_rotation_report_it_although_they_have_each_other() {
     // After the restart, the seed is on the other side or on their own.
     for seed in ["a", "d"] {
-        for_each_seed([1], async |network| {
+        for_each_seed(effort::sample(1..=10), async |network| {
             let log = capture_log();
             let durable = |name: &str, seed: &str| {
                 let node = Node::bind("0.0.0.0:7946").name(name).seeds([seed]);
