@@ -8,7 +8,7 @@ use crate::composite::shared::path;
 use crate::composite::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
 use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
-use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
+use bruit_proto::reserved::{STATE_PROCESS_MARKER_KEY, STATE_REVISION_MARKER_KEY};
 use bruit_state::Key;
 
 /// The key under which an agent publishes the ids of its encryption keys.
@@ -27,7 +27,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         _ if bruit_state::is_key_list(key, value) => true,
-        STATE_REVISION_MARKER_KEY => true,
+        STATE_REVISION_MARKER_KEY | STATE_PROCESS_MARKER_KEY => true,
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
@@ -58,6 +58,11 @@ impl Full {
             .and_then(|state| state.get(self.swim().me().id(), &key.name))
             .map(|current| &*current.value);
         current.into_iter().chain(value).any(|value| is_announcement(key, value))
+    }
+
+    /// Returns whether a value that any node has published belongs to a protocol.
+    pub(crate) fn is_internal_value(&self, key: &Key, value: &str) -> bool {
+        is_announcement(key, value) || (&*key.name == PROTOCOLS_KEY && self.custom.get().is_some())
     }
 
     /// Returns the key of the key-value store that holds a shared key of endpoint state.

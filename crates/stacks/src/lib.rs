@@ -16,6 +16,8 @@ mod full;
 mod internal_keys;
 pub mod lifecycle;
 mod never;
+#[cfg(feature = "state")]
+mod own_keys;
 mod participants;
 pub mod parts;
 pub mod progress;

@@ -71,6 +71,8 @@ pub const STATE_COPY_CHECKSUM: u32 = 1;
 pub const STATE_REVISION_KEY: &str = "bruit.wire";
 /// The unlisted key under which a node without other announcements does so.
 pub const STATE_REVISION_MARKER_KEY: &str = "bruit.wire.unlisted";
+/// The unlisted key that names the process which has published a node's own keys.
+pub const STATE_PROCESS_MARKER_KEY: &str = "bruit.process";
 /// The prefix of the port that marks a service instance of format 1 as a copy of one of format 2.
 pub const SERVICE_COPY_SIGN: &str = "+";
 

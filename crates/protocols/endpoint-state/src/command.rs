@@ -1,10 +1,10 @@
 //! The commands that an application can run on endpoint state.
 
-use crate::endpoint::Status;
+use crate::endpoint::{Status, is_marker_key};
 use crate::event::{Event, Refused};
 use crate::key_list::is_key_list;
 use crate::message::Message;
-use crate::revision::is_marker_key;
+use crate::process::Process;
 use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::store_cache::SharedWrite;
@@ -27,6 +27,8 @@ enum Route {
     Tree,
     /// A push of a value to which the configured size limit does not apply.
     Internal,
+    /// A push, with the marker of this process unless that has been published.
+    Marked(Process),
 }
 
 /// The announced keys that are waiting for their second dissemination.
@@ -47,6 +49,23 @@ impl<S: Spread> State<S> {
     ) -> Result<u64, Refused> {
         check_name(key)?;
         self.write(cx, Key::own(key), value, Route::Push)
+    }
+
+    /// Sets a key like [`set`](State::set), and lets peers tell that it comes from the process
+    /// whose member record has this `session`.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`set`](State::set).
+    #[doc(hidden)]
+    pub fn set_from(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        session: u64,
+        key: &str,
+        value: &str,
+    ) -> Result<u64, Refused> {
+        check_name(key)?;
+        self.write(cx, Key::own(key), value, Route::Marked(Process::of_session(session)))
     }
 
     /// Sets a key like [`set`](State::set), for a value that a protocol writes. It may have
@@ -154,7 +173,12 @@ impl<S: Spread> State<S> {
         }
         let me = self.me;
         let above = self.own().max_version();
-        let version = self.versions.peek();
+        let marker = match route {
+            Route::Marked(process) if self.own().process().is_none() => Some(process),
+            _ => None,
+        };
+        // The marker comes first, so that no peer has the value without it.
+        let version = self.versions.peek() + u64::from(marker.is_some());
         let stamp = key.is_shared().then(|| self.hlc.tick(cx.wall));
         let value = Value { value: text.into(), version, stamp };
         let limit = if route == Route::Internal { Value::MAX } else { self.config.value };
@@ -169,6 +193,10 @@ impl<S: Spread> State<S> {
         }
         let same = self.own().get(&key).is_some_and(|old| old.value == value.value);
         self.table.put(me, &key, value.clone()).map_err(|_| Refused::Full)?;
+        if let Some(process) = marker {
+            let (key, value) = process.encode(self.versions.issue());
+            self.table.change(me, |own| own.insert_hidden(&key, &value));
+        }
         self.versions.issue();
         self.tombstones.clear(&key);
         self.store.record_command(&key, &value);

@@ -1,7 +1,11 @@
 mod hidden;
 
+pub use hidden::is_marker;
+pub(crate) use hidden::is_marker_key;
+
 use crate::digest::Digest;
 use crate::heart_beat::HeartBeat;
+use crate::process::Process;
 use crate::value::{Key, Value};
 use bruit_proto::{PeerId, mutant};
 
@@ -41,7 +45,9 @@ struct Values {
     /// Whether some values may be carried over from the previous generation. They have version 0,
     /// and remain until the current generation has arrived completely.
     has_carried_over: bool,
-    /// Key lists, the revision marker and deferred values, sorted by key.
+    /// The process that published the carried-over values, if it had a marker.
+    carried_over_from: Option<Process>,
+    /// Key lists, markers and deferred values, sorted by key.
     hidden: Vec<(Key, Value)>,
 }
 
@@ -174,6 +180,7 @@ impl Endpoint {
     /// Starts a new generation. The values are dropped unless it belongs to the `same_process`, in
     /// which case they are carried over.
     pub(crate) fn start_generation(&mut self, generation: u64, same_process: bool) {
+        let carried_over_from = self.carried_over_from().or(self.process());
         let mut values = if same_process { self.values.take() } else { None };
         if let Some(values) = &mut values {
             for (_, value) in values.by_key.iter_mut() {
@@ -182,6 +189,7 @@ impl Endpoint {
             values.latest = 0;
             values.hidden = Vec::new();
             values.has_carried_over = true;
+            values.carried_over_from = carried_over_from;
             values.retain(|_, _| true);
         }
         *self = Endpoint {
@@ -204,6 +212,10 @@ impl Endpoint {
         self.values.as_ref().is_some_and(|values| values.has_carried_over)
     }
 
+    pub(crate) fn carried_over_from(&self) -> Option<Process> {
+        self.values.as_ref()?.carried_over_from
+    }
+
     /// Returns the sorted keys that the current generation has not republished.
     pub(crate) fn carried_over(&self) -> impl Iterator<Item = &Key> {
         let old = self.values().filter(|(_, value)| value.version == 0).map(|(key, _)| key);
@@ -219,6 +231,7 @@ impl Endpoint {
         let dropped: Vec<Key> = self.carried_over().cloned().collect();
         let values = self.values.get_or_insert_default();
         values.has_carried_over = false;
+        values.carried_over_from = None;
         values.retain(|key, _| dropped.binary_search(key).is_err());
         dropped
     }

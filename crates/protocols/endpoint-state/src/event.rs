@@ -1,3 +1,4 @@
+use crate::endpoint::Endpoint;
 use crate::value::{Key, Value};
 use bruit_kit::Breach;
 use bruit_proto::{PeerId, Time};
@@ -82,7 +83,12 @@ impl fmt::Display for Refused {
                 write!(f, "value of {size} bytes is too long: the limit is {limit}")
             }
             Refused::Schema { key, value, breach } => write!(f, "{value:?} for {key} {breach}"),
-            Refused::Full => f.write_str("this node's state is full; remove a key first"),
+            Refused::Full => write!(
+                f,
+                "this node's state is full: the limit is {} keys and {} KiB; remove a key first",
+                Endpoint::MAX_VALUES,
+                Endpoint::MAX_BYTES >> 10
+            ),
             Refused::Unknown(node) => write!(f, "unknown node {node:?}"),
             Refused::Own => f.write_str("a node cannot remove itself; shut it down instead"),
             Refused::Alive(node) => {

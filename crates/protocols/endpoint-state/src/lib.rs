@@ -80,6 +80,7 @@ mod node_map;
 pub mod notation;
 mod partners;
 mod persistence;
+mod process;
 mod progress;
 mod rebuild;
 mod remove;
@@ -106,7 +107,7 @@ pub use delta::{Delta, Order};
 #[allow(deprecated)]
 pub use deprecated::{Doubt, Form, Home, Kept, Pulse, Shown};
 pub use digest::{Digest, Verdict, compare};
-pub use endpoint::{Endpoint, Status};
+pub use endpoint::{Endpoint, Status, is_marker};
 pub use event::{Disagreement, Event, Refused, SharedValue};
 pub use heart_beat::HeartBeat;
 pub use heartbeat_stats::{HeartbeatStats, SuspicionRecord};

@@ -204,7 +204,9 @@ impl<S: Spread> State<S> {
         let above = self.own().max_version();
         for bucket in removed.iter().map(key_list::bucket).collect::<BTreeSet<_>>() {
             let version = self.versions.issue();
-            let remaining = self.own().values().map(|(key, _)| key);
+            // Before 0.6.0, a peer takes the process marker for an ordinary key.
+            let marker = self.own().process_marker().map(|(key, _)| key);
+            let remaining = self.own().values().map(|(key, _)| key).chain(marker);
             let Some((key, list)) = key_list::encode(bucket, remaining, version) else {
                 return self.advance_generation(cx);
             };

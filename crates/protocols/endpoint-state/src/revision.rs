@@ -20,12 +20,11 @@ pub fn is_revision_marker(key: &Key, value: &str) -> bool {
     marked_revision(key, value).is_some()
 }
 
-pub(crate) fn is_marker_key(key: &Key) -> bool {
-    !key.is_shared() && &*key.name == STATE_REVISION_MARKER_KEY
-}
-
 fn marked_revision(key: &Key, value: &str) -> Option<u8> {
-    value.strip_prefix(MARKER_PREFIX).filter(|_| is_marker_key(key))?.parse().ok()
+    if key.is_shared() || &*key.name != STATE_REVISION_MARKER_KEY {
+        return None;
+    }
+    value.strip_prefix(MARKER_PREFIX)?.parse().ok()
 }
 
 fn announced(endpoint: &Endpoint) -> Option<u8> {

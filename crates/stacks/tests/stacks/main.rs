@@ -18,6 +18,7 @@ mod join_traffic;
 mod known_failures;
 mod kv_identity;
 mod kv_traffic;
+mod own_keys;
 mod partial_aggregation;
 mod partial_membership;
 mod pauses;

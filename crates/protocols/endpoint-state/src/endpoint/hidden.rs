@@ -1,16 +1,30 @@
 //! The values of an endpoint that are replicated, but that reads do not return: its
-//! [key lists](crate::key_list), its [revision marker](crate::revision), and deferred values.
+//! [key lists](crate::key_list), the markers of its [revision](crate::revision) and
+//! [process](crate::process), and deferred values.
 //!
 //! A copy can receive a new key before it learns of the removal that made room for it. It then
 //! *defers* the value, because it does not know yet which of its keys to drop.
 
 use super::{Endpoint, EndpointFull};
 use crate::key_list::{KeyList, is_key_list};
+use crate::process::Process;
 use crate::revision::is_revision_marker;
 use crate::value::{Key, Value};
+use bruit_proto::reserved::{STATE_PROCESS_MARKER_KEY, STATE_REVISION_MARKER_KEY};
+
+/// Returns whether a value is a marker. Its arrival is reported as a change, but reads do not
+/// return it, and limits do not count it.
+#[doc(hidden)]
+pub fn is_marker(key: &Key, value: &str) -> bool {
+    is_revision_marker(key, value) || Process::decode(key, value).is_some()
+}
+
+pub(crate) fn is_marker_key(key: &Key) -> bool {
+    !key.is_shared() && [STATE_REVISION_MARKER_KEY, STATE_PROCESS_MARKER_KEY].contains(&&*key.name)
+}
 
 fn is_metadata(key: &Key, value: &Value) -> bool {
-    is_key_list(key, &value.value) || is_revision_marker(key, &value.value)
+    is_key_list(key, &value.value) || is_marker(key, &value.value)
 }
 
 fn is_deferred((key, value): &(Key, Value)) -> bool {

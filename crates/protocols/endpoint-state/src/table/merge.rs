@@ -2,7 +2,7 @@
 
 use super::{LastSeen, Table};
 use crate::delta::Delta;
-use crate::endpoint::{Endpoint, EndpointFull, Status};
+use crate::endpoint::{Endpoint, EndpointFull, Status, is_marker};
 use crate::heart_beat::HeartBeat;
 use crate::key_list::is_key_list;
 use crate::revision::is_revision_marker;
@@ -207,7 +207,7 @@ impl Table {
                 self.change(node, |endpoint| endpoint.advance(value.version));
             } else if is_key_list(key, &value.value) {
                 self.drop_values(node, &mut keys, |endpoint| endpoint.put_key_list(key, value));
-            } else if is_revision_marker(key, &value.value) {
+            } else if is_marker(key, &value.value) {
                 self.change(node, |endpoint| endpoint.insert_hidden(key, value));
                 keys.changed.push((key.clone(), Arc::clone(&value.value)));
             } else if !accept(key, value) {
@@ -241,8 +241,11 @@ impl Table {
         value: &Value,
         keys: &mut KeyChanges,
     ) -> Result<(), EndpointFull> {
-        let old = self.get(node).and_then(|entry| entry.endpoint.get(key));
-        let is_same = old.is_some_and(|old| old.value == value.value);
+        let endpoint = self.get(node).map(|entry| &entry.endpoint);
+        let old = endpoint.and_then(|endpoint| endpoint.get(key));
+        let is_same = endpoint.zip(old).is_some_and(|(endpoint, old)| {
+            old.value == value.value && (key.is_shared() || !endpoint.is_from_ended_process(old))
+        });
         let has_shrunk = old.is_some_and(|old| old.value.len() > value.value.len());
         let Ok(is_visible) = self.put(node, key, value.clone()) else {
             return self.change(node, |endpoint| endpoint.defer(key, value)).unwrap_or(Ok(()));
