@@ -7,8 +7,11 @@ use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
 use crate::node::diagnosis::log_splits;
 use crate::node::disruption_log::DisruptionLog;
-use crate::node::events::{is_user_event, map_manual_mismatch, map_mismatch, report_missed};
+use crate::node::events::{
+    is_user_event, log_member_change, map_manual_mismatch, map_mismatch, report_missed,
+};
 use crate::node::extension::Extensions;
+use crate::node::member_watch::LocalRecord;
 use crate::node::metrics::{StartTime, Transitions};
 use crate::node::progress::log_stalls;
 use crate::node::seeds::keep_joining;
@@ -174,6 +177,8 @@ impl Builder {
             let mut extensions = Extensions::default();
             let transitions = Transitions::default();
             extensions.add(transitions.clone());
+            let (local_record, update_local_record) = LocalRecord::new();
+            extensions.add(local_record);
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
@@ -191,11 +196,15 @@ impl Builder {
             let mut disruptions = DisruptionLog::default();
             let inspect = Box::new(move |full: &Full| {
                 disruptions.update(full.swim());
+                update_local_record(full);
                 missed(full)
             });
             let hooks = Hooks {
                 map_event: Box::new(move |full: &Full, event| {
-                    from_stack_event(full, event).inspect(|event| transitions.count(event))
+                    let event = from_stack_event(full, event)?;
+                    transitions.count(&event);
+                    log_member_change(full, &event);
+                    Some(event)
                 }),
                 map_mismatch: if is_manual { map_manual_mismatch } else { map_mismatch },
                 is_user_event,

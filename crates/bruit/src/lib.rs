@@ -46,6 +46,18 @@
 //! # Ok(()) }
 //! ```
 //!
+//! **Live members and their keys.** [`Node::watch_members`] follows the members that are alive.
+#![cfg_attr(
+    feature = "state",
+    doc = "With the feature `state`, each can also publish keys, such as its address and whether it \
+           is ready, and [`State::watch`] follows the live members with their keys. The module \
+           [`state`] shows how to keep a pool of ready peers."
+)]
+#![cfg_attr(
+    not(feature = "state"),
+    doc = "With the feature `state`, each can also publish keys, which `State::watch` follows."
+)]
+//!
 //! **Seeds.** In production, pass the addresses of a few members to [`Builder::seeds`].
 //! [`Builder::start`] does not wait for them; the node retries in the background until it has a
 //! peer.
@@ -81,7 +93,7 @@
 //!
 //! | Feature | Module | Adds |
 //! |---|---|---|
-//! | `state` | `state` | endpoint state: key-value pairs that each node publishes by gossip |
+//! | `state` | `state` | endpoint state: key-value pairs that each node publishes by gossip, and a watch of the live members with their keys |
 //! | `kv` | `kv` | an eventually consistent key-value store, fully replicated on every node |
 //! | `aggregate` | `aggregate` | cluster-wide sums, averages and quantiles of per-node gauges |
 //! | `ring` | `ring` | consistent hashing over the members |
@@ -99,14 +111,22 @@
 //!
 //! # Logging and runtime
 //!
-//! Failed exchanges with peers are logged through [`tracing`] under the target `bruit::driver`, at
-//! most once in 30 seconds for each peer and reason. Those that a join or a leave explains have the
-//! level `debug`. The node warns there when it was stalled, suspected or declared dead. At `trace`,
-//! every packet is logged. A name conflict, an incompatible peer, a seed that does not resolve and
-//! missed events are warnings under [`SETUP_LOG_TARGET`].
+//! A node logs through [`tracing`], in a [span](SPAN_TARGET) that has its name.
+//!
+//! | Target | Lines |
+//! |---|---|
+//! | `bruit::cluster` | a member is `up`, `suspect` or `dead`, has `left`, has `refuted` a suspicion, or has `changed` its process, tags or addresses |
+//! | `bruit::driver` | a failed exchange, at most once in 30 seconds for each peer and reason; this node was stalled, suspected or declared dead; every packet at `trace` |
+//! | [`bruit::setup`](SETUP_LOG_TARGET) | a name conflict, an incompatible peer, a seed that does not resolve, missed events |
 //!
 //! A node is one task, woken by packets, commands, connections and timers. Each TCP connection has
 //! its own task, and each log in the data directory has a writer thread.
+//!
+//! # Where to look
+//!
+//! Start with [`Node`], [`Builder`] and [`Event`], and then the module of each feature that you use.
+//! The re-exports below are former names, apart from [`proto`] and [`stacks`]. They keep earlier
+//! programs working, and new ones need none of them.
 
 // The layers, from the bottom up. Each imports only from those before it.
 mod types;
@@ -207,7 +227,7 @@ pub use runtime::disk::Storage;
 pub use runtime::disk::{
     SmallFiles, check_format as check_data_format, replace_file, sync_directory,
 };
-pub use runtime::driver::{Driver, Local, Stack, SubscriberEvent};
+pub use runtime::driver::{Driver, Local, SPAN_TARGET, Stack, SubscriberEvent};
 pub use runtime::encrypt::{Encrypt, read_keys};
 pub use runtime::faults::{Faults, Partition, Paused};
 pub use runtime::handle::Handle;
@@ -222,11 +242,11 @@ pub use types::event::Event;
 pub use types::exposition;
 pub use types::reason::describe_reason;
 
-// Former names.
+// Former names. They are not inlined, so that the reference lists them apart from the current ones.
 #[doc(no_inline)]
-pub use deprecated::Told;
+pub use deprecated::{BadShare, Cut, News, Sealing, Share, Told};
 #[allow(deprecated)]
-pub use deprecated::{BadShare, Cut, EVENTS_KEPT, Live, News, Own, Recent, Sealing, Share, Waited};
+pub use deprecated::{EVENTS_KEPT, Live, Own, Recent, Waited};
 #[cfg(feature = "aggregate")]
 #[allow(deprecated)]
 pub use features::aggregate::deprecated::{Known, Owned};
@@ -238,15 +258,21 @@ pub use features::state::deprecated::Shared;
 #[allow(deprecated)]
 pub use bruit_node::{Lane, TAPPED};
 #[cfg(feature = "aggregate")]
+#[doc(no_inline)]
 pub use bruit_stacks::aggregate::Query;
 #[cfg(feature = "aggregate")]
 #[allow(deprecated)]
 pub use bruit_stacks::aggregate::{Question, Sketch};
+#[doc(no_inline)]
 pub use bruit_stacks::history::Entry;
 #[cfg(feature = "state")]
 #[allow(deprecated)]
 pub use bruit_stacks::state::{Doubt, Pulse};
 #[allow(deprecated)]
-pub use bruit_stacks::swim::{Case, Ended, Step, Tried};
-#[allow(deprecated)]
-pub use bruit_stacks::{events::Standing, history::What};
+pub use bruit_stacks::swim::{Case, Step};
+#[doc(no_inline)]
+pub use bruit_stacks::{
+    events::Standing,
+    history::What,
+    swim::{Ended, Tried},
+};

@@ -90,9 +90,10 @@ impl Log {
 }
 
 /// Returns the filter without the library's warnings about events, which the agent logs in its own
-/// words.
+/// words, and without the span that names the node, of which an agent has only one.
 fn targets(filter: &LogFilter) -> Targets {
-    filter.targets.clone().with_target(bruit::SETUP_LOG_TARGET, LevelFilter::OFF)
+    let unwanted = [bruit::SETUP_LOG_TARGET, bruit::SPAN_TARGET];
+    filter.targets.clone().with_targets(unwanted.map(|target| (target, LevelFilter::OFF)))
 }
 
 /// Flushes the log on drop. The flush gives up if stderr stays blocked.

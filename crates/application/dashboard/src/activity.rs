@@ -170,8 +170,8 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
     let address = entry.address.as_deref();
     let why = entry.why.as_deref();
     match kind {
-        Kind::Suspect => info!(target: LOG, member, by = entry.by.as_deref(), "suspect"),
-        Kind::Dead => warn!(target: LOG, member, "dead"),
+        // The library logs these.
+        Kind::Up | Kind::Suspect | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => {}
         Kind::Isolated => {
             warn!(target: LOG, "isolated: this agent has lost contact with all other members")
         }

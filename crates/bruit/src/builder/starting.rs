@@ -124,8 +124,13 @@ impl Starting {
         subscribe: impl FnOnce(&Node) -> T,
     ) -> Result<(Node, T), StartError> {
         let Built { node, run } = self.boxed().await?;
+        let started = node.start_extensions();
         let subscribed = subscribe(&node);
         run(&node);
+        if let Ok(Err(error)) = started.await {
+            node.stop().await;
+            return Err(error);
+        }
         Ok((node, subscribed))
     }
 

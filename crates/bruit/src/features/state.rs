@@ -1,37 +1,50 @@
 //! Endpoint state: key-value pairs that each node publishes to all others by gossip. Requires the
 //! feature `state`.
 //!
-//! Enable it with [`Builder::state`](crate::Builder::state) and use it through
-//! [`Node::state`](crate::Node::state).
+//! Give a node its first keys with [`Builder::state_key`](crate::Builder::state_key), and change
+//! them through [`Node::state`](crate::Node::state). [`State::watch`] follows the live members with
+//! their keys. A node that only reads calls
+//! [`Builder::enable_state`](crate::Builder::enable_state).
 //!
 //! ```
-//! use bruit::{Event, Node, StateConfig};
+//! use bruit::Node;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let one = Node::bind("127.0.0.1:0").name("one").state(StateConfig::default()).start().await?;
-//! let two = Node::bind("127.0.0.1:0").name("two").state(StateConfig::default());
-//! let (two, mut events) = two.start_with(Node::events).await?;
-//! two.join([one.local_addr().to_string()]).await?;
+//! let worker = Node::bind("127.0.0.1:0").name("worker").state_key("rpc", "10.0.0.1:7000");
+//! let worker = worker.start().await?;
+//! let router = Node::bind("127.0.0.1:0").enable_state().seed_addrs([worker.local_addr()]);
+//! let router = router.start().await?;
 //!
-//! one.state().set("load", "0.7").await?;
-//! while let Some(event) = events.next().await {
-//!     if matches!(event, Event::State { key, .. } if &*key.name == "load") {
+//! worker.state().set("ready", "yes").await?;
+//! let mut watch = router.state().watch("");
+//! while let Some(members) = watch.next().await {
+//!     let ready = members.iter().filter(|member| member.get("ready") == Some("yes"));
+//!     let pool: Vec<&str> = ready.filter_map(|member| member.get("rpc")).collect();
+//!     if pool == ["10.0.0.1:7000"] {
 //!         break;
 //!     }
 //! }
-//! let load = two.state().get("one", "load").await?.expect("the key has arrived");
-//! assert_eq!(&*load.value, "0.7");
 //! # Ok(()) }
 //! ```
+//!
+//! # Limits
+//!
+//! A key has 1 to 64 bytes, and a value at most 512 unless
+//! [configured](crate::StateConfig::value) otherwise. A node has at most 256 keys and 64 KiB,
+//! including its services and a few reserved keys. The feature `kv` holds more.
 
 pub(crate) mod deprecated;
 pub(super) mod metrics;
 pub(crate) mod operations;
 pub(super) mod setup;
+mod watch;
 
-use crate::runtime::handle::Handle;
+pub use watch::{MemberState, StateWatch};
+
+use crate::node::Node;
 use crate::types::error::{CallError, Stopped};
+#[cfg(doc)]
 use crate::types::event::Event;
 use bruit_proto::{Context, PeerId};
 use bruit_stacks::Full;
@@ -43,21 +56,21 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// There are two kinds of keys:
 ///
-/// * A node's **own keys** are written only by that node, and are discarded when it restarts.
+/// * A node's **own keys** are written only by that node, and last as long as its process.
+///   Once a member is alive again after a restart, reads omit the keys of its previous process.
+///   Those of a member that has died or left stay readable.
 /// * **Shared keys** belong to a namespace and can be written by any node. The last write wins, by
 ///   hybrid logical clock. If the key-value store is enabled they are stored in it, and any node
 ///   can remove them. Otherwise each node stores the keys that it wrote, also in its [data
 ///   directory](crate::Builder::data_dir), and other nodes retain those of a permanently departed
 ///   writer.
 ///
-/// Changes are reported as [`Event::State`] and [`Event::StateRemoved`]. On a node without
-/// [`Builder::state`](crate::Builder::state), reads return nothing and writes fail with
-/// [`CallError::NoState`].
+/// [`watch`](State::watch) follows the own keys of all live members. Single changes are reported as
+/// [`Event::State`] and [`Event::StateRemoved`]. On a node that has not
+/// [enabled](crate::Builder::enable_state) endpoint state, reads return nothing and writes fail
+/// with [`CallError::NoState`].
 #[derive(Clone, Copy, Debug)]
-pub struct State<'a>(
-    pub(crate) &'a Handle<Full, Event>,
-    #[cfg(feature = "kv")] pub(crate) crate::features::kv::Database<'a>,
-);
+pub struct State<'a>(pub(crate) &'a Node);
 
 /// The latest value of a shared key, and its writer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +83,15 @@ pub struct SharedValue {
 }
 
 impl State<'_> {
+    /// Watches the live members, including this node, with those of their own keys that begin with
+    /// `prefix`. An empty prefix selects all, except the keys that bruit reserves.
+    ///
+    /// A member is listed as soon as it is alive, and its keys follow within milliseconds. It never
+    /// has the keys of an earlier process. The [module](self) has an example.
+    pub fn watch(&self, prefix: &str) -> StateWatch {
+        StateWatch::new(self.0, prefix)
+    }
+
     /// Sets one of this node's own keys, and returns the new version.
     ///
     /// # Errors
@@ -82,7 +104,7 @@ impl State<'_> {
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
         let key = Key::own(key);
         let value = value.to_owned();
-        self.0.command(move |full, cx| operations::set(full, cx, &key, &value)).await?
+        self.0.handle().command(move |full, cx| operations::set(full, cx, &key, &value)).await?
     }
 
     /// Sets a shared key, and returns its version on this node. With the key-value store, this
@@ -116,10 +138,10 @@ impl State<'_> {
         F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
     {
         #[cfg(feature = "kv")]
-        if self.1.waiters.is_some() {
-            return self.1.write_shared(write, change).await;
+        if self.0.kv().waiters.is_some() {
+            return self.0.kv().write_shared(write, change).await;
         }
-        self.0.command(change).await?
+        self.0.handle().command(change).await?
     }
 
     /// Removes one of this node's own keys. The removal is gossiped to all nodes, and the key
@@ -133,7 +155,7 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove(&self, key: &str) -> Result<(), CallError> {
         let key = Key::own(key);
-        self.0.command(move |full, cx| operations::remove(full, cx, &key)).await?
+        self.0.handle().command(move |full, cx| operations::remove(full, cx, &key)).await?
     }
 
     /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and
@@ -159,6 +181,10 @@ impl State<'_> {
 
     /// Returns the value of one of the named node's own keys, from the local copy of its state.
     ///
+    /// A member's keys can arrive after [`Event::Up`], or after
+    /// [`wait_for_cluster`](Node::wait_for_cluster) has returned. Use [`watch`](State::watch) to wait
+    /// for them.
+    ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
     ///
@@ -167,7 +193,7 @@ impl State<'_> {
     pub async fn get(&self, node: &str, key: &str) -> Result<Option<Value>, Stopped> {
         let node = PeerId::named(node);
         let key = key.to_owned();
-        self.0.inspect(move |full| full.state()?.get(node, &key).cloned()).await
+        self.0.handle().inspect(move |full| full.own_key(node, &key).cloned()).await
     }
 
     /// Returns the latest value of a shared key.
@@ -180,7 +206,7 @@ impl State<'_> {
     pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<SharedValue>, Stopped> {
         let namespace = namespace.to_owned();
         let key = key.to_owned();
-        self.0.inspect(move |full| operations::get_in(full, &namespace, &key)).await
+        self.0.handle().inspect(move |full| operations::get_in(full, &namespace, &key)).await
     }
 
     /// Returns the named node's complete endpoint state, including its generation, or `None` if the
@@ -193,7 +219,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn endpoint(&self, node: &str) -> Result<Option<Endpoint>, Stopped> {
         let node = PeerId::named(node);
-        self.0.inspect(move |full| full.state()?.snapshot_of(node)).await
+        self.0.handle().inspect(move |full| full.endpoint_snapshot(node)).await
     }
 
     /// Returns the endpoint state of all known nodes, including this one, except those that have
@@ -205,7 +231,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn nodes(&self) -> Result<BTreeMap<PeerId, Endpoint>, Stopped> {
-        self.0.inspect(|full| full.state().map(|state| state.snapshot()).unwrap_or_default()).await
+        self.0.handle().inspect(Full::endpoint_snapshots).await
     }
 
     /// Returns all shared keys with their latest values.
@@ -216,7 +242,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn shared(&self) -> Result<BTreeMap<Key, SharedValue>, Stopped> {
-        self.0.inspect(operations::shared).await
+        self.0.handle().inspect(operations::shared).await
     }
 
     /// Returns the phi accrual statistics of every other known node. An entry is `None` if no
@@ -229,9 +255,10 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn phi(&self) -> Result<BTreeMap<PeerId, Option<HeartbeatStats>>, Stopped> {
-        let me = self.0.record().id();
-        let now = self.0.now();
+        let me = self.0.handle().record().id();
+        let now = self.0.handle().now();
         self.0
+            .handle()
             .inspect(move |full| {
                 let Some(state) = full.state() else { return BTreeMap::new() };
                 let present = state.nodes().filter(|(_, endpoint)| {
@@ -253,7 +280,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn phi_when_suspected(&self, node: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let node = PeerId::named(node);
-        self.0.inspect(move |full| full.state()?.phi_when_suspected(node)).await
+        self.0.handle().inspect(move |full| full.state()?.phi_when_suspected(node)).await
     }
 
     /// Returns the nodes that the configured [detector](crate::StateConfig::detector) considers
@@ -268,7 +295,7 @@ impl State<'_> {
         let alive = |state: &bruit_stacks::state::State| {
             state.nodes().map(|(node, _)| node).filter(|node| state.is_alive(*node)).collect()
         };
-        self.0.inspect(move |full| full.state().map(alive).unwrap_or_default()).await
+        self.0.handle().inspect(move |full| full.state().map(alive).unwrap_or_default()).await
     }
 
     /// Returns the last 256 cases in which SWIM and the phi accrual detector disagreed, oldest
@@ -281,6 +308,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn disagreements(&self) -> Result<Vec<Disagreement>, Stopped> {
         self.0
+            .handle()
             .inspect(|full| {
                 full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()
             })
@@ -304,6 +332,7 @@ impl State<'_> {
         let namespace = namespace.to_owned();
         Ok(self
             .0
+            .handle()
             .command(move |full, cx| full.in_state(cx, |state, cx| state.reset(cx, &namespace)))
             .await?
             .ok_or(CallError::NoState)??)
@@ -318,7 +347,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn rebuilding(&self) -> Result<usize, Stopped> {
-        self.0.inspect(|full| full.state().map_or(0, |state| state.rebuilding())).await
+        self.0.handle().inspect(|full| full.state().map_or(0, |state| state.rebuilding())).await
     }
 
     /// Replaces the schemas against which local writes and incoming values are validated.
@@ -330,6 +359,7 @@ impl State<'_> {
     /// The schemas may or may not have been replaced.
     pub async fn set_schemas(&self, schemas: BTreeMap<Key, Schema>) -> Result<(), CallError> {
         self.0
+            .handle()
             .command(move |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)))
             .await?
             .ok_or(CallError::NoState)
@@ -344,6 +374,6 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn trace(&self) -> Result<Option<Exchange>, Stopped> {
-        self.0.inspect(|full| full.state()?.trace().cloned()).await
+        self.0.handle().inspect(|full| full.state()?.trace().cloned()).await
     }
 }

@@ -15,12 +15,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tracing::warn;
+use tracing::{info, warn};
 
 /// The target of the warnings about a name conflict, an incompatible peer, a seed that does not
 /// resolve and missed events. A program that logs the corresponding [`Event`]s itself can turn it
 /// off.
 pub const SETUP_LOG_TARGET: &str = "bruit::setup";
+
+const CLUSTER_LOG_TARGET: &str = "bruit::cluster";
 
 /// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms
 /// periods.
@@ -42,6 +44,27 @@ impl From<Lagged> for Event {
 /// Returns whether this is the one delivery of a user event.
 pub(crate) fn is_user_event(event: &Event) -> bool {
     matches!(event, Event::Delivered(_) | Event::Late(_))
+}
+
+/// Logs a change of a member's status or record. Programs parse these lines in an agent's log.
+pub(crate) fn log_member_change(full: &Full, event: &Event) {
+    match event {
+        Event::Up(member) => info!(target: CLUSTER_LOG_TARGET, member = member.name(), "up"),
+        Event::Suspect { member, by } => {
+            let accuser = full.swim().last_known(*by);
+            let by = accuser.map_or_else(|| format!("{by:?}"), |it| it.name().to_owned());
+            info!(target: CLUSTER_LOG_TARGET, member = member.name(), by, "suspect");
+        }
+        Event::Refuted(member) => {
+            info!(target: CLUSTER_LOG_TARGET, member = member.name(), "refuted");
+        }
+        Event::Down(member) => warn!(target: CLUSTER_LOG_TARGET, member = member.name(), "dead"),
+        Event::Left(member) => info!(target: CLUSTER_LOG_TARGET, member = member.name(), "left"),
+        Event::Changed(member) => {
+            info!(target: CLUSTER_LOG_TARGET, member = member.name(), "changed");
+        }
+        _ => {}
+    }
 }
 
 /// Converts a configuration mismatch into an event.

@@ -2,7 +2,7 @@
 
 #[cfg(doc)]
 use crate::node::Node;
-use crate::types::error::CallError;
+use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
 use bruit_stacks::Full;
 use std::any::{Any, TypeId};
@@ -15,6 +15,11 @@ use std::sync::Arc;
 ///
 /// It must not hold a [`Node`], which would keep the node running.
 pub(crate) trait Extension: Any + Debug + Send + Sync {
+    /// Runs in the node's task before any other command. An error stops the node.
+    fn on_start(&self, _full: &mut Full, _cx: &mut Context<'_, Full>) -> Result<(), StartError> {
+        Ok(())
+    }
+
     /// Validates the node's tags before they are replaced.
     fn check_tags(&self, _tags: &Tags) -> Result<(), CallError> {
         Ok(())

@@ -1,8 +1,11 @@
-//! Watching the live members that match a filter.
+//! Watching the live members that match a filter, and what such watches have in common.
 
+use crate::node::Node;
+use crate::node::extension::Extension;
 use crate::runtime::handle::CommandSender;
-use crate::runtime::request::Request;
+use crate::runtime::request::{ChangeWaiter, Request};
 use crate::runtime::subscribers::Events;
+use crate::runtime::watch;
 use crate::types::event::Event;
 use bruit_proto::Record;
 use bruit_stacks::Full;
@@ -13,21 +16,103 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// A [`Stream`] of the live members that match a filter, returned by
-/// [`Node::watch_members`](crate::Node::watch_members).
+/// The digest of the local node's record while it is live. No event reports its changes.
+#[derive(Debug)]
+pub(crate) struct LocalRecord(watch::Receiver<Option<u64>>);
+
+impl Extension for LocalRecord {}
+
+impl LocalRecord {
+    /// Also returns the function that updates it, which must run after each turn.
+    pub(crate) fn new() -> (LocalRecord, impl Fn(&Full) + Send) {
+        let (sender, receiver) = watch::channel(None);
+        let update = move |full: &Full| {
+            let me = full.swim().me();
+            let digest = me.is_live().then(|| me.record.digest());
+            sender.send_if_modified(|last| std::mem::replace(last, digest) != digest);
+        };
+        (LocalRecord(receiver), update)
+    }
+}
+
+/// The successive values of a view of the live members. It is read again after each event that may
+/// have changed it, but only when its reader asks for the next value.
+pub(crate) struct Snapshots<T> {
+    is_affected: Box<dyn Fn(&Event) -> bool + Send + Sync>,
+    read: Arc<dyn Fn(&Full) -> T + Send + Sync>,
+    events: Events<Event>,
+    local: watch::Receiver<Option<u64>>,
+    local_waiter: ChangeWaiter,
+    /// Not a [`Node`], which would keep the node running.
+    commands: CommandSender<Full>,
+    request: Request<T>,
+    last_returned: Option<T>,
+}
+
+impl<T: Clone + PartialEq + Send + Sync + 'static> Snapshots<T> {
+    pub(crate) fn new(
+        node: &Node,
+        is_affected: impl Fn(&Event) -> bool + Send + Sync + 'static,
+        read: impl Fn(&Full) -> T + Send + Sync + 'static,
+    ) -> Snapshots<T> {
+        Snapshots {
+            is_affected: Box::new(is_affected),
+            read: Arc::new(read),
+            events: node.internal_events(),
+            local: node.extension::<LocalRecord>().expect("every node has it").0.clone(),
+            local_waiter: ChangeWaiter::default(),
+            commands: node.handle().commands().clone(),
+            request: Request::default(),
+            last_returned: None,
+        }
+    }
+
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        loop {
+            if !self.request.is_in_flight() {
+                if self.last_returned.is_some() {
+                    ready!(self.poll_change(cx));
+                }
+                // The request also covers the changes that are already waiting.
+                while self.events.try_next().is_some() {}
+                self.local.mark_unchanged();
+                self.local_waiter = ChangeWaiter::default();
+                let read = Arc::clone(&self.read);
+                self.request.send(&self.commands, move |full| read(full));
+            }
+            let Ok(current) = ready!(self.request.poll_response(cx)) else {
+                return Poll::Ready(None);
+            };
+            if self.last_returned.as_ref() != Some(&current) {
+                self.last_returned = Some(current.clone());
+                return Poll::Ready(Some(current));
+            }
+        }
+    }
+
+    /// Waits until the view may have changed, or the node has stopped.
+    fn poll_change(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.local_waiter.poll(&self.local, cx).is_pending() {
+            while ready!(self.events.poll(cx)).is_some_and(|event| !(self.is_affected)(&event)) {}
+        }
+        Poll::Ready(())
+    }
+}
+
+/// A [`Stream`] of the live members that match a filter, returned by [`Node::watch_members`].
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct MemberWatch {
-    pub(crate) group: Filter,
-    pub(crate) events: Events<Event>,
-    /// Not a [`Node`](crate::Node), which would keep the node running.
-    pub(crate) commands: CommandSender<Full>,
-    pub(crate) last_returned: Option<Vec<Arc<Record>>>,
-    /// Whether membership may have changed since it was last read.
-    pub(crate) stale: bool,
-    pub(crate) request: Request<Vec<Arc<Record>>>,
+    group: Filter,
+    snapshots: Snapshots<Vec<Arc<Record>>>,
 }
 
 impl MemberWatch {
+    pub(super) fn new(node: &Node, group: Filter) -> MemberWatch {
+        let wanted = group.clone();
+        let read = move |full: &Full| live_members(full, &wanted);
+        MemberWatch { group, snapshots: Snapshots::new(node, affects_members, read) }
+    }
+
     /// Returns the matching live members, sorted by name: immediately on the first call, and then
     /// after each change. Changes between two calls are merged. Returns `None` once the node has
     /// stopped.
@@ -35,7 +120,7 @@ impl MemberWatch {
     /// # Cancel safety
     /// No change is lost, and this makes progress however often it is cancelled.
     pub async fn next(&mut self) -> Option<Vec<Arc<Record>>> {
-        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+        poll_fn(|cx| self.snapshots.poll_next(cx)).await
     }
 }
 
@@ -43,29 +128,7 @@ impl Stream for MemberWatch {
     type Item = Vec<Arc<Record>>;
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Vec<Arc<Record>>>> {
-        let this = self.get_mut();
-        loop {
-            if !this.request.is_in_flight() {
-                while !this.stale {
-                    let Some(event) = ready!(this.events.poll(cx)) else {
-                        return Poll::Ready(None);
-                    };
-                    this.stale = affects_members(&event);
-                }
-                // The request also covers the events that are already queued.
-                while this.events.try_next().is_some() {}
-                let group = this.group.clone();
-                this.request.send(&this.commands, move |full| live_members(full, &group));
-            }
-            let Ok(members) = ready!(this.request.poll_response(cx)) else {
-                return Poll::Ready(None);
-            };
-            this.stale = false;
-            if this.last_returned.as_ref() != Some(&members) {
-                this.last_returned = Some(members.clone());
-                return Poll::Ready(Some(members));
-            }
-        }
+        self.get_mut().snapshots.poll_next(cx)
     }
 }
 

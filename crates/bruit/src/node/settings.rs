@@ -17,6 +17,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Configures and starts a [`Node`]. Created by [`Node::bind`].
+///
+/// Most programs set a [`name`](Builder::name), [`seeds`](Builder::seeds) and a
+/// [`key_file`](Builder::key_file), and then call [`start`](Builder::start) or
+/// [`start_with`](Builder::start_with).
 #[derive(Clone, Debug)]
 #[must_use = "the node does not run until `start` is called"]
 pub struct Builder {
@@ -69,6 +73,11 @@ impl Builder {
             self.seeds.extend(address::seeds(&text.into()));
         }
         self
+    }
+
+    /// Like [`seeds`](Builder::seeds), for parsed addresses.
+    pub fn seed_addrs(self, seeds: impl IntoIterator<Item = SocketAddr>) -> Builder {
+        self.seeds(seeds.into_iter().map(|address| address.to_string()))
     }
 
     /// Sets who creates the cluster. By default, nodes that find no cluster form one.

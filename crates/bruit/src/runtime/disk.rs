@@ -186,8 +186,9 @@ impl<M: Medium + Send + 'static> Opened<M> {
         let ended = Arc::new(ended);
         self.run_with(|writer| {
             let ended = Arc::clone(&ended);
+            let span = tracing::Span::current();
             let thread = std::thread::Builder::new().name("bruit-disk".into()).spawn(move || {
-                writer.run();
+                span.in_scope(|| writer.run());
                 drop(ended);
             });
             thread.map(drop)

@@ -24,6 +24,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
+use tracing::{Instrument, error_span};
+
+/// The target of the span `node`, which names the node in each line that it logs. A program with
+/// only one node can turn it off.
+pub const SPAN_TARGET: &str = "bruit::span";
 
 /// The capacity of a node's command queue. Callers wait while it is full.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
@@ -484,9 +489,11 @@ impl Bound {
         let subscribers =
             Arc::new(Subscribers::before_start(driver.event_capacity, hooks.is_user_event));
         let meter = Arc::new(Meter::default());
+        // At this level, the span is shown with whatever lines a filter lets through.
+        let span = error_span!(target: SPAN_TARGET, parent: None, "node", name = record.name());
         let (ended, end) = mpsc::channel(1);
-        let writers = start_writers
-            .map(|start| start(WriterSettings { ended: end, window: driver.event_capacity }));
+        let writer_settings = WriterSettings { ended: end, window: driver.event_capacity };
+        let writers = start_writers.map(|start| span.in_scope(|| start(writer_settings)));
         let writers = writers.transpose().map_err(|source| driver.data_error(source))?;
         let Writers { disk, write_ahead } =
             writers.unwrap_or(Writers { disk: Disk::None, write_ahead: None });
@@ -515,8 +522,9 @@ impl Bound {
             storage,
             small_files,
             key_owner: Default::default(),
-            task: OwnedTask::spawn(&*platform, Box::pin(task.run(start))),
+            task: OwnedTask::spawn(&*platform, Box::pin(task.run(start).instrument(span.clone()))),
             platform,
+            span,
         });
         Ok((handle, gate))
     }

@@ -21,7 +21,9 @@ use std::time::Duration;
 use tokio::runtime;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::AbortHandle;
 use tokio::time::timeout;
+use tracing::{Instrument, Span};
 
 /// How long [`Handle::stop`] waits for pending disk writes.
 const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,6 +53,8 @@ pub(super) struct Inner<P: Stack, E: SubscriberEvent> {
     pub(super) key_owner: OnceLock<Arc<dyn KeyOwner>>,
     pub(super) task: OwnedTask,
     pub(super) platform: Arc<dyn Platform>,
+    /// Names the node in the log lines of its tasks.
+    pub(super) span: Span,
 }
 
 impl<P: Stack, E: SubscriberEvent> Clone for Handle<P, E> {
@@ -74,9 +78,13 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         &self.0.platform
     }
 
+    pub(crate) fn span(&self) -> &Span {
+        &self.0.span
+    }
+
     /// Spawns a task that belongs to this node. The task must end by itself when the node stops.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.platform.spawn(Box::pin(task));
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.0.platform.spawn(Box::pin(task.instrument(self.0.span.clone())))
     }
 
     /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f`

@@ -4,7 +4,6 @@
 use crate::runtime::driver::Stack;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
-#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 use crate::runtime::watch;
 use crate::types::error::Stopped;
 use bruit_node::Node;
@@ -63,11 +62,9 @@ impl<R: Send + Sync + 'static> Request<R> {
 }
 
 /// Makes [`watch::Receiver::changed`] pollable.
-#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 #[derive(Default)]
 pub(crate) struct ChangeWaiter(Option<BoxFuture<Result<(), Stopped>>>);
 
-#[cfg(any(feature = "kv", feature = "ring", feature = "service"))]
 impl ChangeWaiter {
     /// Polls until `receiver` has an unseen value or its sender is dropped. The caller must mark
     /// the value as seen.

@@ -325,7 +325,9 @@ impl Writer {
         make_write: impl FnOnce() -> W + Send + 'static,
     ) -> io::Result<Writer> {
         let (writer, mut backlog) = Writer::channel(capacity);
+        let span = tracing::Span::current();
         std::thread::Builder::new().name("bruit-ahead".into()).spawn(move || {
+            let _entered = span.enter();
             let mut write = make_write();
             let mut batch = Vec::new();
             let limit = backlog.capacity();

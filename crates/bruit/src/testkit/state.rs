@@ -87,7 +87,7 @@ impl SimState<'_> {
     /// # Errors
     /// Fails like [`State::get`](crate::State::get).
     pub fn get(&self, node: &str, key: &str) -> Result<Option<Value>, Stopped> {
-        Ok(self.0.stack()?.state().and_then(|state| state.get(PeerId::named(node), key)).cloned())
+        Ok(self.0.stack()?.own_key(PeerId::named(node), key).cloned())
     }
 
     /// Returns the latest value of a shared key.
@@ -103,7 +103,7 @@ impl SimState<'_> {
     /// # Errors
     /// Fails like [`State::nodes`](crate::State::nodes).
     pub fn nodes(&self) -> Result<BTreeMap<PeerId, Endpoint>, Stopped> {
-        Ok(self.0.stack()?.state().map(|state| state.snapshot()).unwrap_or_default())
+        Ok(self.0.stack()?.endpoint_snapshots())
     }
 
     /// Returns all shared keys with their latest values.

@@ -28,6 +28,15 @@ pub enum StartError {
     #[cfg(feature = "service")]
     #[error(transparent)]
     Service(#[from] bruit_stacks::service::ServiceError),
+    /// A key of [`Builder::state_key`](crate::Builder::state_key) was refused.
+    #[cfg(feature = "state")]
+    #[error("cannot set the initial key {key:?}: {source}")]
+    StateKey {
+        /// The name of the key.
+        key: String,
+        /// The reason.
+        r#source: Box<CallError>,
+    },
     /// The bind address cannot be parsed or resolved.
     #[error(
         "cannot resolve the bind address {address:?} ({source}); expected host:port, such as \

@@ -40,6 +40,7 @@ mod slots;
 mod small_packets;
 mod state;
 mod state_round;
+mod state_watch;
 mod streams;
 mod subscribing;
 mod testkit;

@@ -2,7 +2,7 @@
 mod serialization;
 
 use crate::{MissingMember, Update};
-use bruit_proto::{Duration, PeerId, Record, Time, mix, mutant};
+use bruit_proto::{Duration, PeerId, Record, Tags, Time, mix, mutant};
 use std::fmt;
 use std::sync::Arc;
 
@@ -166,6 +166,11 @@ impl Member {
     /// unknown.
     pub fn is_restored(&self) -> bool {
         self.restored
+    }
+
+    /// Returns the member's tags.
+    pub fn tags(&self) -> &Tags {
+        self.record.tags()
     }
 
     /// Returns the member's id.

@@ -22,6 +22,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tracing::debug;
+use tracing::{Instrument, Span};
 
 /// The maximum number of requests that a member handles at once. It equals the capacity of an
 /// inbox, and each coordinator has only one request outstanding. Further requests are dropped.
@@ -49,6 +50,7 @@ pub(super) type Answer = Result<Reply, NoReply>;
 pub(super) struct Messenger {
     ports: Ports,
     platform: Arc<dyn Platform>,
+    span: Span,
     /// The requests that await a reply, by member and number. Only local callers add to them.
     pending: Mutex<Waiters>,
 }
@@ -56,7 +58,8 @@ pub(super) struct Messenger {
 impl Messenger {
     pub(super) fn new(node: &Node) -> Messenger {
         let platform = Arc::clone(node.handle().platform());
-        Messenger { ports: node.ports(), platform, pending: Mutex::default() }
+        let span = node.handle().span().clone();
+        Messenger { ports: node.ports(), platform, span, pending: Mutex::default() }
     }
 
     /// Returns bytes from the platform, which has already supplied entropy for the node's start.
@@ -69,6 +72,10 @@ impl Messenger {
         bytes
     }
 
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
+        self.platform.spawn(Box::pin(task.instrument(self.span.clone())))
+    }
+
     fn pending(&self) -> MutexGuard<'_, Waiters> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -77,7 +84,7 @@ impl Messenger {
 /// Opens the port, and spawns a task that handles its messages until the node stops.
 pub(super) fn listen(keys: &Arc<NodeKeys>) -> AbortHandle {
     let inbox = keys.messenger.ports.open(KEY_ROTATION_PORT);
-    keys.messenger.platform.spawn(Box::pin(receive(Arc::clone(keys), inbox)))
+    keys.messenger.spawn(receive(Arc::clone(keys), inbox))
 }
 
 async fn receive(keys: Arc<NodeKeys>, mut inbox: Inbox) {
@@ -92,12 +99,12 @@ async fn receive(keys: Arc<NodeKeys>, mut inbox: Inbox) {
             }
             (Ok(Message::Request(number, request)), Ok(slot)) => {
                 let member = Arc::clone(&keys);
-                keys.messenger.platform.spawn(Box::pin(async move {
+                keys.messenger.spawn(async move {
                     let _slot = slot;
                     if let Some(reply) = member.handle(request).await {
                         _ = send(&member, from, Message::Reply(number, reply)).await;
                     }
-                }));
+                });
             }
             (Ok(Message::Request(..)), Err(_)) => {
                 debug!(target: LOG, ?from, "dropped a key rotation request: too many at once")

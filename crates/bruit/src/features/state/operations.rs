@@ -19,9 +19,7 @@ pub(crate) fn set(
     value: &str,
 ) -> Result<u64, CallError> {
     check_unreserved(full, key, Some(value))?;
-    Ok(full
-        .in_state(cx, |state, cx| state.set(cx, &key.name, value))
-        .ok_or(CallError::NoState)??)
+    Ok(full.set_own_key(cx, &key.name, value).ok_or(CallError::NoState)??)
 }
 
 pub(crate) fn set_in(

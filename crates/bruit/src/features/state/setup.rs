@@ -1,17 +1,18 @@
 //! Enables endpoint state on a node.
 
-use super::State;
+use super::{State, operations};
 use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
-use crate::node::extension::{Extensions, FeatureSettings};
+use crate::node::extension::{Extension, Extensions, FeatureSettings};
 use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::types::error::StartError;
 use crate::types::event::Event;
+use bruit_proto::Context;
 use bruit_stacks::Full;
 use bruit_stacks::Membership;
 use bruit_stacks::parts::Parts;
-use bruit_stacks::state::Config;
+use bruit_stacks::state::{Config, Key};
 use std::sync::Arc;
 
 /// Set by a feature that peers learn about from the node's endpoint state. Without state they would
@@ -22,6 +23,22 @@ pub(crate) struct Announced;
 /// Set by a feature that keeps its data in endpoint state.
 #[derive(Debug)]
 pub(crate) struct Required;
+
+/// The keys with which a node starts, and their values.
+#[derive(Clone, Debug, Default)]
+struct InitialKeys(Vec<(Key, String)>);
+
+impl Extension for InitialKeys {
+    fn on_start(&self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), StartError> {
+        for (key, value) in &self.0 {
+            operations::set(full, cx, key, value).map_err(|source| StartError::StateKey {
+                key: key.name.to_string(),
+                source: Box::new(source),
+            })?;
+        }
+        Ok(())
+    }
+}
 
 /// Returns whether endpoint state is enabled for more than announcements.
 pub(crate) fn is_in_use(settings: &FeatureSettings) -> bool {
@@ -35,8 +52,26 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables endpoint state, [`Node::state`], which costs nothing while disabled. Nodes in one
-    /// process can share `config`.
+    /// Enables [endpoint state](crate::state), which costs nothing while disabled. It has the default
+    /// settings, unless [`state`](Builder::state) gives others.
+    pub fn enable_state(mut self) -> Builder {
+        if self.features.get::<Arc<Config>>().is_none() {
+            self.features.enable_state(Arc::default());
+        }
+        self
+    }
+
+    /// Enables [endpoint state](crate::state), and adds one of the keys with which the node starts.
+    /// A key that [`State::set`] would refuse fails the start with [`StartError::StateKey`].
+    pub fn state_key(mut self, key: impl AsRef<str>, value: impl Into<String>) -> Builder {
+        let mut initial = self.features.get::<InitialKeys>().cloned().unwrap_or_default();
+        initial.0.push((Key::own(key.as_ref()), value.into()));
+        self.features.set(initial);
+        self.enable_state()
+    }
+
+    /// Enables [endpoint state](crate::state) with these settings. Nodes in one process can share
+    /// `config`.
     ///
     /// The member list and its addresses always come from the membership protocol, whichever
     /// [`detector`](crate::StateConfig::detector) is configured. With
@@ -49,17 +84,17 @@ impl Builder {
 }
 
 impl Node {
-    /// Returns a handle to [endpoint state](crate::state), which [`Builder::state`] enables.
+    /// Returns a handle to [endpoint state](crate::state), which [`Builder::enable_state`] and
+    /// [`Builder::state_key`] enable.
     pub fn state(&self) -> State<'_> {
-        State(
-            self.handle(),
-            #[cfg(feature = "kv")]
-            self.kv(),
-        )
+        State(self)
     }
 }
 
-struct Setup(Arc<Config>);
+struct Setup {
+    config: Arc<Config>,
+    initial: Option<InitialKeys>,
+}
 
 pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
     let config = plan.settings.get::<Arc<Config>>();
@@ -71,12 +106,15 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
     }
     let config = config.cloned().unwrap_or_default();
     config.check()?;
-    Ok(Some(Box::new(Setup(config))))
+    Ok(Some(Box::new(Setup { config, initial: plan.settings.get().cloned() })))
 }
 
 impl Feature for Setup {
-    fn install(&mut self, parts: &mut Parts, _: &Local, _: &mut Extensions) {
-        parts.state = Some(Arc::clone(&self.0));
+    fn install(&mut self, parts: &mut Parts, _: &Local, extensions: &mut Extensions) {
+        parts.state = Some(Arc::clone(&self.config));
+        if let Some(initial) = self.initial.take() {
+            extensions.add(initial);
+        }
     }
 }
 
@@ -84,7 +122,7 @@ impl Feature for Setup {
 /// reports them.
 pub(crate) fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
     let bruit_stacks::state::Event::Changed { node, key, value } = event else { return None };
-    if bruit_stacks::state::is_revision_marker(&key, &value) {
+    if bruit_stacks::state::is_marker(&key, &value) {
         return None;
     }
     let has_value = |state: &bruit_stacks::state::State| {

@@ -1,0 +1,206 @@
+//! The methods of [`Node`] that most programs use.
+
+use super::Node;
+use super::events::send_rate_limited;
+use super::member_watch::MemberWatch;
+use super::settings::Builder;
+use crate::runtime::subscribers::Events;
+use crate::types::error::{CallError, Stopped};
+use crate::types::event::Event;
+use bruit_proto::{PeerId, Tags};
+use bruit_stacks::events::{EventId, Filter};
+use bruit_stacks::swim::Member;
+use std::net::SocketAddr;
+
+impl Node {
+    /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects
+    /// one that is free for both.
+    pub fn bind(address: impl Into<String>) -> Builder {
+        Builder::new(address)
+    }
+
+    /// Like [`bind`](Node::bind), for a parsed address.
+    pub fn bind_addr(address: SocketAddr) -> Builder {
+        Builder::new(address.to_string())
+    }
+
+    /// Returns all known members, starting with this node and including those that are dead or have
+    /// left.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
+        self.handle.inspect(|full| full.swim().members().cloned().collect()).await
+    }
+
+    /// Returns the member with this name, if it is known.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn member(&self, name: &str) -> Result<Option<Member>, Stopped> {
+        let peer = PeerId::named(name);
+        self.handle.inspect(move |full| full.swim().member(peer).cloned()).await
+    }
+
+    /// Watches the live members whose names and tags match `group`, for example to distribute work
+    /// among them. With the feature `state`, `node.state().watch(prefix)` also returns their keys.
+    pub fn watch_members(&self, group: Filter) -> MemberWatch {
+        MemberWatch::new(self, group)
+    }
+
+    /// Subscribes to future events. To receive all events, call this in [`Builder::start_with`]. A
+    /// later subscriber misses no membership change if it reads [`members`](Node::members) next.
+    pub fn events(&self) -> Events<Event> {
+        self.handle.events()
+    }
+
+    /// Broadcasts an event to all members, including this node. Each member delivers it once, as
+    /// [`Event::Delivered`].
+    ///
+    /// This returns without waiting for delivery. A new node holds up to 64 events until it has
+    /// found its cluster and has that cluster's clock; further calls wait. The name must be 1 to
+    /// 128 bytes long, and the payload at most 512 bytes unless
+    /// [configured](crate::stacks::events::Config::payload) otherwise.
+    ///
+    /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or
+    /// 512 KiB a second. Above that rate, packet loss could lose events permanently, so this call
+    /// waits for capacity for up to five seconds.
+    /// [`Builder::max_event_rate`](crate::Builder::max_event_rate) raises these limits.
+    ///
+    /// Above 250 events a second, the event may leave this node up to 6 ms after the call returns.
+    /// [`leave`](Node::leave) sends it first, but dropping the node does not.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the event is too large, the wait times out, or the node has
+    /// stopped. Nothing is sent.
+    ///
+    /// # Cancel safety
+    /// The event may or may not have been sent.
+    #[doc(alias = "broadcast", alias = "disseminate")]
+    pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
+        self.event_to(Filter::all(), name, payload).await
+    }
+
+    /// Broadcasts an event to the members that match `group`, such as
+    /// `Filter::parse(["role=web"])`.
+    ///
+    /// # Errors
+    /// Has the same limits and errors as [`event`](Node::event).
+    ///
+    /// # Cancel safety
+    /// The event may or may not have been sent.
+    pub async fn event_to(
+        &self,
+        group: Filter,
+        name: &str,
+        payload: impl AsRef<[u8]>,
+    ) -> Result<EventId, CallError> {
+        let name = name.to_owned();
+        let payload = payload.as_ref().to_vec();
+        send_rate_limited(&self.handle, move |full, cx| {
+            full.event(cx, &name, &payload, group.clone())
+        })
+        .await
+    }
+
+    /// Returns this node's tags.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn tags(&self) -> Result<Tags, Stopped> {
+        self.handle.inspect(|full| full.swim().me().record.tags().clone()).await
+    }
+
+    /// Replaces this node's tags. Changes in quick succession are merged into one membership
+    /// update.
+    ///
+    /// # Errors
+    /// Returns [`CallError`] if the tags are too large, or the node is leaving or has stopped.
+    /// Nothing is changed.
+    ///
+    /// # Cancel safety
+    /// The tags may or may not have been replaced.
+    pub async fn set_tags<K: Into<String>, V: Into<String>>(
+        &self,
+        tags: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(), CallError> {
+        let tags: Tags = tags.into_iter().collect();
+        self.extensions.iter().try_for_each(|extension| extension.check_tags(&tags))?;
+        Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
+    }
+
+    /// Returns the node's name.
+    pub fn name(&self) -> &str {
+        self.handle.record().name()
+    }
+
+    /// Returns the address that the node is bound to.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.handle.local_addr()
+    }
+
+    /// Returns the addresses that the node advertised at startup, in order of preference. A node
+    /// bound to all interfaces follows address changes of its machine; the first entry of
+    /// [`members`](Node::members) has the current addresses.
+    pub fn advertised(&self) -> &[SocketAddr] {
+        self.handle.record().addresses()
+    }
+
+    /// Returns the name of the member with this id, such as
+    /// [`Delivered::origin`](crate::Delivered::origin) or
+    /// [`Received::from`](crate::Received::from), or `None` if no known member has it.
+    /// [`PeerId::named`] is the reverse.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn name_of(&self, id: PeerId) -> Result<Option<String>, Stopped> {
+        self.handle
+            .inspect(move |full| full.swim().last_known(id).map(|member| member.name().to_owned()))
+            .await
+    }
+
+    /// Spawns a task on the current runtime that is cancelled when this node stops. In a simulation
+    /// it belongs to the node's host: it is paused with it, and fails the test if it panics.
+    ///
+    /// A task that holds a clone of the node keeps it running until [`stop`](Node::stop) or
+    /// [`leave`](Node::leave).
+    pub fn spawn(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> tokio::task::AbortHandle {
+        let commands = self.handle.commands().clone();
+        self.handle.spawn(async move {
+            tokio::select! {
+                biased;
+                () = commands.0.closed() => {}
+                () = task => {}
+            }
+        })
+    }
+
+    /// Stops the node immediately and waits until its sockets are closed. Peers are not notified
+    /// and detect it as failed.
+    ///
+    /// # Cancel safety
+    /// The node stops regardless.
+    pub async fn stop(&self) {
+        self.handle.stop().await;
+    }
+
+    /// Returns whether the node is still running.
+    pub fn is_running(&self) -> bool {
+        self.handle.is_running()
+    }
+}
