@@ -77,6 +77,8 @@ fn the_unit_never_reaches_the_start_limit_and_may_list_interfaces() {
 const UNIT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit.service");
 pub(crate) const HANDLER_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
+const CHECK_UNIT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-check@.service");
 
 fn dns_page() -> String {
     std::fs::read_to_string(root().join("docs/dns.md")).expect("the page")
@@ -165,17 +167,20 @@ fn the_drop_in_for_resolved_clears_other_global_servers() {
 fn units_pass_systemd_analyze() {
     require(&[("systemd", "systemd-analyze")]);
     let machine = Machine::new();
-    let paths = [(UNIT, "bruit.service"), (HANDLER_UNIT, "bruit-handle@deploy.service")].map(
-        |(unit, name)| {
-            let text = std::fs::read_to_string(unit).expect("the unit");
-            // Point the unit at the binary under test, because systemd-analyze checks that the
-            // program exists.
-            let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
-            assert_ne!(text, patched);
-            std::fs::write(machine.0.join(name), patched).expect("a file");
-            machine.0.join(name)
-        },
-    );
+    let paths = [
+        (UNIT, "bruit.service"),
+        (HANDLER_UNIT, "bruit-handle@deploy.service"),
+        (CHECK_UNIT, "bruit-check@disk.service"),
+    ]
+    .map(|(unit, name)| {
+        let text = std::fs::read_to_string(unit).expect("the unit");
+        // Point the unit at the binary under test, because systemd-analyze checks that the
+        // program exists.
+        let patched = text.replace("/usr/bin/bruit", env!("CARGO_BIN_EXE_bruit"));
+        assert_ne!(text, patched);
+        std::fs::write(machine.0.join(name), patched).expect("a file");
+        machine.0.join(name)
+    });
     let out = Command::new("systemd-analyze")
         .args(["verify", "--man=no"])
         .args(paths)
