@@ -308,7 +308,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'bruit_services_vanished{job="bruit", instance="a"}', values: 0 1x5 }
+      - { series: 'bruit_services_lost{job="bruit", instance="a"}', values: 0 1x5 }
+      - { series: 'bruit_services_vanished{job="deregistered", instance="b"}', values: 0 1x5 }
       - { series: 'bruit_reload_failed{job="bruit", instance="a"}', values: 0 1x5 }
     alert_rule_test:
       - alertname: BruitServiceVanished
@@ -317,7 +318,7 @@ tests:
           - exp_labels: { job: bruit, severity: warning }
             exp_annotations:
               summary: "A service has lost its last instance in bruit"
-              description: "`bruit health` names it. To retire a service without this alert, drain it first."
+              description: "`bruit health` names it. To retire its host without this alert, drain or deregister it first."
       - alertname: BruitReloadFailed
         eval_time: 4m
         exp_alerts:

@@ -153,13 +153,13 @@ groups:
           description: "`bruit service ls` on its nodes shows why their checks fail."
 
       - alert: BruitServiceVanished
-        expr: max by (job) (bruit_services_vanished) > 0
+        expr: max by (job) (bruit_services_lost) > 0
         for: 2m
         labels:
           severity: warning
         annotations:
           summary: "A service has lost its last instance in {{ $labels.job }}"
-          description: "`bruit health` names it. To retire a service without this alert, drain it first."
+          description: "`bruit health` names it. To retire its host without this alert, drain or deregister it first."
 
       - alert: BruitReloadFailed
         expr: bruit_reload_failed == 1

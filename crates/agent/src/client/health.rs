@@ -34,8 +34,8 @@ pub(super) fn print(health: &Health, overview: &Overview) {
         };
         println!("{}", sanitize(&format!("{}: {text}{check}", subject(name))));
     }
-    for (subject, text) in of_cluster {
-        println!("{}: {}", sanitize(subject), sanitize(&text));
+    for (name, text) in of_cluster {
+        println!("{}: {}", sanitize(subject(name)), sanitize(&text));
     }
     let total = health.checks.len();
     let failed = failed_checks(health).count();
@@ -48,12 +48,13 @@ pub(super) fn print(health: &Health, overview: &Overview) {
     }
 }
 
-/// Returns what a check is about. Its name is an identifier for programs and for the manual.
+/// Returns what a check or a notice is about. Its name is an identifier for programs and for the manual.
 fn subject(check: &str) -> &str {
     match check {
         "running" => "agent",
         "joined" | "connected" => "cluster",
-        "catalog" => "services",
+        "catalog" | "vanished" => "services",
+        "checks" => "node checks",
         "compatible" => "versions",
         "progress" => "replication",
         "punctual" => "responsiveness",

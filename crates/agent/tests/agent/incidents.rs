@@ -61,8 +61,8 @@ fn a_failed_reload_and_a_vanished_service_are_shown_until_they_end() {
         ("[services.web", ["bruit_reload_failed 1", "bruit_services_vanished 0"], "reload: "),
         (
             "# none",
-            ["bruit_reload_failed 0", "bruit_services_vanished 1"],
-            "web (on a) was removed",
+            ["bruit_services_lost 0", "bruit_services_vanished 1"],
+            "services: the last instance of web (on a) was deregistered",
         ),
         (valid, ["bruit_reload_failed 0", "bruit_services_vanished 0"], "passes all"),
     ] {
@@ -71,6 +71,31 @@ fn a_failed_reload_and_a_vanished_service_are_shown_until_they_end() {
         wait_for_metrics(&machine, &metrics);
         until_shown(&machine, "health", words);
     }
+}
+
+#[test]
+fn a_service_is_lost_if_it_goes_with_its_agent_but_not_if_it_is_deregistered() {
+    let machine = Machine::new();
+    let (_a, seed) = machine.start("a", &[]);
+    let bind = crate::share::address();
+    let file = machine.write("b.toml", "[services.db]\nport = 1\n");
+    let start = || machine.start_at("b", &bind, &["--join", &seed, "--config", &file]).0;
+    let b = start();
+    let add = |name: &str| {
+        assert_exit(&machine.run(&format!("service add {name} --port 1 --agent b")), 0);
+        until_shown(&machine, "service ls --agent a", name);
+    };
+    add("memory");
+    drop(b);
+    let _b = start();
+    until_shown(&machine, "health --agent a", "memory (on b) went with its agent");
+    machine.write("b.toml", "# none");
+    assert_exit(&machine.run("reload --agent b"), 0);
+    until_shown(&machine, "health --agent a", "of db (on b) was deregistered");
+    add("web");
+    assert_exit(&machine.run("leave --agent b"), 0);
+    until_shown(&machine, "health --agent a", "web (on b) went with its agent");
+    wait_for_metrics(&machine, &["bruit_services_lost 2", "bruit_services_vanished 3"]);
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub struct Overview {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Notice {
-    /// What it concerns: `reload`, `vanished` or `network`. More may be added.
+    /// What it concerns: `reload`, `checks` (of nodes), `vanished` or `network`. More may be added.
     pub subject: String,
     /// The problem, for display.
     pub text: String,

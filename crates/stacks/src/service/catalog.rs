@@ -56,11 +56,9 @@ impl Instance {
         Arc::clone(&self.0.service.id)
     }
 
-    /// Returns whether the instances are equal, and their members have the same addresses and tags.
+    /// Returns whether the instances are equal, and so are the records of their members.
     pub(super) fn is_identical(&self, other: &Instance) -> bool {
-        self == other
-            && self.member().addresses() == other.member().addresses()
-            && self.member().tags() == other.member().tags()
+        self == other && self.member() == other.member()
     }
 
     /// Returns the instance as its member has registered it.

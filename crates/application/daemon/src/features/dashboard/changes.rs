@@ -2,7 +2,7 @@
 
 use super::change_log::ChangeLog;
 use super::status_of;
-use super::vanished::Vanished;
+use super::vanished::{Removal, Vanished};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
@@ -20,8 +20,7 @@ use tokio::task::coop::consume_budget;
 pub(crate) struct Recorder(Mutex<Recorded>);
 
 impl Recorder {
-    /// Returns the name and the last node of each service that has vanished.
-    pub(super) fn vanished(&self) -> Vec<(String, String)> {
+    pub(super) fn vanished(&self) -> Vec<Removal> {
         self.lock().vanished.list()
     }
 
@@ -106,7 +105,7 @@ pub(super) fn spawn(agent: &Arc<Agent>) {
     let recorder = &agent.state.recorder;
     let start = change(agent.node.name(), ChangeStatus::Alive, Some("this agent started"));
     recorder.lock().log.add(start);
-    tokio::spawn(follow_catalog(agent.node.services(), Arc::clone(recorder)));
+    tokio::spawn(follow_catalog(agent.node.services(), Arc::clone(agent)));
 }
 
 pub(super) fn on_event(agent: &Agent, event: &Event) {
@@ -117,13 +116,20 @@ pub(super) fn on_event(agent: &Agent, event: &Event) {
 }
 
 /// Compares each catalog with the one before it. The instances of the first are not changes.
-async fn follow_catalog(mut services: Services, recorder: Arc<Recorder>) {
+async fn follow_catalog(mut services: Services, agent: Arc<Agent>) {
+    let recorder = &agent.state.recorder;
     let mut last = services.catalog().ok();
     while services.changed().await.is_ok() {
         let Ok(catalog) = services.catalog() else { continue };
         let Some(earlier) = last.replace(catalog.clone()) else { continue };
         for (old, new) in catalog.changes_since(&earlier) {
-            recorder.lock().vanished.on_change(old, new, &catalog);
+            if let Some(new) = new {
+                recorder.lock().vanished.on_listed(new);
+            } else if let Some(old) = old {
+                let has_expired =
+                    old.node() == agent.node.name() && agent.state.registry.take_expired(old.id());
+                recorder.lock().vanished.on_removed(old, has_expired, &catalog);
+            }
             if let Some(change) = instance_change(old, new) {
                 recorder.lock().log.add(change);
             }

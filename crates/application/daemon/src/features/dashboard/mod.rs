@@ -42,10 +42,16 @@ impl Feature for DashboardFeature {
     }
 
     async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
+        let vanished = agent.state.recorder.vanished();
         page.gauge(
             "services_vanished",
             "Services that lost their last instance within the last hour, without a drain.",
-            agent.state.recorder.vanished().len(),
+            vanished.len(),
+        );
+        page.gauge(
+            "services_lost",
+            "Those of the vanished services that were not deregistered on purpose.",
+            vanished.iter().filter(|removal| !removal.is_deregistered).count(),
         );
         Ok(())
     }

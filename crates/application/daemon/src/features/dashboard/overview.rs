@@ -1,6 +1,7 @@
 //! Summaries of the catalog, which spare the page from reading every instance.
 
 use super::status_of;
+use super::vanished::Removal;
 use crate::agent::Agent;
 use crate::features::failure_detection::packet_loss;
 use crate::features::service::problem;
@@ -16,6 +17,8 @@ use bruit_api::dashboard::{
 use bruit_http::JsonResult;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+const MAX_NAMED: usize = 5;
 
 pub(super) async fn failures(State(agent): State<Arc<Agent>>) -> JsonResult<Overview> {
     let all = agent.node.members().await?;
@@ -35,31 +38,54 @@ pub(super) async fn failures(State(agent): State<Arc<Agent>>) -> JsonResult<Over
         members,
         services: catalog.as_ref().map(impaired_services),
         stale: catalog.as_ref().is_some_and(Catalog::is_stale),
-        notices: notices(&agent).await?,
+        notices: notices(&agent, catalog.as_ref()).await?,
     }))
 }
 
-async fn notices(agent: &Agent) -> Result<Vec<Notice>, Stopped> {
-    const MAX_NAMED: usize = 5;
+async fn notices(agent: &Agent, catalog: Option<&Catalog>) -> Result<Vec<Notice>, Stopped> {
     let loss = packet_loss(&agent.node).await?;
-    let vanished = agent.state.recorder.vanished().into_iter();
-    let vanished: Vec<_> =
-        vanished.map(|(service, node)| format!("{service} (on {node})")).collect();
-    let vanished = (!vanished.is_empty()).then(|| {
-        format!(
-            "the last instance of {} was removed, or its agent has left, within the last hour",
-            name_some(&vanished, MAX_NAMED)
-        )
-    });
     let all = [
         ("reload", agent.reload_error.borrow().clone()),
-        ("vanished", vanished),
+        ("checks", catalog.and_then(failing_node_checks)),
+        ("vanished", describe_vanished(&agent.state.recorder.vanished())),
         ("network", loss),
     ];
     Ok(all
         .into_iter()
         .filter_map(|(subject, text)| Some(Notice { subject: subject.into(), text: text? }))
         .collect())
+}
+
+/// A host without services has no instance that would show the failure.
+fn failing_node_checks(catalog: &Catalog) -> Option<String> {
+    let mut failing = Vec::new();
+    for node in catalog.nodes() {
+        for check in catalog
+            .node_checks(node)
+            .iter()
+            .filter(|check| check.status == bruit::service::Status::Failing)
+        {
+            failing.push(format!("{} (on {node})", check.id));
+        }
+    }
+    failing.sort_unstable();
+    let names = (!failing.is_empty()).then(|| name_some(&failing, MAX_NAMED))?;
+    Some(format!("failing: {names}; `bruit service ls` on that node shows why"))
+}
+
+fn describe_vanished(removals: &[Removal]) -> Option<String> {
+    let mut clauses = Vec::new();
+    for (is_deregistered, fate) in
+        [(false, "went with its agent, or was removed for failing,"), (true, "was deregistered")]
+    {
+        let selected = removals.iter().filter(|removal| removal.is_deregistered == is_deregistered);
+        let names = Vec::from_iter(selected.map(|it| format!("{} (on {})", it.service, it.node)));
+        if !names.is_empty() {
+            let names = name_some(&names, MAX_NAMED);
+            clauses.push(format!("the last instance of {names} {fate} within the last hour"));
+        }
+    }
+    (!clauses.is_empty()).then(|| clauses.join("; "))
 }
 
 pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<ServicesOverview> {

@@ -64,6 +64,8 @@ pub(crate) struct Registry {
     published: tokio::sync::Mutex<Publication>,
     /// Whether the first result of a check is yet to be published since the agent started.
     is_starting: AtomicBool,
+    /// The ids of the instances that were last removed because they had failed for too long.
+    expired: Mutex<Vec<String>>,
 }
 
 impl Registry {
@@ -80,6 +82,7 @@ impl Registry {
             networks,
             published: Default::default(),
             is_starting: AtomicBool::new(true),
+            expired: Mutex::default(),
         });
         registry.publish().await;
         // The settings may have superseded or removed something in the file.
@@ -410,8 +413,15 @@ impl Registry {
         for service in &removed {
             info!(target: LOG, service, "the instance has failed for too long, so it is removed");
         }
+        *self.expired.lock().unwrap_or_else(PoisonError::into_inner) = removed;
         self.publish().await;
         Ok(())
+    }
+
+    /// Returns, once, whether an instance was removed because it had failed for too long.
+    pub(crate) fn take_expired(&self, id: &str) -> bool {
+        let mut expired = self.expired.lock().unwrap_or_else(PoisonError::into_inner);
+        expired.extract_if(.., |other| other == id).next().is_some()
     }
 
     async fn keep_saved(self: Arc<Self>) {
