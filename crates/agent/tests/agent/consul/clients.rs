@@ -194,7 +194,12 @@ fn real_clients_follow_a_service_and_never_see_it_empty() {
     let machine = Machine::new();
     let [a, b, c] = [(); 3].map(|()| Api::new());
     let (_b, seed) = b.start(&machine, "b", &[]);
-    let (agent_c, _) = c.start(&machine, "c", &["--join", &seed]);
+    let bind_c = share::address();
+    let start_c = || {
+        let args = ["--consul", &c.0, "--join", &seed, "--data-dir", &machine.path("c")];
+        machine.start_at("c", &bind_c, &args).0
+    };
+    let mut agent_c = start_c();
     let bind = share::address();
     let start_a = || {
         machine
@@ -249,6 +254,12 @@ fn real_clients_follow_a_service_and_never_see_it_empty() {
         clients.wait_for(&[1001, 1004]);
         consul(&c, "maint -disable -service=web-c");
         clients.wait_for(&[1001, 1003, 1004]);
+        for _ in 0..20 {
+            drop(agent_c);
+            clients.wait_for(&[1001, 1004]);
+            agent_c = start_c();
+            clients.wait_for(&[1001, 1003, 1004]);
+        }
         drop(agent_c);
         clients.wait_for(&[1001, 1004]);
         agent_a.terminate();

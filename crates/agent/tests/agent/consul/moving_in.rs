@@ -29,7 +29,7 @@ fn a_directory_takes_both_formats_and_a_refused_file_changes_nothing() {
     std::fs::remove_file(machine.path("d/db.toml")).unwrap();
     let script = json!({"check": {"name": "disk", "args": ["true"], "interval": "1s"}});
     for (name, contents, remedy) in [
-        ("d/x.hcl", "service {}".into(), "as JSON"),
+        ("d/x.hcl", "service {}".into(), "hcl2json"),
         ("d/x.json", script.to_string(), "bruit service check"),
         ("d/x.json", json!({"datacenter": "dc1"}).to_string(), "Consul's own settings"),
         ("d/x.toml", String::new(), "is empty"),
@@ -70,9 +70,30 @@ fn validation_names_every_faulty_file() {
     std::fs::create_dir(machine.path("d")).unwrap();
     machine.write("d/a.json", "{");
     machine.write("d/b.json", r#"{"services": [{"name": "db", "port": "x"}]}"#);
+    machine.write("d/c\n\x1b.hcl", "service {}");
     let refused = machine.bruit(&["config", "validate", "--services-dir", &machine.path("d")]);
     assert_exit(&refused, 78);
-    assert_contains_all(&text(&refused.stderr), &["a.json", "b.json", "\"db\": port"]);
+    let expected = ["a.json", "b.json", "\"db\": port", r"c\n\u{1b}.hcl", "hcl2json"];
+    assert_contains_all(&text(&refused.stderr), &expected);
+}
+
+#[test]
+fn the_output_of_hcl2json_loads() {
+    let machine = Machine::new();
+    let api = Api::new();
+    std::fs::create_dir(machine.path("d")).unwrap();
+    let service = json!({
+        "name": "web",
+        "check": [{ "id": "one", "ttl": "1m" }, { "id": "two", "ttl": "1m" }],
+        "meta": [{ "team": "a" }],
+        "weights": [{ "passing": 5 }],
+    });
+    let file = json!({ "check": [{ "id": "disk", "ttl": "1m" }], "service": [service] });
+    machine.write("d/web.json", file.to_string());
+    let _agent = api.start(&machine, "a", &["--services-dir", &machine.path("d")]);
+    wait_for_column(&api, "agent/checks", "/CheckID", json!(["disk", "one", "two"]));
+    assert_eq!(api.column("agent/services", "/Meta/team"), json!(["a"]));
+    assert_eq!(api.column("agent/services", "/Weights/Passing"), json!([5]));
 }
 
 #[test]
@@ -100,6 +121,11 @@ fn another_agent_lists_the_check_of_a_node_as_that_of_the_node() {
     let _b = reader.start(&machine, "b", &["--join", &seed]);
     owner.ok(r#"PUT /v1/agent/check/register {"Name": "disk", "TTL": "1h"}"#);
     wait_for_column(&reader, "health/state/critical", "/CheckID", json!(["disk"]));
+    let filtered = reader.column("health/state/any?filter=CheckID==disk", "/Node");
+    assert_eq!(filtered, json!(["a"]));
+    assert_eq!(reader.send("GET /v1/health/state/any?filter=CheckID==other").status, 400);
+    let health = text(&machine.run("health --agent b").stdout);
+    assert_contains_all(&health, &["node checks: failing: disk (on a)"]);
     owner
         .register(&json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}));
     for (report, state) in [("warn", "warning"), ("fail", "critical")] {

@@ -15,17 +15,34 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// Hides the secrets in all parts. Every error and warning passes through this before it is
+    /// Hides the secrets in all parts, and escapes control characters. Every error and warning passes through this before it is
     /// shown or logged.
     pub(super) fn redacted(mut self) -> Fault {
         let place = match &mut self.at {
             Location::Argument(text) | Location::File(text) | Location::Span { text, .. } => text,
         };
         for text in [place, &mut self.message].into_iter().chain(&mut self.help) {
-            *text = redact(text);
+            *text = escape_controls(&redact(text));
+        }
+        if let Location::Span { path, .. } = &mut self.at {
+            *path = escape_controls(path);
         }
         self
     }
+}
+
+/// A file or a service may have any name, which must neither split a log line nor reach a terminal
+/// as an escape code.
+fn escape_controls(text: &str) -> String {
+    let mut escaped = String::new();
+    for c in text.chars() {
+        if c.is_control() && c != '\t' {
+            escaped.extend(c.escape_default());
+        } else {
+            escaped.push(c);
+        }
+    }
+    escaped
 }
 
 /// The reason that a value is invalid, without a location.

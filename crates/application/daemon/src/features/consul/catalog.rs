@@ -1,17 +1,20 @@
 //! The routes below `/v1/catalog` and `/v1/health`.
 
+#[cfg(test)]
+mod tests;
+
 use super::Consul;
 use super::answer::Answer;
 use super::blocking::{Source, respond};
-use super::interest::Interest;
+use super::interest::{Interest, Subscriptions};
 use super::parameters::Parameters;
 use super::views::{Part, Query, Selection, View};
 use crate::features::service::problem;
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use bruit::service::Services;
-use bruit_http::{Path, Problem};
+use bruit::service::{Catalog, Services};
+use bruit_http::{Budget, Path, Problem};
 use std::sync::Arc;
 
 type Shared = State<Arc<Consul>>;
@@ -118,15 +121,31 @@ async fn read(
     view: View,
     selection: Selection,
 ) -> Outcome {
-    let filter = parameters.filter(view.shape())?;
-    let query = Query::new(view, Selection { filter, ..selection });
     let services = consul.agent.node.services();
-    respond(consul, parameters, CatalogSource { consul, services, query, version: 0 }).await
+    let is_node_check = |id: &str| services.catalog().is_ok_and(|all| has_node_check(&all, id));
+    let filter = parameters.filter_with(view.shape(), &is_node_check)?;
+    let source = CatalogSource {
+        services,
+        budget: &consul.agent.http.budget,
+        datacenter: &consul.datacenter,
+        subscriptions: &consul.service_queries,
+        query: Query::new(view, Selection { filter, ..selection }),
+        version: 0,
+    };
+    respond(consul, parameters, source).await
+}
+
+fn has_node_check(catalog: &Catalog, id: &str) -> bool {
+    let nodes = catalog.members().chain(catalog.dead_members());
+    nodes.flat_map(|node| catalog.node_checks(node.name())).any(|check| check.id == id)
 }
 
 struct CatalogSource<'a> {
-    consul: &'a Consul,
     services: Services,
+    budget: &'a Budget,
+    datacenter: &'a str,
+    /// Those that [`wake_queries`] serves.
+    subscriptions: &'a Subscriptions,
     query: Query,
     /// The version of the last answer.
     version: u64,
@@ -134,16 +153,14 @@ struct CatalogSource<'a> {
 
 impl Source for CatalogSource<'_> {
     async fn read(&mut self) -> Result<Answer, Problem> {
-        let Consul { agent, datacenter, .. } = self.consul;
         let catalog = self.services.catalog().map_err(problem)?;
         self.version = self.query.version(&catalog);
-        self.query.answer(&agent.http.budget, &catalog, datacenter).await.map(Answer::from_held)
+        self.query.answer(self.budget, &catalog, self.datacenter).await.map(Answer::from_held)
     }
 
     async fn changed(&mut self) {
-        let queries = &self.consul.service_queries;
         let mut subscription =
-            self.query.service().map(|name| queries.subscribe(Interest::name(name)));
+            self.query.service().map(|name| self.subscriptions.subscribe(Interest::name(name)));
         loop {
             let watched = subscription.as_mut().map(|it| it.index(|_| self.version));
             // After an error, the next read fails too.
@@ -163,13 +180,12 @@ impl Source for CatalogSource<'_> {
 }
 
 /// Wakes the queries of the services that change, so that the others need not look.
-pub(super) async fn wake_queries(consul: &Consul) {
-    let mut services = consul.agent.node.services();
+pub(super) async fn wake_queries(mut services: Services, subscriptions: &Subscriptions) {
     loop {
         let catalog = services.catalog().ok();
-        consul.service_queries.wake_outdated(|name| Some(catalog.as_ref()?.service_version(name)));
+        subscriptions.wake_outdated(|name| Some(catalog.as_ref()?.service_version(name)));
         if services.changed().await.is_err() {
-            return consul.service_queries.wake_all();
+            return subscriptions.wake_all();
         }
     }
 }

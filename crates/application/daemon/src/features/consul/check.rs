@@ -186,8 +186,8 @@ impl<'a> Check<'a> {
     /// Returns the combined result of an instance's checks, which even one without checks has, and
     /// its own drain.
     ///
-    /// Their index covers the whole instance. Traefik and Fabio watch only the checks, and would
-    /// otherwise miss a new port.
+    /// Traefik and Fabio watch only the checks, and read a service when one changes. So their index
+    /// covers all that the routes of a service show or select by.
     pub(super) fn of_instance(
         catalog: &'a Catalog,
         instance: &'a Instance,
@@ -204,7 +204,12 @@ impl<'a> Check<'a> {
             Status::Draining if output.is_empty() => PASSING,
             _ => CRITICAL,
         };
-        let indexes = model::fingerprint(instance).and(&(status, output)).into();
+        let member = instance.member();
+        let indexes = model::fingerprint(instance)
+            .and(&(status, output, service.status() == Status::Passing))
+            .and(&(instance.is_member_up(), service.node_drain_reason()))
+            .and(&(member.addresses(), Vec::from_iter(member.tags().iter())))
+            .into();
         let combined = Check {
             id: format!("service:{}", service.id()),
             status,

@@ -1,6 +1,7 @@
 //! Reads a JSON file of Consul's configuration directory.
 
-use super::fields::is_empty;
+use super::fields::{is_empty, normalised};
+use super::file_syntax::Json;
 use super::registration::{self, SeparateCheck};
 use bruit_api::service::Registration;
 use bruit_http::{Problem, abridge};
@@ -21,7 +22,7 @@ impl Definitions {
         match key.to_ascii_lowercase().as_str() {
             _ if is_empty(&value) => {}
             "service" | "services" => self.services.push(registration::translate(value)?),
-            "check" | "checks" => self.checks.push(SeparateCheck::translate(value)?),
+            "check" | "checks" => self.checks.push(SeparateCheck::translate(named(value))?),
             _ => {
                 return Err(Problem::bad_request(
                     "wrap a definition in `service` or `check`, and move Consul's own settings out",
@@ -30,6 +31,18 @@ impl Definitions {
         }
         Ok(())
     }
+}
+
+/// In a file, a check without a name is named after its id.
+fn named(mut check: Value) -> Value {
+    let field = |wanted: &str| {
+        let mut fields = check.as_object()?.iter();
+        fields.find(|(name, it)| normalised(name) == wanted && !is_empty(it)).map(|(_, it)| it)
+    };
+    if let (None, Some(id)) = (field("name"), field("id").or(field("checkid"))) {
+        check["name"] = id.clone();
+    }
+    check
 }
 
 // A map would keep only the last of several keys `service`.
@@ -41,9 +54,8 @@ impl<'de> Visitor<'de> for Definitions {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Definitions, A::Error> {
-        while let Some((key, value)) = map.next_entry::<String, Value>()? {
-            let list = if let Value::Array(list) = value { list } else { vec![value] };
-            for value in list {
+        while let Some((key, value)) = map.next_entry::<String, Json>()? {
+            for value in value.into_items().into_iter().map(Json::into_definition) {
                 let id =
                     ["id", "ID", "name", "Name"].iter().find_map(|field| value[field].as_str());
                 let subject = format!("{:?}", abridge(id.unwrap_or(&key)));

@@ -16,7 +16,7 @@ pub(super) struct Fields {
     subject: &'static str,
 }
 
-fn normalised(name: &str) -> String {
+pub(super) fn normalised(name: &str) -> String {
     name.replace('_', "").to_ascii_lowercase()
 }
 

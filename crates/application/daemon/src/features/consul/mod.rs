@@ -14,6 +14,7 @@ mod contact;
 mod definitions;
 mod events;
 mod fields;
+mod file_syntax;
 mod filter;
 mod interest;
 mod keys;
@@ -119,7 +120,7 @@ impl Feature for ConsulFeature {
         let Some(delivered) = delivered else { return };
         tokio::spawn(async move {
             tokio::join!(
-                catalog::wake_queries(&consul),
+                catalog::wake_queries(consul.agent.node.services(), &consul.service_queries),
                 consul.keys.run(&consul.agent.node),
                 consul.events.follow(&consul.agent, delivered),
                 consul.contact.follow(&consul.agent.node)

@@ -81,7 +81,17 @@ impl Parameters {
 
     /// Returns the filter of a route whose entries have this shape.
     pub(super) fn filter(&self, shape: Shape) -> Result<Filter, Problem> {
-        self.get("filter").map_or(Ok(Filter::default()), |text| Filter::new(text, shape))
+        self.filter_with(shape, &|_| false)
+    }
+
+    /// Parses a filter that may also name the checks of nodes.
+    pub(super) fn filter_with(
+        &self,
+        shape: Shape,
+        is_node_check: &dyn Fn(&str) -> bool,
+    ) -> Result<Filter, Problem> {
+        let parse = |text| Filter::new(text, shape, is_node_check);
+        self.get("filter").map_or(Ok(Filter::default()), parse)
     }
 }
 

@@ -379,7 +379,8 @@ mod tests {
         let budget = Budget::default();
         let mut sent = 0;
         while sent < budget.stats().limit / 2 {
-            let filter = Filter::new(&format!("Node != n{sent}"), Shape::CHECK).unwrap();
+            let filter =
+                Filter::new(&format!("Node != n{sent}"), Shape::CHECK, &|_| false).unwrap();
             let query = Query::new(View::AllChecks, Selection { filter, ..Selection::default() });
             sent += query.answer(&budget, &catalog, "dc1").await.unwrap().body.len();
             let stats = budget.stats();

@@ -55,7 +55,7 @@ fn add_file(path: &Path, settings: &mut Settings) -> Result<Vec<SeparateCheck>, 
         Some("json") => add_json(path, settings.edit()).map_err(|why| fault(path, why)),
         Some("hcl") => refusal(
             "HCL is not supported",
-            "write its services and checks as JSON, and move this file out",
+            "convert it with `hcl2json FILE.hcl > FILE.json`, and move this file out",
         ),
         _ => Ok(Vec::new()),
     }

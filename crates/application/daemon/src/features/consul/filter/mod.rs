@@ -52,10 +52,15 @@ enum Test {
 }
 
 impl Filter {
-    /// Parses a filter for entries of this shape.
-    pub(super) fn new(text: &str, shape: Shape) -> Result<Filter, Problem> {
+    /// Parses a filter for entries of this shape. `is_node_check` tells whether the catalog lists a
+    /// check of a node under an id, which it otherwise takes for that of a combined check.
+    pub(super) fn new(
+        text: &str,
+        shape: Shape,
+        is_node_check: &dyn Fn(&str) -> bool,
+    ) -> Result<Filter, Problem> {
         let condition = match text.len() {
-            ..=MAX_BYTES => parser::parse(text, shape),
+            ..=MAX_BYTES => parser::parse(text, shape, is_node_check),
             length => Err(format!("it has {length} bytes, but the limit is {MAX_BYTES}")),
         };
         let condition =
@@ -103,10 +108,13 @@ impl Match {
 }
 
 impl Test {
-    fn suits(&self, shape: Shape) -> bool {
+    fn suits(&self, shape: Shape, is_node_check: &dyn Fn(&str) -> bool) -> bool {
         match (self, shape) {
             (Test::Equals(given), Shape::Number) => given.parse::<i64>().is_ok(),
             (Test::Equals(given), Shape::Combined(accepts)) => accepts(given),
+            (Test::Equals(given), Shape::CheckName(accepts)) => {
+                accepts(given) || is_node_check(given)
+            }
             (Test::Equals(given), Shape::Boolean) => parse_boolean(given).is_some(),
             (Test::Contains(_), Shape::List(Shape::Text) | Shape::Map(_))
             | (Test::IsEmpty, Shape::List(_) | Shape::Map(_))
@@ -136,6 +144,10 @@ impl Test {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    fn parse(text: &str, shape: Shape) -> Result<Condition, String> {
+        parser::parse(text, shape, &|id| id == "disk")
+    }
 
     fn entry() -> Value {
         json!({
@@ -171,7 +183,7 @@ mod tests {
             ("(Service.Port == 80 or Service.Port == 1) and Checks is empty", false),
             ("not Service.Port == 80 or Checks is not empty", true),
         ] {
-            let filter = Filter::new(text, Shape::HEALTH_ENTRY).unwrap();
+            let filter = Filter::new(text, Shape::HEALTH_ENTRY, &|_| false).unwrap();
             assert_eq!(filter.admits(&entry()), expected, "{text}");
         }
     }
@@ -179,7 +191,7 @@ mod tests {
     #[test]
     fn an_invalid_expression_is_refused_with_the_reason() {
         let nested = |depth| format!("{}ID == a{}", "(".repeat(depth), ")".repeat(depth));
-        assert!(parser::parse(&nested(MAX_DEPTH), Shape::SERVICE).is_ok());
+        assert!(parse(&nested(MAX_DEPTH), Shape::SERVICE).is_ok());
         for (text, reason) in [
             ("service == web", "does not exist"),
             ("Meta.a.b == c", "does not exist"),
@@ -192,7 +204,7 @@ mod tests {
             (&nested(MAX_DEPTH + 1), "limit is 16"),
             (&"not ".repeat(200), "limit is 16"),
         ] {
-            let error = parser::parse(text, Shape::SERVICE).unwrap_err();
+            let error = parse(text, Shape::SERVICE).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
         }
     }
@@ -201,6 +213,7 @@ mod tests {
     fn a_test_of_what_the_combined_check_lacks_is_refused() {
         for text in [
             "Type == ttl",
+            "Type == disk",
             "Notes is empty",
             "CheckID != mine",
             "a in CheckID",
@@ -208,13 +221,17 @@ mod tests {
             "CheckID == `service:a:1`",
             "CheckID != `service:a:ttl`",
         ] {
-            assert!(parser::parse(text, Shape::CHECK).is_ok());
-            assert!(parser::parse(text, Shape::COMBINED_CHECK).unwrap_err().contains("combine"));
+            assert!(parse(text, Shape::CHECK).is_ok());
+            assert!(parse(text, Shape::COMBINED_CHECK).unwrap_err().contains("combine"));
         }
-        for text in
-            ["CheckID != serfHealth", "CheckID == `service:a`", "Name == `Service 'a' check`"]
-        {
-            assert!(parser::parse(text, Shape::COMBINED_CHECK).is_ok(), "{text}");
+        for text in [
+            "CheckID != serfHealth",
+            "CheckID == disk",
+            "Name == disk",
+            "CheckID == `service:a`",
+            "Name == `Service 'a' check`",
+        ] {
+            assert!(parse(text, Shape::COMBINED_CHECK).is_ok(), "{text}");
         }
     }
 
@@ -223,7 +240,7 @@ mod tests {
         fn not_inverts_every_valid_expression_and_none_panics(
             text in r#"(Service\.(Tags|Port) (==|contains) (80|`é`)| or |not |[\[\]()."`\\é]){1,5}"#
         ) {
-            let parse = |text: &str| Filter::new(text, Shape::HEALTH_ENTRY);
+            let parse = |text: &str| Filter::new(text, Shape::HEALTH_ENTRY, &|_| false);
             if let (Ok(plain), Ok(inverse)) = (parse(&text), parse(&format!("not ({text})"))) {
                 prop_assert_ne!(plain.admits(&entry()), inverse.admits(&entry()));
             }

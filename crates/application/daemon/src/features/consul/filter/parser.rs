@@ -16,8 +16,12 @@ use bruit_http::abridge;
 /// The error is a message for the user.
 type Parsed<T> = Result<T, String>;
 
-pub(super) fn parse(text: &str, shape: Shape) -> Parsed<Condition> {
-    let mut parser = Parser { rest: text, shape };
+pub(super) fn parse(
+    text: &str,
+    shape: Shape,
+    is_node_check: &dyn Fn(&str) -> bool,
+) -> Parsed<Condition> {
+    let mut parser = Parser { rest: text, shape, is_node_check };
     let condition = parser.any(0)?;
     if parser.rest.trim().is_empty() { Ok(condition) } else { parser.expected("`and` or `or`") }
 }
@@ -26,6 +30,7 @@ pub(super) fn parse(text: &str, shape: Shape) -> Parsed<Condition> {
 struct Parser<'a> {
     rest: &'a str,
     shape: Shape,
+    is_node_check: &'a dyn Fn(&str) -> bool,
 }
 
 fn is_in_word(c: char) -> bool {
@@ -98,8 +103,8 @@ impl Parser<'_> {
     fn checked(&self, given: Match) -> Parsed<Match> {
         let shape = given.path.iter().try_fold(self.shape, |shape, name| shape.field(name));
         let fault = match shape {
-            Some(shape) if given.test.suits(shape) => return Ok(given),
-            Some(Shape::Combined(_)) => {
+            Some(shape) if given.test.suits(shape, self.is_node_check) => return Ok(given),
+            Some(Shape::Combined(_) | Shape::CheckName(_)) => {
                 "cannot be tested in this way, because the health routes combine the checks of an \
                  instance: test ServiceID, or filter /v1/agent/checks on its agent"
             }

@@ -2,7 +2,7 @@
 //! if there is nothing to filter.
 
 use crate::features::consul::check::{MAINTENANCE, is_catalog_id, is_catalog_name};
-use Shape::{Boolean, Combined, List, Map, Number, Object, Text};
+use Shape::{Boolean, CheckName, Combined, List, Map, Number, Object, Text};
 
 /// The type of a JSON value.
 #[derive(Clone, Copy)]
@@ -11,6 +11,8 @@ pub(crate) enum Shape {
     /// Text that the combined result of an instance's checks lacks. It can be compared only with
     /// the values that the function accepts.
     Combined(fn(&str) -> bool),
+    /// Like [`Combined`], but it can also be compared with the id of a listed check of a node.
+    CheckName(fn(&str) -> bool),
     Number,
     Boolean,
     List(&'static Shape),
@@ -68,8 +70,8 @@ impl Shape {
 
     pub(crate) const COMBINED_CHECK: Shape = Object(&[
         ("Node", Text),
-        ("CheckID", Combined(is_catalog_id)),
-        ("Name", Combined(is_catalog_name)),
+        ("CheckID", CheckName(is_catalog_id)),
+        ("Name", CheckName(is_catalog_name)),
         ("Status", Text),
         ("Notes", Combined(|_| false)),
         ("Output", Text),
@@ -107,7 +109,7 @@ impl Shape {
     /// Returns the shape of a field. That of a list is the field of its items.
     pub(super) fn field(self, name: &str) -> Option<Shape> {
         match self {
-            Text | Combined(_) | Number | Boolean => None,
+            Text | Combined(_) | CheckName(_) | Number | Boolean => None,
             List(item) => item.field(name),
             Map(value) => Some(*value),
             Object(fields) => fields.iter().find(|(own, _)| *own == name).map(|(_, shape)| *shape),
