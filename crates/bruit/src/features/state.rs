@@ -28,6 +28,9 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A member is identified by its name. If two processes run under one name, as when a replaced
+//! worker resumes, one of them receives [`Event::NameTaken`] and must stop.
+//!
 //! # Limits
 //!
 //! A key has 1 to 64 bytes, and a value at most 512 unless

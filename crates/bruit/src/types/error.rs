@@ -317,7 +317,7 @@ pub enum CallError {
     )]
     ReservedKey(bruit_stacks::state::Key),
     /// Endpoint state is not enabled on this node.
-    #[error("endpoint state is not enabled; call `Builder::state`")]
+    #[error("endpoint state is not enabled; call `Builder::enable_state`")]
     NoState,
     /// The aggregation protocol rejected the call.
     #[error(transparent)]
