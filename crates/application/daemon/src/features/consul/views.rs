@@ -73,10 +73,15 @@ impl Selection {
         self.node_meta.iter().all(|(key, value)| record.tags().get(key) == Some(value))
     }
 
-    fn admits(&self, instance: &Instance) -> bool {
-        let is_passing = instance.is_member_up() && instance.status() == Status::Passing;
+    fn admits(&self, catalog: &Catalog, instance: &Instance) -> bool {
+        // The result of a node's check arrives just before the status that it gives the instance.
+        let is_passing = || {
+            let of_node = catalog.node_checks(instance.node()).iter().map(|check| check.status);
+            instance.is_member_up()
+                && of_node.chain([instance.status()]).all(|status| status == Status::Passing)
+        };
         self.admits_node(instance.member())
-            && (is_passing || !self.is_passing_only)
+            && (!self.is_passing_only || is_passing())
             && (self.tags.is_empty() || self.admits_tags(&instance.definition().tag_list()))
     }
 
@@ -220,7 +225,7 @@ impl<'a> Renderer<'a> {
     }
 
     fn service(&self, name: &str, part: Part) -> Outcome {
-        let admitted = self.catalog.instances(name).iter().filter(|one| self.selection.admits(one));
+        let admitted = self.catalog.instances(name).iter().filter(|one| self.selection.admits(self.catalog, one));
         self.nearest_first(admitted.collect(), Instance::node, |instances| {
             let all = instances.iter().copied();
             match part {

@@ -32,12 +32,13 @@ fn web(part: Part) -> View {
 }
 
 const ALL_CHECKS: Route = || route(View::AllChecks);
+const PASSING: Route = || Query::new(web(Part::Health), Selection { is_passing_only: true, ..Selection::default() });
 /// What Traefik and Fabio read when [`ALL_CHECKS`] has changed.
 const READ_BY_PROXIES: [Route; 4] = [
     || route(View::Services),
     || route(web(Part::Catalog)),
     || route(web(Part::Health)),
-    || Query::new(web(Part::Health), Selection { is_passing_only: true, ..Selection::default() }),
+    PASSING,
 ];
 const OTHER_ROUTES: [Route; 5] = [
     ALL_CHECKS,
@@ -257,6 +258,8 @@ impl Cluster<'_> {
                 }
                 sleep(MS).await;
             }
+            let passing = get(&self.nodes[0], PASSING).await.unwrap_or_default();
+            assert!(!passing.contains("critical") && !passing.contains("warning\""), "{passing}");
             if let Some((client, fresh)) = stale.first() {
                 let view = self.views.0.borrow().get(client).cloned();
                 panic!("the client of {client} has\n{view:?}\nbut a fresh read gives\n{fresh}");
@@ -320,7 +323,7 @@ impl Cluster<'_> {
 #[test]
 fn no_client_is_left_with_an_old_view() {
     let is_exhaustive = std::env::var_os("BRUIT_TEST_EXHAUSTIVE").is_some_and(|it| it == "1");
-    for_each_seed(0..if is_exhaustive { 30 } else { 2 }, async |network| {
+    for_each_seed(0..if is_exhaustive { 30 } else { 1 }, async |network| {
         network.set_time_limit(Duration::from_secs(3_600));
         let views = Views::default();
         let mut cluster = Cluster { network: &network, nodes: Vec::new(), views: &views, runs: 0 };

@@ -106,7 +106,8 @@ impl Parser<'_> {
             Some(shape) if given.test.suits(shape, self.is_node_check) => return Ok(given),
             Some(Shape::Combined(_) | Shape::CheckName(_)) => {
                 "cannot be tested in this way, because the health routes combine the checks of an \
-                 instance: test ServiceID, or filter /v1/agent/checks on its agent"
+                 instance, and know those of a node only while they list them: test ServiceID or \
+                 Node, or filter /v1/agent/checks on its agent"
             }
             Some(_) => "has a type that does not suit this operator or value",
             None => "does not exist",
