@@ -123,6 +123,17 @@ fn serf_bench_measures_both_systems() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn serf_bench_grows_both_clusters() {
+    require_serf_and_isolation();
+    let report = report(Command::new(BRUIT), "serf --nodes 7 --grow 3");
+    for figures in [&report["bruit"], &report["peer"]["figures"]] {
+        assert_positive(figures, &["at_7_ready_ms", "at_7_bytes_per_node", "pss_mib_per_node"]);
+        assert_eq!(figures["agents_without_false_death"]["median"], 7.0, "{report}");
+    }
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn query_bench_measures_both_systems() {
     require_serf_and_isolation();
     let report = report(Command::new(BRUIT), "query --nodes 3 --queries 1");

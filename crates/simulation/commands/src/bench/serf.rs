@@ -5,6 +5,7 @@
 //! from `/proc`. No agent is polled.
 
 pub(super) mod cluster;
+mod growth;
 mod meter;
 mod silent_port;
 pub(super) mod system;
@@ -17,6 +18,7 @@ use crate::output::{self, progress};
 use anyhow::{Context, Result};
 use bruit_lab::bench::Sample;
 use cluster::Cluster;
+use growth::Growth;
 use indicatif::ProgressBar;
 use meter::Usage;
 use std::os::unix::process::CommandExt;
@@ -27,6 +29,9 @@ use system::System;
 /// The number of steps in a trial, without the mass failure.
 const STEPS: u64 = 6;
 
+/// The largest cluster that starts at once.
+const MAX_COLD_START: u16 = 500;
+
 /// Runs `bench serf`.
 pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     if options.idle.is_zero() {
@@ -35,12 +40,25 @@ pub(crate) fn serf(options: &SerfOptions, format: Format) -> Result<ExitCode> {
     if options.survivors.is_some_and(|survivors| survivors >= options.nodes) {
         output::usage_error("--survivors must be below --nodes");
     }
+    let growth =
+        options.grow.map(|batch| Growth { nodes: options.nodes.into(), batch: batch.into() });
+    match growth {
+        Some(growth) => growth.check_resources()?,
+        None if options.nodes > MAX_COLD_START => {
+            output::usage_error(&format!("more than {MAX_COLD_START} --nodes need --grow"))
+        }
+        None => {}
+    }
     isolate(options.isolated);
     let mut comparison = Comparison::with(Peer::find("serf", "serf", "version")?);
-    let steps = STEPS + u64::from(options.survivors.is_some());
-    let bar = progress(steps * comparison.systems() * u64::from(options.trials), "steps");
-    comparison.measure(options.trials, &bar, async |serf| {
-        trial(System::new(serf)?, options, &bar).await
+    let (steps, unit) = match growth {
+        Some(_) => (options.nodes.into(), "agents"),
+        None => (STEPS + u64::from(options.survivors.is_some()), "steps"),
+    };
+    let bar = progress(steps * comparison.systems() * u64::from(options.trials), unit);
+    comparison.measure(options.trials, &bar, async |serf| match growth {
+        Some(growth) => growth.trial(System::new(serf)?, &bar).await,
+        None => trial(System::new(serf)?, options, &bar).await,
     })?;
     print_report(&comparison, options.nodes, options.trials, options.isolated, format);
     Ok(ExitCode::SUCCESS)

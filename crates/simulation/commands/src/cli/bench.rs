@@ -103,9 +103,13 @@ pub(crate) enum Bench {
 
 #[derive(Args, Debug)]
 pub(crate) struct SerfOptions {
-    /// The number of agents in each cluster.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=500))]
+    /// The number of agents in each cluster: at most 500, or 2000 with --grow.
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(2..=2_000))]
     pub(crate) nodes: u16,
+    /// Measure only joins: add this many agents at a time, until one is falsely declared dead.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(conflicts_with_all = ["idle", "events", "survivors"])]
+    pub(crate) grow: Option<u16>,
     /// The number of trials of each system.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) trials: u32,

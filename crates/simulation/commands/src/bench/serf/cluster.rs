@@ -4,7 +4,7 @@ use super::meter::{Meter, SAMPLE_INTERVAL, Usage};
 use super::milliseconds;
 use super::silent_port::SilentPort;
 use super::system::{Logged, System};
-use crate::bench::child::free_address;
+use crate::bench::child::{Workspace, free_address};
 use crate::bench::name;
 use crate::bench::processes::Processes;
 use anyhow::{Result, ensure};
@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 /// The time limit for a join. If gossip misses a member, Serf learns of it at its next full
 /// exchange: after up to 90 s among 64 nodes, and 180 s among 500.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(240);
+/// How often a batch of joiners is asked whether it is ready.
+const READY_INTERVAL: Duration = Duration::from_millis(100);
 /// The time limit for an event, the detection of a crash, and traffic to become idle.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The time limit for the detection of a mass failure, which takes Serf minutes.
@@ -100,6 +102,30 @@ impl Cluster {
         let others = self.agents.len() - 1;
         self.until(start, JOIN_TIMEOUT, &|view| view.is_started && view.members.len() == others)
             .await
+    }
+
+    /// Starts more agents at once. Returns the milliseconds until they are ready, or infinity on
+    /// timeout. Serf has no readiness, so its agents only need to list the earlier members.
+    pub(super) async fn admit(&mut self, agents: usize) -> Result<f64> {
+        let start = Instant::now();
+        let earlier = self.agents.len();
+        for _ in 0..agents {
+            self.start_agent()?;
+        }
+        let mut next = earlier;
+        let are_ready = async |workspace: &Workspace| {
+            while let Some(view) = self.views.get(next) {
+                let has_joined = |view: &View| view.is_started && view.members.len() >= earlier;
+                if !(has_joined(&view.lock()) && self.system.is_ready(workspace, &name(next)).await)
+                {
+                    return Ok(None);
+                }
+                next += 1;
+            }
+            Ok(Some(Instant::now()))
+        };
+        let end = self.agents.until(JOIN_TIMEOUT, |_| READY_INTERVAL, are_ready).await?;
+        Ok(end.map_or(f64::INFINITY, |end| milliseconds(start, end)))
     }
 
     fn start_agent(&mut self) -> Result<()> {

@@ -18,6 +18,8 @@ pub(crate) struct Usage {
     pub(super) seconds: f64,
     /// UDP and TCP payload.
     pub(super) bytes: f64,
+    /// The payload with its IP, UDP and TCP headers.
+    pub(super) with_headers: f64,
     /// UDP datagrams, TCP segments and ICMP errors.
     pub(super) packets: f64,
     pub(super) connections: f64,
@@ -31,6 +33,7 @@ impl Usage {
         Usage {
             seconds: self.seconds - earlier.seconds,
             bytes: self.bytes - earlier.bytes,
+            with_headers: self.with_headers - earlier.with_headers,
             packets: self.packets - earlier.packets,
             connections: self.connections - earlier.connections,
             datagrams: self.datagrams - earlier.datagrams,
@@ -109,9 +112,10 @@ fn parse(tables: &str) -> Result<Usage> {
     let accepted = counter("Tcp:", "PassiveOpens")?;
     let headers =
         datagrams * UDP_HEADERS + segments * TCP_HEADERS + (connections + accepted) * SYN_OPTIONS;
-    let bytes = counter("IpExt:", "OutOctets")? - headers;
+    let with_headers = counter("IpExt:", "OutOctets")?;
     Ok(Usage {
-        bytes,
+        bytes: with_headers - headers,
+        with_headers,
         packets: datagrams + segments + counter("Icmp:", "OutMsgs")?,
         connections,
         datagrams,

@@ -84,6 +84,12 @@ impl System {
         }
     }
 
+    /// Returns whether an agent passes its readiness probe. Serf has none.
+    pub(super) async fn is_ready(&self, workspace: &Workspace, name: &str) -> bool {
+        let probe = async { workspace.api(name).await?.get("/readyz").await };
+        !matches!(self, System::Bruit) || probe.await.is_ok()
+    }
+
     /// Makes an agent log the events that it delivers, as Serf does by default.
     pub(super) async fn log_events(&self, workspace: &Workspace, name: &str) -> Result<()> {
         if let System::Bruit = self {
