@@ -88,13 +88,41 @@ impl Block {
 
 /// Returns the first four bytes, zero-padded, as an integer that sorts in byte order.
 fn head(bytes: &[u8]) -> u32 {
-    let mut head = [0; 4];
-    let length = bytes.len().min(4);
+    u32::from_be_bytes(padded(bytes))
+}
+
+fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
+    let mut head = [0; N];
+    let length = bytes.len().min(N);
     head[..length].copy_from_slice(&bytes[..length]);
-    u32::from_be_bytes(head)
+    head
 }
 
 impl KeyIndex {
+    /// Builds the index of rows with distinct keys, several times faster than inserting them in a
+    /// random order.
+    pub(crate) fn of(rows: Vec<Row>) -> KeyIndex {
+        let first = rows.first().map_or(&[][..], Row::key_bytes);
+        let shared =
+            |row: &Row| first.iter().zip(row.key_bytes()).take_while(|(a, b)| a == b).count();
+        let prefix_len = rows.iter().map(shared).min().unwrap_or(0);
+        // Most comparisons then end at the head, without reading a row that is not in cache.
+        let with_head =
+            |row: Row| (u128::from_be_bytes(padded(&row.key_bytes()[prefix_len..])), row);
+        let mut sorted = Vec::from_iter(rows.into_iter().map(with_head));
+        sorted.sort_unstable_by(|a, b| {
+            a.0.cmp(&b.0).then_with(|| a.1.key_bytes().cmp(b.1.key_bytes()))
+        });
+        let mut index = KeyIndex { blocks: Vec::new(), len: sorted.len() };
+        let mut rest = sorted.into_iter().map(|(_, row)| row);
+        while let Some(first) = rest.next() {
+            let from = if index.blocks.is_empty() { &[][..] } else { first.key_bytes() };
+            let rows = std::iter::once(first.clone()).chain(rest.by_ref().take(MAX_BLOCK_ROWS - 1));
+            index.blocks.push(Block::new(from, rows.collect()));
+        }
+        index
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -218,6 +246,25 @@ mod tests {
         let first = model.first().expect("the set is not empty");
         assert!(keys.replace(row(first, "new")));
         assert_eq!(keys.get(first.as_bytes()).map(Row::value), Some(&b"new"[..]));
+    }
+
+    #[test]
+    fn an_index_that_is_built_at_once_is_sorted_and_takes_inserts() {
+        let mut rng = Rng::seeded(5);
+        for count in [0, 1, MAX_BLOCK_ROWS, 3 * MAX_BLOCK_ROWS + 1] {
+            // Some keys differ only beyond the head, or only in length.
+            let key = |i| format!("app/{}{}", ["", "\0", &"x".repeat(20)][i % 3], i / 3);
+            let mut rows = Vec::from_iter((0..count).map(|i| row(&key(i), "")));
+            rows.sort_by_cached_key(|_| rng.bits());
+            let mut keys = KeyIndex::of(rows);
+            let mut model = BTreeSet::from_iter((0..count).map(key));
+            for added in ["", "app/1x", "z"] {
+                assert_eq!(keys.replace(row(added, "")), !model.insert(added.into()));
+            }
+            assert_eq!(keys.len(), model.len());
+            assert!(keys.from(Bound::Unbounded).map(Row::key).eq(&model));
+            assert!(model.iter().all(|key| keys.get(key.as_bytes()).is_some()));
+        }
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl Row {
     }
 
     /// Returns the key without validating it as UTF-8.
-    pub(crate) fn key_bytes(&self) -> &[u8] {
+    pub fn key_bytes(&self) -> &[u8] {
         let (start, end) = self.key_range();
         &self.0[start..end]
     }

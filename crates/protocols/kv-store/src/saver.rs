@@ -171,6 +171,7 @@ impl Saver {
                 _ => {}
             }
         }
+        table.finish_restore();
         if let Some(now) = time {
             // Releases without the status row kept node time equal to wall time.
             let (_, wall, unreplicated) =

@@ -326,9 +326,16 @@ impl Table {
         self.unsaved.add(hash)
     }
 
-    /// Sets or removes a key's entry and updates all indexes. Every change to the data goes through
-    /// here.
+    /// Sets or removes a key's entry and updates all indexes.
     fn set(&mut self, hash: KeyHash, entry: Option<Entry>) {
+        let row = entry.as_ref().and_then(Entry::row);
+        let existed = row.is_some_and(|row| self.keys.replace(row.clone()));
+        self.set_unindexed(hash, entry, existed);
+    }
+
+    /// Does the rest of [`set`](Table::set), without adding a value to the index by key. Every
+    /// change to the data goes through here.
+    fn set_unindexed(&mut self, hash: KeyHash, entry: Option<Entry>, existed: bool) {
         let old = self.rows.remove(hash.position(), |_, _| true);
         self.undated.remove(&hash);
         self.unconfirmed.remove(hash);
@@ -357,8 +364,7 @@ impl Table {
             }
         }
         match entry.as_ref().map(|entry| (entry.row(), entry.version())) {
-            Some((Some(row), version)) => {
-                let existed = self.keys.replace(row.clone());
+            Some((Some(_), version)) => {
                 if !(existed && mutant("change of a known key not journaled")) {
                     self.journal.put(hash, version);
                 }
@@ -412,11 +418,18 @@ impl Table {
         provisional.or_else(|| self.entry(hash).map(|entry| entry.to_disk(hash)))
     }
 
-    /// Inserts an item that was read from disk.
+    /// Indexes the restored values by key.
+    pub(crate) fn finish_restore(&mut self) {
+        let rows = self.rows.iter(Span::ALL).filter_map(|(_, entry)| entry.row().cloned());
+        self.keys = KeyIndex::of(rows.collect());
+    }
+
+    /// Inserts an item that was read from disk. Call [`finish_restore`](Table::finish_restore) after
+    /// the last one.
     pub(crate) fn restore(&mut self, item: Item) {
         let id = item.version();
         self.clock.on_restored(id.at);
-        self.set(id.key, Some(Entry::from_disk(item)));
+        self.set_unindexed(id.key, Some(Entry::from_disk(item)), false);
         self.inherit(id.key);
     }
 

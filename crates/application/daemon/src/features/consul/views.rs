@@ -225,7 +225,11 @@ impl<'a> Renderer<'a> {
     }
 
     fn service(&self, name: &str, part: Part) -> Outcome {
-        let admitted = self.catalog.instances(name).iter().filter(|one| self.selection.admits(self.catalog, one));
+        let admitted = self
+            .catalog
+            .instances(name)
+            .iter()
+            .filter(|one| self.selection.admits(self.catalog, one));
         self.nearest_first(admitted.collect(), Instance::node, |instances| {
             let all = instances.iter().copied();
             match part {

@@ -32,14 +32,11 @@ fn web(part: Part) -> View {
 }
 
 const ALL_CHECKS: Route = || route(View::AllChecks);
-const PASSING: Route = || Query::new(web(Part::Health), Selection { is_passing_only: true, ..Selection::default() });
+const PASSING: Route =
+    || Query::new(web(Part::Health), Selection { is_passing_only: true, ..Selection::default() });
 /// What Traefik and Fabio read when [`ALL_CHECKS`] has changed.
-const READ_BY_PROXIES: [Route; 4] = [
-    || route(View::Services),
-    || route(web(Part::Catalog)),
-    || route(web(Part::Health)),
-    PASSING,
-];
+const READ_BY_PROXIES: [Route; 4] =
+    [|| route(View::Services), || route(web(Part::Catalog)), || route(web(Part::Health)), PASSING];
 const OTHER_ROUTES: [Route; 5] = [
     ALL_CHECKS,
     || route(View::Nodes),

@@ -24,13 +24,13 @@ pub(super) struct Indexed {
 
 impl Borrow<[u8]> for Indexed {
     fn borrow(&self) -> &[u8] {
-        self.row.key().as_bytes()
+        self.row.key_bytes()
     }
 }
 
 impl Ord for Indexed {
     fn cmp(&self, other: &Indexed) -> Ordering {
-        self.row.key().cmp(other.row.key())
+        self.row.key_bytes().cmp(other.row.key_bytes())
     }
 }
 
@@ -183,12 +183,21 @@ impl Mirror {
     fn compare(&mut self, Page { after, rows }: Page, waiting: &Subscriptions) -> Option<String> {
         let last = rows.get(PAGE - 1).map(|row| row.key().to_owned());
         let end = last.as_ref().map_or(Unbounded, |last| Included(last.as_bytes()));
+        let index = self.latest + 1;
+        // In the first scan, all keys are new.
+        if self.range(Excluded(after.as_bytes()), end).next().is_none() {
+            for row in rows {
+                self.latest = index;
+                waiting.wake(row.key());
+                self.rows.insert(Indexed { row, created: index, modified: index });
+            }
+            return last;
+        }
         let gone: Vec<Change> = self
             .range(Excluded(after.as_bytes()), end)
-            .filter(|old| rows.binary_search_by_key(&old.row.key(), Row::key).is_err())
+            .filter(|old| rows.binary_search_by_key(&old.row.key_bytes(), Row::key_bytes).is_err())
             .map(|old| Change::Gone(old.row.key().into(), old.row.version()))
             .collect();
-        let index = self.latest + 1;
         for change in gone.into_iter().chain(rows.into_iter().map(Change::Put)) {
             self.apply(change, index, waiting);
         }
