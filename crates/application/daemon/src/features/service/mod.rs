@@ -222,6 +222,12 @@ impl Feature for ServiceFeature {
         );
         Ok(())
     }
+
+    async fn finish(&self, agent: &Agent) -> Outcome<Stopped> {
+        // The latest renewals may still be waiting. A disk that fails has been reported.
+        _ = agent.state.registry.flush().await;
+        Ok(())
+    }
 }
 
 fn describe_unconfirmed(members: &[String]) -> String {

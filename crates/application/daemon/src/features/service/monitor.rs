@@ -7,11 +7,16 @@ use super::probe;
 use super::target::{Reach, Resolver};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::{info, warn};
+
+/// The shortest time between two writes that only extend the expiries of TTL checks. Each covers all
+/// checks, so 200 of them in a file of 86 kB write at most 0.75 GB a day. A saved expiry is at least
+/// 30 s ahead of its deadline, so it does not pass during this delay.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the checks of an agent and the agent tell each other.
 #[derive(Default)]
@@ -20,6 +25,8 @@ pub(super) struct Signals {
     pub(super) unpublished: Notify,
     /// The saved file must be written again.
     pub(super) unsaved: Notify,
+    /// A report has extended the expiry of a TTL check.
+    renewed: Notify,
     /// The time at which a failing instance is removed may have changed.
     pub(super) rescheduled: Notify,
     /// Whether the agent has answered with the cluster's services since its start.
@@ -29,6 +36,15 @@ pub(super) struct Signals {
 }
 
 impl Signals {
+    /// Requests a write after renewals, at most once in [`RENEWAL_INTERVAL`].
+    pub(super) async fn save_renewals(self: Arc<Self>) {
+        loop {
+            self.renewed.notified().await;
+            self.unsaved.notify_one();
+            sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+
     pub(super) fn count(&self, has_passed: bool) {
         if has_passed { &self.passed } else { &self.failed }.fetch_add(1, Ordering::Relaxed);
     }
@@ -154,8 +170,10 @@ impl Shared {
             if (&state.verdict, state.is_settled()) != (&before.verdict, before.is_settled()) {
                 self.signals.unpublished.notify_one();
             }
-            if has_new_status || state.expiry_ms != before.expiry_ms {
+            if has_new_status || state.expiry_ms.is_some() != before.expiry_ms.is_some() {
                 self.signals.unsaved.notify_one();
+            } else if state.expiry_ms != before.expiry_ms {
+                self.signals.renewed.notify_one();
             }
         });
     }
@@ -200,5 +218,38 @@ impl Shared {
                 None => _ = state.changed().await,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_heartbeats_of_all_checks_share_a_write_and_publish_nothing() {
+        const TTL: Duration = Duration::from_secs(30);
+        let start = Instant::now();
+        let report = |state: &mut CheckState| {
+            let now = Now { instant: Instant::now(), unix_ms: start.elapsed().as_millis() as u64 };
+            state.report(Verdict::Passing, TTL, now);
+        };
+        let signals = Arc::new(Signals::default());
+        tokio::spawn(Arc::clone(&signals).save_renewals());
+        let monitors = Vec::from_iter((0..200).map(|_| {
+            let subject = Subject { service: None, check: "ttl".into(), target: None };
+            let mut state = CheckState::default();
+            report(&mut state);
+            Monitor::start(subject, &Kind::Ttl(TTL), Reach::Anywhere, state, &signals)
+        }));
+        let mut writes = 0;
+        // Each check reports every 10 s, for two minutes.
+        for monitor in monitors.iter().cycle().take(12 * monitors.len()) {
+            sleep(Duration::from_millis(50)).await;
+            monitor.update(report);
+            writes += u32::from(signals.unsaved.notified().now_or_never().is_some());
+        }
+        assert!((3..=12).contains(&writes), "{writes}");
+        assert!(signals.unpublished.notified().now_or_never().is_none());
     }
 }

@@ -89,6 +89,7 @@ impl Registry {
         registry.signals.unsaved.notify_one();
         tokio::spawn(Arc::clone(&registry).keep_published());
         tokio::spawn(Arc::clone(&registry).keep_saved());
+        tokio::spawn(Arc::clone(&registry.signals).save_renewals());
         tokio::spawn(Arc::clone(&registry).remove_failed());
         tokio::spawn(Arc::clone(&registry).signal_sync());
         registry
@@ -207,10 +208,12 @@ impl Registry {
         outcome: Outcome,
     ) -> Result<Vec<Running>, Refusal> {
         let selected = self.select(id, checks)?;
-        let mut has_changed = false;
+        let mut has_new_status = false;
+        let mut has_new_verdict = false;
         for check in &selected {
             check.monitor.update(|state| {
-                has_changed |= state.verdict.status() != outcome.verdict.status();
+                has_new_status |= state.verdict.status() != outcome.verdict.status();
+                has_new_verdict |= state.verdict != outcome.verdict;
                 state.report(
                     outcome.verdict.clone(),
                     check.placed.check.ttl().unwrap_or_default(),
@@ -221,8 +224,10 @@ impl Registry {
             });
         }
         self.signals.count(!outcome.verdict.is_failing());
-        self.publish().await;
-        if has_changed {
+        if has_new_verdict {
+            self.publish().await;
+        }
+        if has_new_status {
             // `keep_saved` logs a failure and retries.
             _ = self.flush().await;
         }
@@ -308,7 +313,7 @@ impl Registry {
     }
 
     /// Saves the table after any change that is in progress.
-    async fn flush(&self) -> io::Result<()> {
+    pub(super) async fn flush(&self) -> io::Result<()> {
         let _changing = self.changing.lock().await;
         self.save_current().await
     }
