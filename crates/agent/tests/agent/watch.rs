@@ -103,6 +103,19 @@ fn the_command_runs_only_when_the_selected_members_change() {
 }
 
 #[test]
+fn a_watch_of_members_sees_the_changes_that_no_event_reports() {
+    let (machine, _agents) = start_three(&[]);
+    let watch = Watch::start(&machine, "members", "cat");
+    watch.until(|members| names(members) == "abc");
+    succeed(&machine, "tags --set rack=1 --agent a");
+    watch.until(|members| members[0]["tags"]["rack"] == "1");
+    succeed(&machine, "leave --agent c");
+    watch.until(|members| members[2]["status"] == "left");
+    succeed(&machine, "force-leave c --prune --agent b");
+    watch.until(|members| names(members) == "ab");
+}
+
+#[test]
 fn the_snapshot_of_a_service_has_its_healthy_instances() {
     let (machine, [_a, _b, c]) = start_three(&[]);
     let nodes = |instances: &Value| {

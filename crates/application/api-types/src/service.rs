@@ -54,6 +54,12 @@ pub struct Instances {
     pub stale: bool,
     /// The instances, sorted by service, node and id.
     pub instances: Vec<Instance>,
+    /// Present if the request has `since`. It is valid for the same request to the same process.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Whether `since` is the current version, in which case `instances` is left empty.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
 }
 
 /// An instance of a service.
@@ -369,6 +375,16 @@ pub struct LocalService {
     pub persistent: bool,
 }
 
+/// What `/v1/services/{name}` takes in addition to an [`InstanceQuery`].
+#[derive(Debug, Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct VersionQuery {
+    /// The `version` of an earlier response, or `none` at first. If the service has not changed
+    /// since, the instances are not sent again.
+    pub since: Option<String>,
+}
+
 /// What `/v1/sd/prometheus` takes in addition to an [`InstanceQuery`].
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -414,6 +430,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             "List the instances of a service. An unknown service has none.",
         ))
         .query::<InstanceQuery>()
+        .query::<VersionQuery>()
         .json::<Instances>("The instances."),
         read("/v1/instances", "List the instances of all services.")
             .query::<InstanceQuery>()

@@ -4,14 +4,15 @@ use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
 use crate::cli::ServiceSelection;
 use crate::client::follow::ProcessId;
-use crate::client::http::EventStream;
+use crate::client::http::{EventStream, escape};
 use crate::client::service;
 use crate::client::{AGENT_STOPPED, Failure, HEALTH_PATH, members};
 use bruit::Filter;
 use bruit_api::activity::ActivityKind;
 use bruit_api::health::Health;
 use bruit_api::kv::ReplicaStatus;
-use bruit_api::membership::{Member, MemberStatus};
+use bruit_api::membership::{Member, MemberCounts, MemberStatus};
+use bruit_api::process::Info;
 use bruit_api::ring::Ring;
 use bruit_api::service::{Instance, Instances};
 use serde_json::{Value, json};
@@ -27,6 +28,17 @@ pub(super) struct Source<'a> {
     earlier: Option<EarlierCluster>,
     /// The live members, once this session has listed them. Its events keep them up to date.
     live: Option<BTreeSet<String>>,
+    /// The version of the service's last listing. It is `None` for an agent before 0.6.0.
+    version: Option<String>,
+    /// The last member list, until an event changes it.
+    listed: Option<Listed>,
+}
+
+/// A member list, with the evidence of the changes that no event reports: those of the agent's own
+/// record, and the removal of a member that has left or died.
+struct Listed {
+    members: Vec<Member>,
+    evidence: (Value, MemberCounts),
 }
 
 struct EarlierCluster {
@@ -66,21 +78,20 @@ enum Subject<'a> {
 }
 
 impl<'a> Source<'a> {
+    fn new(subject: Subject<'a>, filter: Filter) -> Source<'a> {
+        Source { subject, filter, earlier: None, live: None, version: None, listed: None }
+    }
+
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
-        Source { subject: Subject::Members { status }, filter, earlier: None, live: None }
+        Source::new(Subject::Members { status }, filter)
     }
 
     pub(super) fn ring(filter: Filter) -> Source<'a> {
-        Source { subject: Subject::Ring, filter, earlier: None, live: None }
+        Source::new(Subject::Ring, filter)
     }
 
     pub(super) fn service(name: &'a str, selection: &'a ServiceSelection) -> Source<'a> {
-        Source {
-            subject: Subject::Service(name, selection),
-            filter: Filter::all(),
-            earlier: None,
-            live: None,
-        }
+        Source::new(Subject::Service(name, selection), Filter::all())
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -92,13 +103,18 @@ impl<'a> Source<'a> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
         self.live = None;
+        self.version = Some("none".into());
+        self.listed = None;
         loop {
-            publisher.publish(&self.read(session).await?);
+            if let Some(snapshot) = self.read(session).await? {
+                publisher.publish(&snapshot);
+            }
             self.await_change(&mut events).await?;
         }
     }
 
-    async fn read(&mut self, session: &Session<'_>) -> Result<Value, Failure> {
+    /// Returns `None` if the last snapshot is known to be current.
+    async fn read(&mut self, session: &Session<'_>) -> Result<Option<Value>, Failure> {
         if let Subject::Service(name, selection) = self.subject {
             return self
                 .read_service(
@@ -110,7 +126,7 @@ impl<'a> Source<'a> {
         // The agent may become synced, or cease to be, while the data is read. So it is checked
         // before and after.
         check_synced(&session.get(HEALTH_PATH).await?)?;
-        let mut members: Vec<Member> = session.get("/v1/members").await?;
+        let mut members = self.list_members(session).await?;
         let ring: Option<Ring> = if let Subject::Ring = self.subject {
             Some(session.get("/v1/ring").await?)
         } else {
@@ -128,18 +144,57 @@ impl<'a> Source<'a> {
         if let Subject::Members { status: Some(status) } = self.subject {
             members.retain(|member| member.status.as_str() == status);
         }
-        ring.map_or_else(|| Ok(describe_members(&members)), |ring| describe_ring(&ring, &members))
+        Ok(Some(match ring {
+            Some(ring) => describe_ring(&ring, &members)?,
+            None => describe_members(&members),
+        }))
+    }
+
+    /// Downloads the member list only if it may have changed.
+    async fn list_members(&mut self, session: &Session<'_>) -> Result<Vec<Member>, Failure> {
+        let info: Info = session.get("/v1/info").await?;
+        let own: Member = session.get(&format!("/v1/members/{}", escape(&info.name))).await?;
+        let evidence = (describe_members(&[own]), info.members);
+        let members = match self.listed.take() {
+            Some(listed) if listed.evidence == evidence => listed.members,
+            _ => session.get("/v1/members").await?,
+        };
+        self.listed = Some(Listed { members: members.clone(), evidence });
+        Ok(members)
+    }
+
+    /// Downloads the instances only if they have changed.
+    async fn list_instances(
+        &mut self,
+        session: &Session<'_>,
+        path: &str,
+    ) -> Result<Instances, Failure> {
+        // An older agent refuses the parameter. Any other failure recurs without it.
+        if let Some(version) = self.version.take()
+            && let Ok(listing) = session.get::<Instances>(&format!("{path}&since={version}")).await
+        {
+            self.version.clone_from(&listing.version);
+            return Ok(listing);
+        }
+        session.get(path).await
     }
 
     /// The agent itself refuses the request until it is synced.
-    async fn read_service(&mut self, session: &Session<'_>, path: &str) -> Result<Value, Failure> {
+    async fn read_service(
+        &mut self,
+        session: &Session<'_>,
+        path: &str,
+    ) -> Result<Option<Value>, Failure> {
         let members: Option<Vec<Member>> =
             if self.live.is_none() { Some(session.get("/v1/members").await?) } else { None };
-        let listing: Instances = session.get(path).await?;
+        let listing = self.list_instances(session, path).await?;
         if let Some(members) = members {
             self.check_same_cluster(session, &members).await?;
         }
         self.remember_cluster(session).await?;
+        if listing.unchanged {
+            return Ok(None);
+        }
         let describe =
             |Instance {
                  node, id, address, addresses, port, weight, tags, tag_list, meta, ..
@@ -159,7 +214,7 @@ impl<'a> Source<'a> {
                 }
                 fields
             };
-        Ok(listing.instances.into_iter().map(Instance::completed).map(describe).collect())
+        Ok(Some(listing.instances.into_iter().map(Instance::completed).map(describe).collect()))
     }
 
     /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the
@@ -212,8 +267,11 @@ impl<'a> Source<'a> {
     }
 
     fn track_members(&mut self, event: &Value) {
-        let Some(live) = &mut self.live else { return };
         let kind = ActivityKind::from(event["kind"].as_str().unwrap_or_default());
+        if !event["member"].is_null() || kind == ActivityKind::Lagged {
+            self.listed = None;
+        }
+        let Some(live) = &mut self.live else { return };
         match (kind, event["member"]["name"].as_str()) {
             (ActivityKind::Up, Some(name)) => _ = live.insert(name.into()),
             (ActivityKind::Dead | ActivityKind::Left, Some(name)) => _ = live.remove(name),

@@ -2,7 +2,7 @@
 
 use super::{run, wait_for};
 use crate::http::get;
-use crate::machine::Machine;
+use crate::machine::{Machine, start_one};
 use crate::wait::poll;
 use serde_json::Value;
 
@@ -39,4 +39,28 @@ fn changes_of_another_agent_are_remembered() {
     wait_for_changes(&machine, "node=b&limit=1", "b left");
     let all = "b web draining removed, b web passing draining, b web passing";
     wait_for_changes(&machine, "service=WEB", all);
+}
+
+#[test]
+fn a_conditional_read_lists_a_service_only_if_it_has_changed() {
+    let (machine, _agent) = start_one(&[]);
+    run(&machine, "wait", 0);
+    run(&machine, "service add web --port 80", 0);
+    let read = |since: &Value| -> Value {
+        let path = format!("/v1/services/web?since={}", since.as_str().unwrap());
+        serde_json::from_str(&get(&machine, &path).1).unwrap()
+    };
+    let mut version = read(&"none".into())["version"].clone();
+    for (change, is_relevant) in [
+        ("service add db --port 1", false),
+        ("service drain web", true),
+        ("service drain db", false),
+        ("tags --set zone=b", true),
+    ] {
+        run(&machine, change, 0);
+        let listing = read(&version);
+        assert_eq!(listing["unchanged"] == true, !is_relevant, "{change}");
+        assert_eq!(listing["instances"].as_array().unwrap().len(), usize::from(is_relevant));
+        version = listing["version"].clone();
+    }
 }

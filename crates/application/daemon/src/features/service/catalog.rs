@@ -5,10 +5,10 @@ use axum::Json;
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use bruit::Tags;
 use bruit::service::{Catalog, Instance, Selector, Service, ServiceError, Status};
+use bruit::{PeerId, Tags};
 use bruit_api::service::{
-    self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services,
+    self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services, VersionQuery,
 };
 use bruit_http::{JsonResult, Path, Problem, ProblemCode, Query, abridge};
 use std::collections::BTreeMap;
@@ -58,11 +58,22 @@ pub(super) async fn service(
     State(agent): State<Arc<Agent>>,
     Path(name): Path<String>,
     Selection(query): Selection,
+    Query(VersionQuery { since }): Query<VersionQuery>,
 ) -> JsonResult<Instances> {
     let catalog = read(&agent)?;
     let name = service_name(&catalog, &name, &query)?;
-    let instances = select(&catalog, Some(&name), &query);
-    Ok(Json(Instances { name: Some(name), stale: catalog.is_stale(), instances }))
+    // The selection also depends on the agent's own zone.
+    let zone = PeerId::named(catalog.zone().unwrap_or_default()).0;
+    let version = since.is_some().then(|| format!("{}-{zone:x}", catalog.service_version(&name)));
+    let unchanged = since.is_some() && since == version;
+    let instances = if unchanged { Vec::new() } else { select(&catalog, Some(&name), &query) };
+    Ok(Json(Instances {
+        name: Some(name),
+        stale: catalog.is_stale(),
+        instances,
+        version,
+        unchanged,
+    }))
 }
 
 pub(super) async fn instances(
@@ -71,9 +82,9 @@ pub(super) async fn instances(
 ) -> JsonResult<Instances> {
     let catalog = read(&agent)?;
     Ok(Json(Instances {
-        name: None,
         stale: catalog.is_stale(),
         instances: select(&catalog, None, &query),
+        ..Instances::default()
     }))
 }
 
