@@ -327,7 +327,7 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             Claim::Database if is_new => Role::Unsettled,
-            Claim::Database if self.would_undo_writes(cx.now, peer) => Role::Outdated,
+            Claim::Database if self.divergence(cx.now).would_undo_writes(peer) => Role::Outdated,
             Claim::Database => self.meet(cx, peer, theirs),
         };
         self.set_role(cx, peer, role);
@@ -346,7 +346,7 @@ impl Kv {
             theirs: Part { origin: theirs, generation: generation.unwrap_or(&unpurged) },
             admission: self.admission(),
             has_data: self.has_data(),
-            has_diverged: self.has_diverged_from(peer),
+            has_diverged: self.divergence(cx.now).has_diverged_from(peer),
             is_pinned: self.discovery.is_manual,
             merge_request: self.discovery.merge_request.as_ref(),
             is_busy: has_just_adopted || self.is_following(),

@@ -205,7 +205,9 @@ impl Kv {
                 self.catch_up.on_match(peer, ranges);
                 self.on_handover_match(cx, peer, ranges);
                 self.note_probe_reply(cx, peer, ranges);
-                self.note_comparison(cx);
+                if self.protection.on_reply(cx.now) {
+                    self.saver.on_compared(cx.wall);
+                }
             }
             return;
         }

@@ -2,14 +2,15 @@
 //! out the actions of the [follower](super::follower).
 
 use super::follower::{Action, STEP_INTERVAL};
-use super::generations::PeerGeneration;
 use super::{Cx, Kv, TICK};
 use crate::compare::{Ranges, Repair};
+use crate::divergence::{Decision, refuses};
 use crate::extended::{ExtendedMessage, Report};
 use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::meeting::Join;
 use crate::origin::Origin;
+use crate::peer_generations::PeerGeneration;
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
 use bruit_kit::{Hlc, Ledger, Order, Span};
@@ -31,7 +32,7 @@ impl Kv {
             let active = self.replicas.active().iter().copied();
             return active.filter(|peer| self.shares_generation(*peer)).collect();
         };
-        if self.refuses(source) && !self.follower.is_joining() {
+        if refuses(self.saver.refusals(), source) && !self.follower.is_joining() {
             return Vec::new();
         }
         let donors = self
@@ -78,7 +79,8 @@ impl Kv {
                 && known.origin.id == self.id()
                 && self.replicas.is_readable(peer)
                 && self.may_take_side(theirs.id()));
-        is_offered && (known.join == Some(Join::Unite) || !self.refuses(known.source()))
+        is_offered
+            && (known.join == Some(Join::Unite) || !refuses(self.saver.refusals(), known.source()))
     }
 
     /// Starts a generation without the old tombstones, except those of the `spared` keys.
@@ -189,13 +191,17 @@ impl Kv {
         let (mut doomed, rest) = self.table_mut().scan_doomed(span);
         doomed.retain(|key| !self.table_mut().restamp(*key, wall));
         if let Some(&key) = doomed.first() {
-            if self.must_keep_values(cx.now) {
-                return self.refuse(cx, source, key);
-            }
-            if !self.has_heard_members(cx.now, self.follower.started()) {
-                // A handshake with a protected replica may have been lost.
-                self.discovery.announce();
-                return self.follower.postpone(cx.now + TICK / 2);
+            let has_heard_members = self.has_heard_members(cx.now, self.follower.started());
+            let target = self.table().target_generation();
+            match self.divergence(cx.now).decide(target, has_heard_members) {
+                Decision::Refuse { protected_until } => {
+                    return self.refuse(cx, source, key, protected_until);
+                }
+                Decision::Wait => {
+                    self.discovery.announce();
+                    return self.follower.postpone(cx.now + TICK / 2);
+                }
+                Decision::Drop => {}
             }
         }
         for key in doomed {
@@ -301,7 +307,8 @@ impl Kv {
     pub(super) fn on_copied(&mut self, cx: Cx<'_, '_>) {
         let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
         if let Some((source, key)) = self.follower.source().zip(self.table().revived_key()) {
-            self.refuse(cx, source, key);
+            let horizon = self.table().target_generation().horizon();
+            self.refuse(cx, source, key, self.divergence(cx.now).protection_to_store(horizon));
         } else if is_incomplete_merge {
             self.abandon_following(cx);
         } else {

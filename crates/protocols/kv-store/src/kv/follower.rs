@@ -8,7 +8,7 @@
 //! 5. **Sweep** the old tombstones, except those that the donor still needs.
 //! 6. **Settle**, and offer the generation to others.
 //!
-//! Until the commit, the replica can [refuse](super::divergence) the generation. Each of the last
+//! Until the commit, the replica can [refuse](crate::divergence) the generation. Each of the last
 //! three steps starts once the previous one is on disk. A crash before the commit leaves a valid
 //! copy of the earlier generation, and after it the sweep resumes. The node that purges starts at
 //! the commit.
@@ -238,6 +238,74 @@ impl Follower {
             Some(Phase::Survey(..) | Phase::Copy(_) | Phase::Drop(..) | Phase::Commit { .. }) => 0,
             Some(Phase::Sweep(rest)) => ((u128::from(rest.from.0) * 1000) >> 64) as u16,
             Some(Phase::EndSweep | Phase::Settle) | None => 1000,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::RangeChecksums;
+
+    const SOURCE: Source = Source { database: 1, generation: 2 };
+
+    /// Returns the names of the actions that a story causes. Each `next` or `unstored` is a turn,
+    /// a second after the previous one.
+    fn actions(story: &str) -> String {
+        let mut follower = Follower::default();
+        let mut now = Time::ZERO;
+        let mut names = Vec::new();
+        let equal = Ranges::matching(&RangeChecksums::default(), &RangeChecksums::default());
+        for event in story.split_whitespace() {
+            match event {
+                "crashed-in-sweep" => follower = Follower::new(true),
+                "review" => follower.request_review(),
+                "survey" | "copy" => follower.begin(now, SOURCE, event == "survey"),
+                "purge" => follower.begin_own_purge(),
+                "equal" => follower.on_report(now, Wall(0), equal),
+                "differs" => follower.on_report(now, Wall(0), Ranges::default()),
+                "copied" => follower.on_copied(),
+                "scanned-part" => follower.on_scanned(Some(Span::ALL)),
+                "scanned" => follower.on_scanned(None),
+                "postpone" => follower.postpone(now + Duration::from_secs(2)),
+                "abandon" => follower.abandon(now + Duration::from_secs(2)),
+                "next" | "unstored" => {
+                    now = now + Duration::from_secs(1);
+                    names.push(match follower.next(now, event == "next") {
+                        Action::Wait(_) => "wait",
+                        Action::ChooseOffer => "choose",
+                        Action::AskDonor => "ask",
+                        Action::ReviewDonors => "fetch",
+                        Action::Drop(..) => "drop",
+                        Action::Commit { has_copied: true, .. } => "commit-copy",
+                        Action::Commit { has_copied: false, .. } => "commit",
+                        Action::Sweep(_) => "sweep",
+                        Action::EndSweep => "end-sweep",
+                        Action::Settle => "settle",
+                    });
+                }
+                _ => panic!("{event}"),
+            }
+        }
+        names.join(" ")
+    }
+
+    #[test]
+    fn which_steps_a_follower_takes() {
+        for (story, expected) in [
+            ("next review next next", "wait choose wait"),
+            ("survey next equal next next", "ask commit sweep"),
+            ("survey differs differs next differs next", "ask fetch"),
+            ("survey copied next", "ask"),
+            ("copy next next equal next", "fetch wait wait"),
+            ("copy copied next scanned-part next scanned next", "drop drop commit-copy"),
+            ("copy copied postpone next next", "wait drop"),
+            ("copy copied abandon review next review next", "wait choose"),
+            ("copy copied scanned unstored next unstored next", "wait commit-copy wait sweep"),
+            ("purge next next scanned next next next", "commit sweep end-sweep settle wait"),
+            ("crashed-in-sweep next scanned unstored next unstored", "sweep wait end-sweep wait"),
+        ] {
+            assert_eq!(actions(story), expected, "{story}");
         }
     }
 }

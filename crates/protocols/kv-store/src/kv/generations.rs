@@ -4,39 +4,14 @@
 //! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, GenerationProgress, REVISION};
+use crate::extended::{ExtendedMessage, GenerationProgress, REVISION, Stance};
 use crate::generation::{Generation, Source};
-use crate::meeting::Join;
 use crate::message::Message;
 use crate::origin::Origin;
+use crate::peer_generations::PeerGeneration;
 use crate::replicas::Role;
 use bruit_kit::Hlc;
-use bruit_proto::{Context, PeerId, Time, mutant};
-use std::collections::BTreeMap;
-
-/// The last handshake of each live peer that has reported a generation. It is empty in a cluster
-/// that has never purged.
-pub(super) type PeerGenerations = BTreeMap<PeerId, PeerGeneration>;
-
-#[derive(Clone, Debug)]
-pub(super) struct PeerGeneration {
-    pub(super) origin: Origin,
-    pub(super) received_at: Time,
-    pub(super) progress: GenerationProgress,
-    /// How this node is to join the peer's database, if that is another one.
-    pub(super) join: Option<Join>,
-}
-
-impl PeerGeneration {
-    pub(super) fn source(&self) -> Source {
-        Source { database: self.origin.id, generation: self.progress.generation.id() }
-    }
-
-    pub(super) fn can_donate(&self) -> bool {
-        let is_merging = self.join == Some(Join::Unite) && self.progress.is_readable;
-        self.progress.is_settled && (self.origin.whole || is_merging)
-    }
-}
+use bruit_proto::{Context, PeerId, mutant};
 
 impl Kv {
     /// Returns the generation of the local copy.
@@ -111,7 +86,11 @@ impl Kv {
             is_settled: self.is_settled(),
             is_readable: self.state().is_readable(),
             is_stalled: self.progress.is_copy_stalled(),
-            stance: Some(self.stance(cx.now)),
+            stance: Some(Stance {
+                protected_until: self.protection.until(cx.now, self.saver.compared_at()),
+                refusals: self.saver.refusals().to_vec(),
+                is_divided: self.diverged_peers().next().is_some(),
+            }),
         };
         ExtendedMessage::Handshake { origin, is_request, progress }.into_message()
     }

@@ -58,6 +58,7 @@ pub(super) struct Evidence {
 }
 
 /// What the node has to do in a round.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Ask the awaited replicas for reports, and call [`Purger::on_surveyed`].
     Survey,
@@ -178,5 +179,109 @@ impl Purger {
         } else {
             PurgeError::NotSynced
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::purge::PurgeOptions;
+    use bruit_kit::Hlc;
+
+    const SOURCE: Source = Source { database: 1, generation: 0 };
+    const PEER: PeerId = PeerId(2);
+
+    /// Returns a purger with one peer after a story, and the action of its last round. The first
+    /// round has run, and each `round` is the next one.
+    fn after(options: PurgeOptions, story: &str) -> (Purger, Option<Action>) {
+        let status = PurgeStatus {
+            id: 1,
+            options,
+            tombstones: 1,
+            bytes: 64,
+            horizon: None,
+            progress: 0,
+            replicas: 1,
+            waiting_for: vec![PEER],
+            stage: PurgeStage::Checking,
+        };
+        let generation = Generation::default().next(7, Hlc(1));
+        let plan = Plan { source: SOURCE, generation, spared: BTreeSet::new() };
+        let mut now = Time::ZERO;
+        let mut purger = Purger::new(status, plan, now);
+        let mut facts = BTreeSet::new();
+        let mut action = None;
+        for event in ["round"].into_iter().chain(story.split_whitespace()) {
+            let report = Report {
+                id: purger.plan().generation.id(),
+                source: SOURCE,
+                wall: Wall(if event == "skewed" { MAX_SKEW_MS + 1 } else { 0 }),
+                can_follow: event != "busy",
+                checksums: RangeChecksums::default().map(|_| u64::from(event == "differs")),
+                kept: None,
+            };
+            match event {
+                "matches" | "differs" | "skewed" | "busy" => {
+                    purger.on_report(PEER, &report, now, Wall(0));
+                }
+                "fails" => purger.on_peer_failed(PEER),
+                "timeout" => now = now + CHECK_TIMEOUT,
+                "gone" | "old" | "unknown" | "moved" | "sweeping" | "followed" => {
+                    facts.insert(event);
+                }
+                "round" => {
+                    action = purger.run_round(now, evidence(&facts));
+                    if action == Some(Action::Survey) {
+                        purger.on_surveyed(RangeChecksums::default());
+                    }
+                }
+                _ => panic!("{event}"),
+            }
+        }
+        (purger, action)
+    }
+
+    fn evidence(facts: &BTreeSet<&str>) -> Evidence {
+        let peer_if = |is_included: bool| is_included.then_some(PEER).into_iter();
+        Evidence {
+            source: Ok(Source { generation: u64::from(facts.contains("moved")), ..SOURCE }),
+            swept: facts.contains("sweeping").then_some(500),
+            knows_members: !facts.contains("unknown"),
+            replicas: peer_if(!facts.contains("gone")).collect(),
+            behind: peer_if(!facts.contains("gone") && !facts.contains("followed")).collect(),
+            too_old: peer_if(facts.contains("old")).collect(),
+        }
+    }
+
+    #[test]
+    fn which_stage_a_purge_reaches() {
+        use PurgeError::*;
+        use PurgeStage::*;
+        let plain = PurgeOptions::default();
+        for (options, story, expected) in [
+            (plain, "round", Checking),
+            (plain, "matches round", Removing),
+            (plain, "differs round matches round", Removing),
+            (plain, "matches round sweeping round", Removing),
+            (plain, "matches round round", Replicating),
+            (plain, "matches round followed round", Done),
+            (plain, "matches round fails gone round", Done),
+            (plain.dry_run(true), "matches round", Done),
+            (plain, "timeout round", Refused(Unanswered(vec![PEER]))),
+            (plain, "old timeout round", Refused(TooOld(vec![PEER]))),
+            (plain, "differs timeout round", Refused(Differing(vec![PEER]))),
+            (plain.force(true), "differs timeout round", Refused(Differing(vec![PEER]))),
+            (plain, "busy timeout round", Refused(Differing(vec![PEER]))),
+            (plain, "skewed round", Refused(Clocks(vec![PEER]))),
+            (plain, "matches unknown timeout round", Refused(NotSynced)),
+            (plain, "matches moved round", Refused(Running)),
+            (plain, "matches fails", Refused(LostMembers(vec![PEER]))),
+            (plain.force(true), "matches fails gone round", Removing),
+        ] {
+            let (purger, action) = after(options, story);
+            assert_eq!(purger.status().stage, expected, "{story}");
+            let commits = expected == Removing && !story.contains("sweeping");
+            assert_eq!(action == Some(Action::Commit), commits, "{story}");
+        }
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Entry, Table, tombstone};
 use crate::compare::RangeChecksums;
-use crate::generation::{Generation, PURGE_WRITER, StoredGeneration};
+use crate::generation::{Generation, PURGE_WRITER, Refusal, StoredGeneration};
 use crate::item::{Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, NEVER};
@@ -258,6 +258,13 @@ impl Table {
     /// Returns a key of the donor's copy that the current generation counts as deleted.
     pub(crate) fn revived_key(&self) -> Option<KeyHash> {
         self.horizon.transition.as_ref()?.revived
+    }
+
+    /// Returns `true` if the local data shows the reason for a refusal.
+    pub(crate) fn confirms(&self, Refusal { key, held, .. }: &Refusal) -> bool {
+        self.version_of(*key).map(|version| version.at) == *held
+            && (held.is_none() || self.remaining(*key) > 0)
+            && !self.is_partial()
     }
 
     /// Returns the versions that `writer` has written after a timestamp, newest first.
