@@ -102,6 +102,11 @@ impl Generation {
         }
     }
 
+    /// Gives a planned generation another id.
+    pub(crate) fn renew_id(&mut self) {
+        self.id = mix(self.id).max(1);
+    }
+
     /// Returns the first generation of the `database` that results from merging two others. It is
     /// the same on whichever node the operator starts the merge.
     pub(crate) fn union(parts: [Part<'_>; 2], database: u64) -> Generation {

@@ -3,6 +3,9 @@
 //!
 //! The checks let the replicas [follow without a copy](super::survey), and spare them from having to
 //! drop and save values that this node merely has not received yet.
+//!
+//! A replica knows only that it was surveyed, not whether it matched. So if one is left out before
+//! it has matched, the checks start again under another id, which that replica has never seen.
 
 use crate::compare::{RangeChecksums, Ranges};
 use crate::extended::Report;
@@ -145,6 +148,10 @@ impl Purger {
         action
     }
 
+    fn has_matched(&self, peer: PeerId) -> bool {
+        self.matched.get(&peer).is_some_and(|ranges| ranges.is_all())
+    }
+
     fn check(&mut self, now: Time, evidence: Evidence) -> Result<Action, PurgeError> {
         if evidence.source? != self.plan.source {
             return Err(PurgeError::Running);
@@ -152,9 +159,17 @@ impl Purger {
         if !self.wrong_clocks.is_empty() {
             return Err(PurgeError::Clocks(self.wrong_clocks.iter().copied().collect()));
         }
-        let is_pending =
-            |peer: &PeerId| self.matched.get(peer).is_none_or(|ranges| !ranges.is_all());
+        let is_left_out =
+            |peer: &PeerId| !self.has_matched(*peer) && !evidence.replicas.contains(peer);
+        let must_restart =
+            self.checksums.is_some() && self.status.waiting_for.iter().any(is_left_out);
         self.status.replicas = evidence.replicas.len();
+        if must_restart {
+            self.plan.generation.renew_id();
+            self.matched.clear();
+            self.deadline = now + CHECK_TIMEOUT;
+        }
+        let is_pending = |peer: &PeerId| !self.has_matched(*peer);
         self.status.waiting_for = evidence.replicas.iter().copied().filter(is_pending).collect();
         // What the node knows of its members is current from the second round.
         let knows_members = self.checksums.is_some() && evidence.knows_members;
@@ -250,6 +265,21 @@ mod tests {
             replicas: peer_if(!facts.contains("gone")).collect(),
             behind: peer_if(!facts.contains("gone") && !facts.contains("followed")).collect(),
             too_old: peer_if(facts.contains("old")).collect(),
+        }
+    }
+
+    #[test]
+    fn a_replica_that_is_left_out_unmatched_has_not_seen_the_id() {
+        for (story, keeps_id) in [
+            ("gone round", false),
+            ("differs round gone round", false),
+            ("differs timeout gone round", false),
+            ("matches gone round", true),
+            ("differs round matches round", true),
+        ] {
+            let (purger, action) = after(PurgeOptions::default().force(true), story);
+            assert_eq!(action, Some(Action::Commit), "{story}");
+            assert_eq!(purger.plan().generation.id() == 7, keeps_id, "{story}");
         }
     }
 
