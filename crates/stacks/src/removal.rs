@@ -56,6 +56,10 @@ impl RecordedRemovals {
         if entry.what == Operation::Prune {
             full.in_state(cx, |state, cx| state.drop_if_retired(cx, peer));
         }
+        // Membership shows a stopped member and a removed one alike as left.
+        if entry.what != Operation::Leave && full.awaits_side_of(peer) {
+            full.in_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
+        }
         let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer))
         else {
             return;
@@ -184,9 +188,13 @@ impl Full {
             result => result?,
         }
         self.give_up_silent_seeds(cx);
+        let peer = PeerId::named(name);
+        if self.awaits_side_of(peer) {
+            self.in_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
+        }
         #[cfg(feature = "state")]
         if prune {
-            self.in_state(cx, |state, cx| state.prune(cx, PeerId::named(name)));
+            self.in_state(cx, |state, cx| state.prune(cx, peer));
         }
         Ok(())
     }
@@ -203,6 +211,11 @@ impl Full {
         names.retain(|name| self.force_leave(cx, name, prune).is_ok());
         self.give_up_silent_seeds(cx);
         names
+    }
+
+    /// Returns whether the store waits for the end of a divergence in which `peer` has a side.
+    fn awaits_side_of(&self, peer: PeerId) -> bool {
+        self.kv().is_some_and(|kv| kv.diverged_sides().concat().contains(&peer))
     }
 
     fn last_entry_about(&self, name: &str) -> Option<&Entry> {

@@ -79,7 +79,7 @@ fn an_import_skips_the_ring_holds_among_lost_writes() {
 
 #[test]
 #[ignore = "needs faketime"]
-fn diverged_agents_name_both_remedies_and_merge() {
+fn diverged_agents_name_both_remedies_and_an_empty_one_waits_for_their_merge() {
     let cluster = Cluster::new("");
     let agents = cluster.start_all(["a", "b"], 0);
     cluster.put_jobs(0..2, 2);
@@ -97,10 +97,17 @@ fn diverged_agents_name_both_remedies_and_merge() {
     let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
     cluster.until_problem("a", "united", "empty their data directories");
     cluster.until_problem("b", "united", "bruit kv merge --yes");
+    cluster.until_problem("b", "united", "the replicas have diverged");
     assert_eq!(cluster.succeed("a", "kv ls"), "job/1  1\n");
     assert_eq!(cluster.succeed("b", "kv ls"), "job/0  1\n");
+
+    let _c = cluster.start_later("c", 8, &["--bootstrap", "manual"]);
+    cluster.until_problem("c", "whole", "(one side: a; another: b)");
+    for line in ["kv merge --yes", "kv merge --yes --force"] {
+        assert_stderr(&cluster.run("c", line), 7, &["on a complete replica such as a;"]);
+    }
     assert_stderr(&cluster.run("a", "kv merge --yes"), 0, &["deleted keys may return"]);
-    for name in ["a", "b"] {
+    for name in ["a", "b", "c"] {
         cluster.until_status(name, |status| status["keys"] == 2 && status["diverged"] == json!([]));
     }
 }

@@ -226,9 +226,9 @@ impl From<CallError> for Problem {
                 kv::Refused::Disk => (StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing),
                 _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
             },
-            CallError::MergeWhileCopying | CallError::MergeWhileManual => {
-                (StatusCode::CONFLICT, ProblemCode::MergeRefused)
-            }
+            CallError::MergeWhileCopying
+            | CallError::MergeWhileManual
+            | CallError::MergeWhileDiverged => (StatusCode::CONFLICT, ProblemCode::MergeRefused),
             CallError::Unowned(_) => (StatusCode::NOT_FOUND, ProblemCode::NoOwner),
             CallError::NotInRing(_) => (StatusCode::NOT_FOUND, ProblemCode::UnknownMember),
             CallError::Undelivered(_) => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::Timeout),

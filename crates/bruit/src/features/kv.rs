@@ -441,8 +441,9 @@ impl Database<'_> {
     /// unless it is readable and has a peer.
     ///
     /// # Errors
-    /// Returns [`CallError::MergeWhileCopying`] or [`CallError::MergeWhileManual`] if the merge is
-    /// refused. Also fails if the store is not enabled or the node has stopped.
+    /// Returns [`CallError::MergeWhileCopying`], [`CallError::MergeWhileManual`] or
+    /// [`CallError::MergeWhileDiverged`] if the merge is refused. Also fails if the store is not
+    /// enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// The merge may or may not have been started.

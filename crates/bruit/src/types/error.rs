@@ -409,6 +409,9 @@ pub enum CallError {
          for a first start, or switch both clusters to `bootstrap = \"auto\"` to merge them"
     )]
     MergeWhileManual,
+    /// A merge would have accepted an empty replica, although complete ones exist and have diverged.
+    #[error("the complete replicas have diverged, and this node has no copy; merge on one of them")]
+    MergeWhileDiverged,
 }
 
 impl CallError {
@@ -418,6 +421,7 @@ impl CallError {
         match effect {
             MergeEffect::RefusedWhileCopying => Some(CallError::MergeWhileCopying),
             MergeEffect::RefusedWhileManual => Some(CallError::MergeWhileManual),
+            MergeEffect::RefusedWhileDiverged => Some(CallError::MergeWhileDiverged),
             _ => None,
         }
     }

@@ -63,6 +63,7 @@ use crate::purge::PurgeStage;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
 use crate::shared::LastWrite;
+use crate::sides::Sides;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
 use crate::tunnels::{TunnelSink, Tunnels};
@@ -147,6 +148,7 @@ pub struct Kv {
     follower: Follower,
     checked: CheckedGenerations,
     protection: Protection,
+    sides: Sides,
     /// The last purge that this process has started.
     purger: Option<Purger>,
     /// The writes to shared keys that wait for the replica to settle in a generation.
@@ -228,6 +230,7 @@ impl Kv {
             checked: CheckedGenerations::default(),
             purger: None,
             protection: Protection::default(),
+            sides: Sides::default(),
             deferred_writes: BTreeMap::new(),
             expiry: Expiry::default(),
             downtime: Downtime::default(),
@@ -327,6 +330,7 @@ impl Kv {
         let is_readable = self.state().is_readable();
         self.catch_up = CatchUp::default();
         self.select_replicas();
+        self.review_sides(cx);
         if self.state() == SyncState::Synced {
             self.abort_transfer();
         }

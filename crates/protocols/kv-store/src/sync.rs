@@ -64,6 +64,9 @@ pub enum Awaiting {
     Merge,
     /// A replica that has followed the last purge. The reachable ones may still hold deleted keys.
     PurgedDonor,
+    /// The operator. The complete replicas have diverged, and with manual bootstrap an empty node
+    /// copies neither [side](crate::Kv::diverged_sides).
+    EndOfDivergence,
 }
 
 /// A replica's report on its own state.

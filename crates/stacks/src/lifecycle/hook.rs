@@ -202,7 +202,9 @@ impl Full {
     pub fn merge_kv(&mut self, cx: &mut Context<'_, Self>) -> Option<()> {
         let ends_search = match self.kv()?.merge_effect(cx.now) {
             MergeEffect::AcceptCopy | MergeEffect::CreateDatabase => true,
-            MergeEffect::RefusedWhileCopying | MergeEffect::RefusedWhileManual => false,
+            MergeEffect::RefusedWhileCopying
+            | MergeEffect::RefusedWhileManual
+            | MergeEffect::RefusedWhileDiverged => false,
             _ => self.lifecycle().is_searching() && self.swim().is_empty(),
         };
         self.in_kv(cx, |kv, cx| kv.merge(cx));

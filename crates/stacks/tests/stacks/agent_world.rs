@@ -7,7 +7,7 @@ use crate::service_world::start;
 use bruit_proto::Duration;
 use bruit_sim::World;
 use bruit_stacks::events::Filter;
-use bruit_stacks::kv::Mutation;
+use bruit_stacks::kv::{Kv, Mutation};
 use bruit_stacks::{Event, Full, FullEvent, lifecycle};
 
 /// The size of the event window, which a test can overflow quickly.
@@ -67,4 +67,18 @@ pub(crate) fn delete(world: &mut World<Full>, i: u32, key: &str) {
 fn write(world: &mut World<Full>, i: u32, mutation: Mutation) {
     world.command(i, |full, cx| full.write(cx, &[mutation], None)).unwrap().unwrap();
     world.run(SECOND);
+}
+
+pub(crate) fn kv(world: &World<Full>, i: u32) -> &Kv {
+    world.protocol(i).kv().unwrap()
+}
+
+/// Returns whether node `i` finds a key. It must not refuse the read.
+#[track_caller]
+pub(crate) fn finds(world: &World<Full>, i: u32, key: &str) -> bool {
+    kv(world, i).get(key).unwrap().is_some()
+}
+
+pub(crate) fn is_ready(world: &World<Full>, i: u32) -> bool {
+    world.protocol(i).readiness(world.monotonic(i)).is_ok()
 }

@@ -24,6 +24,7 @@ mod partial_membership;
 mod pauses;
 mod progress;
 mod publication;
+mod purges;
 mod queries;
 mod removal;
 mod service_world;

@@ -140,6 +140,7 @@ impl Kv {
     pub(super) fn on_peer_gone(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.replicas.remove(peer);
         self.generations.remove(&peer);
+        self.review_sides(cx);
         self.follower.request_review();
         self.tunnels.remove(cx, peer);
         self.dissemination.unconfirmed.forget_peer(peer);

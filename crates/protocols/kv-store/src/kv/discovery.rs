@@ -276,6 +276,10 @@ impl Kv {
         theirs: &Origin,
         is_request: bool,
     ) -> Option<Message> {
+        if self.leaves_side_to_operator() {
+            self.sides.on_handshake(peer, theirs, self.generations.get(&peer));
+            self.review_sides(cx);
+        }
         let claim = theirs.claim();
         if is_request && claim == Claim::Database && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
@@ -317,6 +321,8 @@ impl Kv {
             Claim::NoDatabase { is_declining: true, .. } if self.replicas.is_active(peer) => return,
             Claim::NoDatabase { is_declining: false, data_exists: false, .. } => Role::New,
             Claim::NoDatabase { .. } => Role::Unsettled,
+            // Without a replica, the node neither copies a side nor relays writes between them.
+            Claim::Database if self.sides.is_waiting() => Role::Unsettled,
             Claim::Database if is_new && is_foreign => Role::Unsettled,
             Claim::Database if is_new && (theirs.filled || (theirs.whole && !is_discovering)) => {
                 self.adopt_database(cx, theirs, false)

@@ -3,14 +3,15 @@
 
 use super::discovery::ANNOUNCEMENT_GRACE;
 use super::{Cx, Kv};
+use crate::compare;
 use crate::divergence::{Evidence, Review};
 use crate::generation::{MAX_REFUSALS, Refusal, Source};
 use crate::key_hash::KeyHash;
 use crate::peer_generations::PeerGeneration;
 use crate::protection::{self, Candidate};
+use crate::sides::{self, Sides};
 use crate::sync::SyncState;
-use crate::{compare, sides};
-use bruit_proto::{PeerId, Time, Wall};
+use bruit_proto::{Context, PeerId, Time, Wall, mutant};
 
 impl Kv {
     /// Returns the [conflicting peers](Kv::conflicting_peers) that have another part of this
@@ -23,6 +24,49 @@ impl Kv {
                     && known.origin.is_related_to(&self.discovery.stored_origin())
             })
         })
+    }
+
+    /// Returns the complete replicas of each side, while this node
+    /// [waits for the end of their divergence](crate::Awaiting::EndOfDivergence). This includes
+    /// those that have stopped since it met them.
+    pub fn diverged_sides(&self) -> Vec<Vec<PeerId>> {
+        let sides = self.sides.is_waiting().then(|| self.sides.by_generation());
+        sides.unwrap_or_default().into_values().collect()
+    }
+
+    /// Reports that the operator has removed a member, which then no longer counts for its
+    /// [side](Kv::diverged_sides).
+    pub fn on_member_removed(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.sides.remove(peer);
+        self.review_sides(cx);
+        self.poll(cx);
+    }
+
+    pub(super) fn leaves_side_to_operator(&self) -> bool {
+        self.discovery.is_manual()
+            && matches!(self.state(), SyncState::Discovering | SyncState::Bootstrapping)
+            && !mutant("empty agent takes a side")
+    }
+
+    /// Starts or ends the wait for the end of a divergence. Either changes the role of every peer.
+    pub(super) fn review_sides(&mut self, cx: Cx<'_, '_>) {
+        let was_waiting = self.sides.is_waiting();
+        if self.leaves_side_to_operator() {
+            self.sides.decide(sides::are_divided(&self.generations));
+        } else {
+            self.sides = Sides::default();
+        }
+        if self.sides.is_waiting() == was_waiting {
+            return;
+        }
+        self.discovery.announce();
+        if self.sides.is_waiting() {
+            self.replicas.clear();
+            self.abort_transfer();
+            if self.follower.source().is_some() {
+                self.abandon_following(cx);
+            }
+        }
     }
 
     pub(super) fn divergence(&self, now: Time) -> Evidence<'_> {

@@ -86,6 +86,7 @@ impl Kv {
             || (self.is_following() && !self.is_copy_interrupted());
         let awaiting = match self.state() {
             SyncState::Synced => None,
+            _ if self.sides.is_waiting() => Some(Awaiting::EndOfDivergence),
             SyncState::Discovering => self.obstacle().or(Some(Awaiting::Members)),
             _ if self.is_over_capacity() => Some(Awaiting::Room),
             _ if is_transferring => Some(Awaiting::Transfer),

@@ -1,7 +1,6 @@
 //! Reads that miss a live key.
 
-use super::{finds, is_ready, kv};
-use crate::agent_world::{cluster, put};
+use crate::agent_world::{cluster, finds, is_ready, kv, put};
 use crate::cluster::world::until;
 use crate::cluster::{MS, SECOND};
 use crate::service_world::start;

@@ -9,8 +9,9 @@ use crate::contact::lacks_cluster;
 use crate::health::Health;
 use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
 use bruit::lifecycle::{Obstacle, Phase, Wait};
-use bruit::proto::Time;
+use bruit::proto::{Peers, Time};
 use bruit::stacks::Full;
+use bruit::stacks::kv::Kv;
 use bruit::text::name_some;
 use bruit::{Node, PeerId, Stopped};
 use bruit_api::health::HealthCheck;
@@ -31,6 +32,10 @@ pub(super) const PURGED_DONOR: &str = "the reachable replicas cannot repair it, 
      directory, which undoes the writes and deletes that only it has, or run `bruit kv merge --yes \
      --force`, after which the others may drop the old keys that this copy has lost, and save them \
      in their kv-lost.jsonl";
+
+/// What to do about diverged replicas, up to the alternative of a merge.
+const END_DIVERGENCE: &str = "replace no machine, and compare a `bruit kv export` of each side; \
+     then either stop all agents of the stale side and empty their data directories";
 
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
@@ -137,12 +142,31 @@ fn merge_command(full: &Full) -> &'static str {
 fn diverged_members(full: &Full) -> Option<String> {
     names(full, full.kv()?.diverged_peers()).map(|names| {
         format!(
-            "{names}: diverged from this agent, because one side purged without the other; both \
-             keep serving, but do not replicate; either stop the agents of one side and empty \
-             their data directories, or run `bruit kv merge --yes`, which keeps every key, so \
-             deleted ones may return"
+            "the replicas have diverged: this agent exchanges no writes with {names}, and either \
+             side may be the stale one; {END_DIVERGENCE}, or run `bruit kv merge --yes`, which \
+             keeps every key, so deleted ones may return"
         )
     })
+}
+
+/// Describes the sides that an empty agent does not choose between, and how to end its wait.
+pub(super) fn awaited_sides(full: &Full) -> String {
+    let sides = full.kv().map(Kv::diverged_sides).unwrap_or_default();
+    let mut lists: Vec<String> =
+        sides.iter().filter_map(|side| names(full, side.iter().copied())).collect();
+    lists.sort_unstable();
+    if lists.len() < 2 {
+        lists.push("members that have not answered yet".into());
+    }
+    let replicas = sides.concat().into_iter();
+    let replica = replicas.map(|peer| (!full.swim().contains(peer), name(full, peer))).min();
+    let example = replica.map(|(_, name)| format!(" such as {name}")).unwrap_or_default();
+    format!(
+        "the replicas have diverged (one side: {}), and this empty agent copies neither; \
+         {END_DIVERGENCE}, or run `bruit kv merge --yes` on a complete replica{example}; a stopped \
+         member counts until it returns empty, or is removed with `bruit force-leave NAME`",
+        lists.join("; another: ")
+    )
 }
 
 fn outdated_members(full: &Full) -> Option<String> {
@@ -294,6 +318,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
             None => MEMBERS.into(),
         },
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
+        Awaiting::EndOfDivergence => awaited_sides(full),
         Awaiting::PurgedDonor => PURGED_DONOR.into(),
         Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and \
                            restart the agent"

@@ -24,6 +24,8 @@ pub enum MergeEffect {
     RefusedWhileCopying,
     /// Nothing, because with manual bootstrap it neither founds a cluster nor merges two.
     RefusedWhileManual,
+    /// Nothing, because it is empty, and only a complete replica can merge the diverged sides.
+    RefusedWhileDiverged,
 }
 
 impl Kv {
@@ -32,7 +34,9 @@ impl Kv {
         let is_readable = self.state().is_readable();
         let has_cluster = self.discovery.has_database() || self.discovery.cluster.is_some();
         let is_copying = self.sync_status(now).awaiting == Some(Awaiting::Transfer);
-        if is_readable && self.diverged_peers().next().is_some() {
+        if self.sides.is_waiting() {
+            MergeEffect::RefusedWhileDiverged
+        } else if is_readable && self.diverged_peers().next().is_some() {
             MergeEffect::Merge
         } else if self.discovery.is_manual && (is_readable || !has_cluster) {
             MergeEffect::RefusedWhileManual
@@ -68,7 +72,9 @@ impl Kv {
                 self.apply(cx, Input::OperatorAccepted);
                 self.flush(cx);
             }
-            MergeEffect::RefusedWhileCopying | MergeEffect::RefusedWhileManual => {}
+            MergeEffect::RefusedWhileCopying
+            | MergeEffect::RefusedWhileManual
+            | MergeEffect::RefusedWhileDiverged => {}
         }
     }
 

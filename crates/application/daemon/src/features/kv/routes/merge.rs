@@ -1,7 +1,7 @@
 //! The operator's merge, and its preview.
 
 use crate::agent::Agent;
-use crate::features::kv::health::{MAX_NAMES, PURGED_DONOR};
+use crate::features::kv::health::{MAX_NAMES, PURGED_DONOR, awaited_sides};
 use crate::features::kv::lost::OVERWRITTEN_FILE;
 use crate::features::kv::note_accepted;
 use axum::Json;
@@ -23,6 +23,10 @@ enum Plan {
 
 async fn plan(agent: &Agent, force: bool) -> Result<Plan, Problem> {
     let effect = agent.node.kv().merge_effect().await?;
+    if effect == MergeEffect::RefusedWhileDiverged {
+        let why = agent.node.handle().inspect(awaited_sides).await?;
+        return Ok(Plan::Refuse(ProblemCode::MergeRefused, why));
+    }
     if let Some(error) = CallError::of_merge(effect) {
         return Ok(Plan::Refuse(ProblemCode::MergeRefused, error.to_string()));
     }
