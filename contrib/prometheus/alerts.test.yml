@@ -326,3 +326,19 @@ tests:
             exp_annotations:
               summary: "a has refused its new settings"
               description: "`bruit reload` shows the error. Correct it before the agent restarts."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_kv_diverged_members{job="bruit", instance="a"}', values: 0 2x10 }
+      - { series: 'bruit_kv_diverged_members{job="bruit", instance="b"}', values: 0 1x10 }
+      - { series: 'bruit_kv_diverged_members{job="bruit-old-disk", instance="c"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit-old-disk", instance="c", check="united"}', values: 0x10 }
+    alert_rule_test:
+      - { alertname: BruitReplicasDiverged, eval_time: 2m }
+      - alertname: BruitReplicasDiverged
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: bruit, severity: critical }
+            exp_annotations:
+              summary: "The key-value replicas of bruit have diverged"
+              description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/recovery.md."

@@ -124,6 +124,16 @@ groups:
           summary: "The key-value store of {{ $labels.instance }} is not synced"
           description: "Its reads are stale or unavailable. `bruit kv status` shows what it is waiting for."
 
+      # The check `united` fails too, but it also fails whenever an old disk returns after a purge.
+      - alert: BruitReplicasDiverged
+        expr: max by (job) (bruit_kv_diverged_members) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The key-value replicas of {{ $labels.job }} have diverged"
+          description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/recovery.md."
+
       - alert: BruitStoreFilling
         expr: max by (job) (bruit_kv_bytes / bruit_kv_max_bytes) > 0.8
         for: 5m

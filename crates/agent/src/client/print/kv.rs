@@ -197,7 +197,7 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
     print_members(
         "diverged",
         &status.diverged,
-        "one side purged without the other; see `bruit health`",
+        "either side may be stale, so replace no machine; see `bruit health`",
     );
     print_members("unmergeable", &status.unmergeable, UNMERGEABLE);
     print_members("outdated", &status.outdated, "too old for a purged database, until upgraded");

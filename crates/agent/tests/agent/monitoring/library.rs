@@ -189,6 +189,25 @@ async fn full_store(job: &mut Job) {
     job.scrape_after(1).await;
 }
 
+/// Each side of a partition deletes and purges a key that the other keeps.
+async fn divergence(job: &mut Job) {
+    for name in ["a", "b"] {
+        job.start(name, store).await;
+        job.nodes[name].kv().put(name, "value").await.unwrap();
+    }
+    job.scrape_after(70).await;
+    job.network.partition(["b"]);
+    sleep(Duration::from_secs(30)).await;
+    let options = kv::PurgeOptions::default().without_min_age().older_than(Duration::ZERO);
+    for (name, node) in &job.nodes {
+        node.kv().delete(name).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        node.kv().purge(options.force(true)).await.unwrap();
+    }
+    job.network.heal();
+    job.scrape_after(60).await;
+}
+
 async fn wrong_mtu(job: &mut Job) {
     job.start("a", store).await;
     let a = job.nodes["a"].clone();
@@ -275,6 +294,7 @@ fn each_incident_raises_its_alerts_and_no_others() {
         (Job::stage(pauses), &["AgentOverloaded", "MembersFlapping"]),
         (Job::stage(missed_events), &["EventsMissed"]),
         (Job::stage(full_store), &["HealthCheckFailing", "StoreFilling"]),
+        (Job::stage(divergence), &["HealthCheckFailing", "ReplicasDiverged"]),
         (Job::stage(wrong_mtu), &["RepairStalled"]),
         (Job::stage(different_rings), &["RingsDiffer"]),
         (Job::stage(failing_service), &["ServiceUnavailable"]),

@@ -97,4 +97,9 @@ fn write_tombstones(page: &mut Exposition, tombstones: &Tombstones) {
         "Members whose release is too old to replicate this purged database.",
         tombstones.outdated_peers.len(),
     );
+    page.gauge(
+        "kv_diverged_members",
+        "Members whose replica has diverged from this one after a purge.",
+        tombstones.diverged_peers.len(),
+    );
 }

@@ -113,8 +113,9 @@ pub(super) async fn problem(agent: &Agent, unsaved: Option<Unsaved>) -> Option<S
     }
     let count = if is_deleted { 0 } else { count };
     let warning = if causes.purge {
-        "each value that a purge drops was either deleted in the cluster, or had not reached the \
-         agent that purged, so importing the whole file can undo deletes; "
+        "this is expected when an agent returns after a purge; each value was either deleted in \
+         the cluster, or had not reached the agent that purged, so importing the whole file can \
+         undo deletes; "
     } else {
         ""
     };
