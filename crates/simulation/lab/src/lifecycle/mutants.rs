@@ -27,13 +27,14 @@ const fn mutant(invariant: Invariant, name: &'static str, scenario: &'static str
 }
 
 /// The mutants that need the second part of a fleet's life.
-const PURGE_MUTANTS: [&str; 6] = [
+const PURGE_MUTANTS: [&str; 7] = [
     "follower keeps what a purge removed",
     "late item passes the horizon",
     "write below the horizon",
     "follower drops recent entries",
     "forked purge is forgotten",
     "protected replica drops its keys",
+    "empty agent takes a side",
 ];
 
 /// All mutants. Their names appear in JSON output, so they must not change.
@@ -89,6 +90,7 @@ pub const ALL: &[Mutant] = &[
     mutant(N1, PURGE_MUTANTS[3], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[4], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[5], fleet::NAME),
+    mutant(N1, PURGE_MUTANTS[6], fleet::NAME),
 ];
 
 /// The result of testing one mutant.

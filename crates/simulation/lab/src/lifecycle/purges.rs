@@ -54,6 +54,8 @@ pub(super) struct Purges {
     diverged_at: BTreeMap<u32, Duration>,
     /// When the operator will merge the replicas that have diverged.
     merge_at: Option<Duration>,
+    /// Whether the operator has yet to notice them.
+    pub(super) is_merge_deferred: bool,
     /// The number of such merges, and the values that they keep.
     pub(super) reunions: u64,
     contested: BTreeSet<(String, Version)>,
@@ -183,7 +185,9 @@ impl Run {
         }
         let now = self.now();
         self.purges.diverged_at.extend(diverged.iter().map(|node| (*node, now)));
-        if now < *self.purges.merge_at.get_or_insert(now + MERGE_DELAY) {
+        if self.purges.is_merge_deferred
+            || now < *self.purges.merge_at.get_or_insert(now + MERGE_DELAY)
+        {
             return;
         }
         let node = diverged[now.as_millis() as usize % diverged.len()];

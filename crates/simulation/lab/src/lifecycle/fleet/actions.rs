@@ -150,6 +150,8 @@ impl<'a> Fleet<'a> {
             Action::PurgeBeforeLatePackets(node) => self.purge_before_late_packets(node)?,
             Action::PurgeAtRest(node) => self.purge_at_rest(node)?,
             Action::MergeImage(merge) => self.merge(merge)?,
+            Action::DeferMerge(is_deferred) => self.run.purges.is_merge_deferred = is_deferred,
+            Action::ExpectNoSide(node) => self.expect_no_side(node)?,
             Action::ExpectDetection => {
                 self.run.within(DETECTION_TIME, Run::check_failures_are_known)?;
             }

@@ -147,11 +147,15 @@ pub(super) enum Action {
     PurgeBeforeLatePackets(u32),
     PurgeAtRest(u32),
     MergeImage(Merge),
+    /// Keeps the operator from merging diverged replicas, or allows that again.
+    DeferMerge(bool),
 
     ExpectDetection,
     ExpectLeft(Vec<u32>),
     ExpectRecovery,
     ExpectOneGeneration,
+    /// Checks that an empty machine, which has started during a divergence, has copied no side.
+    ExpectNoSide(u32),
     ExpectAnswers,
 }
 

@@ -43,7 +43,7 @@ impl Fleet<'_> {
     }
 
     /// Returns the number of a record that has never been written.
-    fn new_record(&self) -> u32 {
+    pub(super) fn new_record(&self) -> u32 {
         RECORDS + self.run.truth.writes.len() as u32
     }
 
@@ -148,6 +148,19 @@ impl Fleet<'_> {
             run.check_purges_have_ended()?;
             run.check_no_write_is_lost()
         })
+    }
+
+    pub(super) fn has_diverged(&self, node: u32) -> bool {
+        self.run.hosts.kv(node).diverged_peers().next().is_some()
+    }
+
+    pub(super) fn expect_no_side(&self, node: u32) -> Step {
+        let is_divided = self.run.truth.running().any(|other| self.has_diverged(other));
+        if is_divided && self.run.hosts.kv(node).state().is_readable() {
+            let message = "has copied one side of the diverged replicas".into();
+            return Err(self.run.violation(N1, node, message));
+        }
+        Ok(())
     }
 
     /// Runs until one of the nodes has begun to change its generation, and notes it.

@@ -50,7 +50,58 @@ impl Fleet<'_> {
             self.recover()?;
             self.settle_purges()?;
         }
-        self.purge_anywhere()
+        self.purge_anywhere()?;
+        if self.one_in(2) { self.replace_while_diverged() } else { Ok(()) }
+    }
+
+    /// Lets one replica diverge, and replaces a machine of the other side before the operator merges
+    /// them.
+    fn replace_while_diverged(&mut self) -> Step {
+        let [outsider, member, old, ..] = self.purgers()[..] else { return Ok(()) };
+        self.act(Action::DeferMerge(true))?;
+        self.diverge([outsider, member])?;
+        if self.run.truth.running().all(|node| self.has_diverged(node)) {
+            self.act(Action::Note("a machine is replaced while replicas are diverged".into()))?;
+            let is_lost = self.one_in(2);
+            if is_lost {
+                self.crash(&[old])?;
+            }
+            let address = self.take_address();
+            let node = self.launch_at(address, Origin::Empty)?;
+            self.act(Action::Put(member))?;
+            self.act(Action::Put(outsider))?;
+            let is_ready = self.await_ready(&[node])?;
+            if self.run.truth.setup.is_manual {
+                self.act(Action::ExpectNoSide(node))?;
+            }
+            if is_ready && !is_lost {
+                self.retire(&[old])?;
+            }
+        }
+        self.act(Action::DeferMerge(false))?;
+        self.recover()?;
+        self.settle_purges()
+    }
+
+    /// Cuts off the first node for a while, in which each deletes and purges a key of the other.
+    fn diverge(&mut self, nodes: [u32; 2]) -> Step {
+        // Every fourth record is a plain key.
+        let first = self.new_record().next_multiple_of(4);
+        let records = [(nodes[0], first), (nodes[1], first + 4)];
+        for (node, record) in records {
+            self.act(Action::Change { node, record })?;
+        }
+        self.act(Action::RestMs(1_000))?;
+        self.act(Action::Partition(vec![self.run.hosts.address(nodes[0])]))?;
+        self.act(Action::WaitMs(30_000))?;
+        for (node, record) in records {
+            self.act(Action::Change { node, record })?;
+            self.act(Action::WaitMs(1_000))?;
+            self.act(Action::Purge { node, age_ms: 0, force: true })?;
+            self.act(Action::AwaitPurge(node))?;
+        }
+        self.act(Action::Repair)?;
+        self.act(Action::WaitMs(20_000))
     }
 
     fn purge_episode(&mut self) -> Step {
