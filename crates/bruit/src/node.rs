@@ -49,13 +49,10 @@ use tokio::sync::oneshot;
 /// | start and stop | [`bind`](Node::bind), [`wait_for_cluster`](Node::wait_for_cluster), [`leave`](Node::leave) |
 /// | follow the members | [`members`](Node::members), [`watch_members`](Node::watch_members), [`events`](Node::events) |
 /// | reach other members | [`event`](Node::event), [`send_to`](Node::send_to), [`query`](Node::query) |
-#[cfg_attr(
-    feature = "state",
-    doc = "| publish keys, and watch those of the members | [`state`](Node::state) |"
-)]
-#[cfg_attr(feature = "service", doc = "| offer and find services | [`services`](Node::services) |")]
-#[cfg_attr(feature = "kv", doc = "| replicate a database | [`kv`](Node::kv) |")]
-#[cfg_attr(feature = "ring", doc = "| find the owner of a key | [`ring`](Node::ring) |")]
+/// | publish keys, and watch those of the members | [`state`](#method.state), with the feature `state` |
+/// | offer and find services | [`services`](#method.services), with the feature `service` |
+/// | replicate a database | [`kv`](#method.kv), with the feature `kv` |
+/// | find the owner of a key | [`ring`](#method.ring), with the feature `ring` |
 /// | monitor the node | [`metrics`](Node::metrics), [`obstacle`](Node::obstacle) |
 #[derive(Clone, Debug)]
 #[must_use = "the node stops when its last clone is dropped"]

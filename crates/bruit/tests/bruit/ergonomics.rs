@@ -133,14 +133,16 @@ fn stalls_and_accusations_are_logged_at_a_limited_rate() {
 }
 
 #[test]
-fn problems_are_logged_and_healthy_changes_are_not() {
+fn problems_are_logged_and_a_healthy_cluster_logs_only_its_members() {
     let text = capture_log();
     simulate(1, async |network| {
         let [_a, _b, c] =
             start_all(&network, |builder| builder.state(bruit::StateConfig::default())).await;
         c.leave().await.unwrap();
         sleep(10 * SECOND).await;
-        assert_eq!(text(), "");
+        let log = text();
+        let is_member_change = |line: &str| line.contains(" INFO ") && line.contains("::cluster: ");
+        assert!(log.lines().all(is_member_change), "{log}");
 
         let _twin = network
             .host("twin")

@@ -170,6 +170,7 @@ fn rust_blocks_of_the_manual_are_compiled() {
                 "features/query.rs",
                 "features/rotation.rs",
                 "features/service.rs",
+                "features/state.rs",
             ]
             .iter()
             .any(|f| path == format!("crates/bruit/src/{f}"))

@@ -1,6 +1,7 @@
 //! Watching the live members with their keys.
 
 use crate::node::Node;
+use crate::node::events::SETUP_LOG_TARGET;
 use crate::node::member_watch::{Snapshots, affects_members};
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Record, Tags};
@@ -77,7 +78,7 @@ impl StateWatch {
         let warning = Once::new();
         let read = move |full: &Full| {
             if full.state().is_none() {
-                warning.call_once(|| warn!("a watch sees no keys; call `Builder::enable_state`"));
+                warning.call_once(|| warn!(target: SETUP_LOG_TARGET, "a watch sees no keys; call `Builder::enable_state`"));
             }
             live_members(full, &wanted)
         };

@@ -49,7 +49,7 @@ impl Vanished {
         self.0.retain(|_, removal| removal.at.elapsed() < RETENTION);
         if self.0.len() >= MAX_SERVICES && !removal.is_deregistered {
             // Batch jobs must not crowd out a loss.
-            self.0.extract_if(.., |_, other| other.is_deregistered).next();
+            self.0.retain(|_, other| !other.is_deregistered);
         }
         if self.0.len() < MAX_SERVICES {
             self.0.insert(removal.service.clone(), removal);
