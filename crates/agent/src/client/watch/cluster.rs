@@ -31,7 +31,7 @@ pub(super) struct Source<'a> {
     /// The version of the service's last listing. It is `None` for an agent before 0.6.0.
     version: Option<String>,
     /// The last member list, until an event changes it.
-    listed: Option<Listed>,
+    listed: Option<Box<Listed>>,
 }
 
 /// A member list, with the evidence of the changes that no event reports: those of the agent's own
@@ -159,7 +159,7 @@ impl<'a> Source<'a> {
             Some(listed) if listed.evidence == evidence => listed.members,
             _ => session.get("/v1/members").await?,
         };
-        self.listed = Some(Listed { members: members.clone(), evidence });
+        self.listed = Some(Box::new(Listed { members: members.clone(), evidence }));
         Ok(members)
     }
 
