@@ -163,8 +163,10 @@ pub(super) fn awaited_sides(full: &Full) -> String {
     let example = replica.map(|(_, name)| format!(" such as {name}")).unwrap_or_default();
     format!(
         "the replicas have diverged (one side: {}), and this empty agent copies neither; \
-         {END_DIVERGENCE}, or run `bruit kv merge --yes` on a complete replica{example}; a stopped \
-         member counts until it returns empty, or is removed with `bruit force-leave NAME`",
+         {END_DIVERGENCE}, or run `bruit kv merge --yes` on a complete replica{example}; a merge \
+         may bring deleted keys back; a stopped member counts until it returns empty, or is \
+         removed with `bruit force-leave NAME`; do not restart this agent while a side is \
+         unreachable, or it copies the other",
         lists.join("; another: ")
     )
 }
