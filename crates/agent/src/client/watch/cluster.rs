@@ -134,7 +134,8 @@ impl<'a> Source<'a> {
         };
         check_synced(&session.get(HEALTH_PATH).await?)?;
         self.check_same_cluster(session, &members).await?;
-        self.remember_cluster(session).await?;
+        session.verify().await?;
+        self.remember_cluster(session);
 
         // Most suspicions are refuted within a second, which is no reason to reconfigure anything.
         for suspect in members.iter_mut().filter(|member| member.status == MemberStatus::Suspect) {
@@ -188,10 +189,13 @@ impl<'a> Source<'a> {
         let members: Option<Vec<Member>> =
             if self.live.is_none() { Some(session.get("/v1/members").await?) } else { None };
         let listing = self.list_instances(session, path).await?;
-        if let Some(members) = members {
-            self.check_same_cluster(session, &members).await?;
+        if let Some(members) = &members {
+            self.check_same_cluster(session, members).await?;
         }
-        self.remember_cluster(session).await?;
+        if members.is_some() || !listing.unchanged {
+            session.verify().await?;
+        }
+        self.remember_cluster(session);
         if listing.unchanged {
             return Ok(None);
         }
@@ -240,15 +244,13 @@ impl<'a> Source<'a> {
     }
 
     /// Notes the cluster of a snapshot, for comparison with a later process of the agent.
-    async fn remember_cluster(&mut self, session: &Session<'_>) -> Result<(), Failure> {
-        session.verify().await?;
+    fn remember_cluster(&mut self, session: &Session<'_>) {
         self.earlier = self.live.clone().filter(|live| live.len() > 1).map(|live| EarlierCluster {
             process: session.process,
             live,
             was_forgotten: false,
             found_at: None,
         });
-        Ok(())
     }
 
     /// Returns shortly after an event that may change the snapshot, or after [`REFRESH_INTERVAL`].
