@@ -218,13 +218,12 @@ struct Cluster<'a> {
     network: &'a Network,
     nodes: Vec<Node>,
     views: &'a Views,
-    runs: u32,
 }
 
 impl Cluster<'_> {
     async fn start(&mut self, name: &str) -> Node {
-        self.runs += 1;
-        let run = self.runs.to_string();
+        // Some processes differ from their predecessor, and others only in their session.
+        let run = self.network.random(4).min(1).to_string();
         let mut builder = Node::bind("0.0.0.0:7946")
             .name(name)
             .seeds(["a"])
@@ -271,7 +270,7 @@ impl Cluster<'_> {
             1 => host.wipe().await,
             _ => host.crash().await,
         }
-        self.watch_for([0, 300, 10_000][self.network.random(3) as usize]).await;
+        self.watch_for([0, 10_000, 20_000][self.network.random(3) as usize]).await;
         self.nodes[i] = self.start(HOSTS[i]).await;
     }
 
@@ -320,10 +319,10 @@ impl Cluster<'_> {
 #[test]
 fn no_client_is_left_with_an_old_view() {
     let is_exhaustive = std::env::var_os("BRUIT_TEST_EXHAUSTIVE").is_some_and(|it| it == "1");
-    for_each_seed(0..if is_exhaustive { 30 } else { 1 }, async |network| {
+    for_each_seed(1..=if is_exhaustive { 30 } else { 1 }, async |network| {
         network.set_time_limit(Duration::from_secs(3_600));
         let views = Views::default();
-        let mut cluster = Cluster { network: &network, nodes: Vec::new(), views: &views, runs: 0 };
+        let mut cluster = Cluster { network: &network, nodes: Vec::new(), views: &views };
         for name in HOSTS {
             let node = cluster.start(name).await;
             cluster.nodes.push(node);
