@@ -124,9 +124,9 @@
 //!
 //! # Where to look
 //!
-//! Start with [`Node`], [`Builder`] and [`Event`], and then the module of each feature that you use.
-//! The re-exports below are former names, apart from [`proto`] and [`stacks`]. They keep earlier
-//! programs working, and new ones need none of them.
+//! Start with [`Node`], [`Builder`] and [`Event`], and then the module of each feature that you
+//! use. The re-exports below are former names, apart from [`proto`] and [`stacks`]. They keep
+//! earlier programs working, and new ones need none of them.
 
 // The layers, from the bottom up. Each imports only from those before it.
 mod types;

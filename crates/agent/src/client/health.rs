@@ -48,7 +48,8 @@ pub(super) fn print(health: &Health, overview: &Overview) {
     }
 }
 
-/// Returns what a check or a notice is about. Its name is an identifier for programs and for the manual.
+/// Returns what a check or a notice is about. Its name is an identifier for programs and for the
+/// manual.
 fn subject(check: &str) -> &str {
     match check {
         "running" => "agent",

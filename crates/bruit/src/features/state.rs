@@ -185,8 +185,8 @@ impl State<'_> {
     /// Returns the value of one of the named node's own keys, from the local copy of its state.
     ///
     /// A member's keys can arrive after [`Event::Up`], or after
-    /// [`wait_for_cluster`](Node::wait_for_cluster) has returned. Use [`watch`](State::watch) to wait
-    /// for them.
+    /// [`wait_for_cluster`](Node::wait_for_cluster) has returned. Use [`watch`](State::watch) to
+    /// wait for them.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

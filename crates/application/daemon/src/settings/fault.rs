@@ -15,8 +15,8 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// Hides the secrets in all parts, and escapes control characters. Every error and warning passes through this before it is
-    /// shown or logged.
+    /// Hides the secrets in all parts, and escapes control characters. Every error and warning
+    /// passes through this before it is shown or logged.
     pub(super) fn redacted(mut self) -> Fault {
         let place = match &mut self.at {
             Location::Argument(text) | Location::File(text) | Location::Span { text, .. } => text,

@@ -52,8 +52,8 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables [endpoint state](crate::state), which costs nothing while disabled. It has the default
-    /// settings, unless [`state`](Builder::state) gives others.
+    /// Enables [endpoint state](crate::state), which costs nothing while disabled. It has the
+    /// default settings, unless [`state`](Builder::state) gives others.
     pub fn enable_state(mut self) -> Builder {
         if self.features.get::<Arc<Config>>().is_none() {
             self.features.enable_state(Arc::default());

@@ -78,7 +78,12 @@ impl StateWatch {
         let warning = Once::new();
         let read = move |full: &Full| {
             if full.state().is_none() {
-                warning.call_once(|| warn!(target: SETUP_LOG_TARGET, "a watch sees no keys; call `Builder::enable_state`"));
+                warning.call_once(|| {
+                    warn!(
+                        target: SETUP_LOG_TARGET,
+                        "a watch sees no keys; call `Builder::enable_state`"
+                    );
+                });
             }
             live_members(full, &wanted)
         };
@@ -86,8 +91,8 @@ impl StateWatch {
     }
 
     /// Returns the members that are alive or suspect, sorted by name: immediately on the first
-    /// call, and then after each change. Changes between two calls are merged, so a slow reader gets
-    /// the latest state. Returns `None` once the node has stopped.
+    /// call, and then after each change. Changes between two calls are merged, so a slow reader
+    /// gets the latest state. Returns `None` once the node has stopped.
     ///
     /// # Cancel safety
     /// No change is lost, and this makes progress however often it is cancelled.
