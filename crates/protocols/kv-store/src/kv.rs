@@ -14,6 +14,7 @@ mod expiry;
 mod fallback;
 mod follow;
 mod follower;
+mod gateway;
 mod generations;
 mod handover;
 mod identity;
@@ -42,6 +43,7 @@ use self::discovery::Discovery;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::follower::Follower;
+use self::gateway::Hold;
 use self::handover::Handover;
 use self::inflow::Inflow;
 use self::progress::Progress;
@@ -156,6 +158,7 @@ pub struct Kv {
 
     dissemination: Dissemination,
     inflow: Inflow,
+    hold: Hold,
     acks: Acks,
 
     schedule: Schedule,
@@ -236,6 +239,7 @@ impl Kv {
             downtime: Downtime::default(),
             dissemination: Dissemination::default(),
             inflow: Inflow::default(),
+            hold: Hold::default(),
             acks: Acks::default(),
             schedule: Schedule::default(),
             counters: Counters::default(),
@@ -415,7 +419,7 @@ impl Protocol for Kv {
                 });
             }
             Timer::Repair(timer @ antientropy::Timer::Fetch) => {
-                let donors = self.donors();
+                let donors = self.donors_for_retry(cx);
                 self.in_repair_among(cx, PeerSelection::Only(&donors), |repair, cx| {
                     repair.on_timer(cx, timer)
                 });

@@ -49,6 +49,19 @@ impl Tree<'_> {
         }
         // The writer holds the whole ring, although it is not the first node on it.
         let mut children = SpanningTree { me: root, ..tree }.children(segment, root);
+        // The segment that contains the writer is cut there, so that the write does not return.
+        let writer = tree.offset(me);
+        let contains_writer = |(child, segment): &(PeerId, Segment)| {
+            (tree.offset(*child)..=segment.last()).contains(&writer)
+        };
+        if let Some(at) = children.iter().position(contains_writer) {
+            let (child, segment) = children.remove(at);
+            let next = in_zone.iter().find(|peer| **peer > me).map(|next| (*next, segment.last()));
+            for (holder, last) in [(child, writer - 1)].into_iter().chain(next) {
+                children
+                    .extend(Segment::between(tree.offset(holder), last).map(|part| (holder, part)));
+            }
+        }
         for gateway in self.gateways().into_values() {
             children.extend(
                 Segment::between(tree.offset(gateway), u64::MAX).map(|rest| (gateway, rest)),
@@ -65,5 +78,32 @@ impl Tree<'_> {
         }
         gateways.remove(&self.members.zone(self.me));
         gateways
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bruit_proto::mix;
+
+    #[test]
+    fn zoned_write_reaches_every_replica_once_and_not_its_writer() {
+        let mut ids: Vec<PeerId> = (1..=40).map(|i| PeerId(mix(i))).collect();
+        ids.sort_unstable();
+        let others = |me| Vec::from_iter(ids.iter().copied().filter(|peer| *peer != me));
+        for writer in &ids {
+            let mut reached = Vec::new();
+            let mut holders = vec![(*writer, Segment::ALL)];
+            while let Some((me, segment)) = holders.pop() {
+                let replicas = &others(me);
+                let members = &Sorted(replicas);
+                let tree = Tree { replicas, members, me, root: KV_ZONED_ROOT, fan_out: 4 };
+                let children = tree.children(segment, me);
+                reached.extend(children.iter().map(|(child, _)| *child));
+                holders.extend(children);
+            }
+            reached.sort_unstable();
+            assert_eq!(reached, others(*writer));
+        }
     }
 }

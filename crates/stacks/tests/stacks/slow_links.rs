@@ -247,6 +247,41 @@ fn joiner_copies_the_store_from_its_own_zone() {
 }
 
 #[test]
+fn site_that_joins_together_copies_the_store_once() {
+    for seed in effort::sample(SEEDS) {
+        for interval in [Duration::ZERO, SECOND] {
+            let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
+            sites.write(1_000, 1_000);
+            sites.world.run(2 * SECOND);
+            sites.limit(256, SECOND);
+            for i in 10..20 {
+                start(&mut sites.world, i);
+                sites.world.run(interval);
+            }
+            sites.finish(has_all_keys).assert_within(70, 2_500);
+        }
+    }
+}
+
+#[test]
+fn site_that_returns_fetches_missed_writes_once() {
+    for seed in effort::sample(SEEDS) {
+        for (count, size) in [(1_000, 1_000), (4, 250_000)] {
+            let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 0);
+            sites.write(1_000, 1);
+            sites.world.run(2 * SECOND);
+            sites.world.partition(&sites.far);
+            sites.world.run(60 * SECOND);
+            sites.write(count, size);
+            sites.world.run(5 * SECOND);
+            sites.limit(512, SECOND);
+            sites.world.heal();
+            sites.finish(has_all_keys).assert_within(40, 2_200);
+        }
+    }
+}
+
+#[test]
 fn copy_resumes_after_an_outage() {
     for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);

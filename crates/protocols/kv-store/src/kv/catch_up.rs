@@ -73,8 +73,9 @@ impl Kv {
             || self.replicas.knows_all_members()
             || elapsed >= ANNOUNCEMENT_GRACE;
         // A witness that never matches may be behind itself, or unreachable from here.
-        let settles_for_fewer =
-            matched > 0 && elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching();
+        let is_overdue =
+            elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && !self.holds_back(cx.now);
+        let settles_for_fewer = matched > 0 && is_overdue;
         if (matched == witnesses.len() && has_enough) || settles_for_fewer {
             self.comparisons.on_success(cx.now);
             self.apply(cx, Input::CaughtUp);
@@ -88,11 +89,7 @@ impl Kv {
             }
             // At random, because a node that is fetching cannot donate, and replicas that restart
             // together time out together.
-            if elapsed >= PROBE_TIMEOUT
-                && !self.repair.is_fetching()
-                && self.repair.source().is_none()
-                && cx.rng.below(16) == 0
-            {
+            if is_overdue && self.repair.source().is_none() && cx.rng.below(16) == 0 {
                 let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
                 if self.shares_generation(donor) {
                     self.start_transfer(cx, donor);
@@ -111,7 +108,11 @@ impl Kv {
         };
         for peer in choose(cx.rng, replicas.active(), WITNESSES - witnesses.len(), skip) {
             if self.catch_up.witnesses.is_empty() {
-                self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
+                if self.leaves_to_gateways(cx, peer) {
+                    self.compare_by_zone(cx);
+                } else {
+                    self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
+                }
             }
             self.catch_up.witnesses.push((peer, Ranges::default()));
             self.catch_up.next_probe = cx.now;

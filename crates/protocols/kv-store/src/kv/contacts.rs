@@ -22,7 +22,7 @@ use crate::message::{Message, REVISION};
 use crate::push::Push;
 use crate::replicas::Role;
 use crate::sync::SyncState;
-use bruit_kit::Segment;
+use bruit_kit::{Segment, spaced};
 use bruit_proto::{Duration, Origin, PeerId, Protocol, Time};
 use std::collections::BTreeSet;
 
@@ -44,6 +44,8 @@ const ESCALATION_DELAY: Duration = Duration::from_secs(1);
 /// How long a node that is not readable relies on the contacts and coordinators before it gradually
 /// turns to all peers.
 const SWEEP_DELAY: Duration = Duration::from_secs(5);
+/// The same in a large cluster, where a sweep costs more and a join takes longer.
+const MAX_SWEEP_DELAY: Duration = Duration::from_secs(20);
 /// The maximum number of new contacts per review. Their replies fit in a socket buffer.
 const MAX_NEW_CONTACTS: usize = 256;
 
@@ -117,7 +119,8 @@ impl Kv {
 
     /// Removes the optional peers with which an inconclusive handshake need not be repeated.
     pub(super) fn retain_wanted(&self, cx: Cx<'_, '_>, peers: &mut Vec<PeerId>) {
-        let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= SWEEP_DELAY;
+        let delay = spaced(SWEEP_DELAY, cx.peers.cluster_size()).min(MAX_SWEEP_DELAY);
+        let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= delay;
         // New nodes that wait for the coordinators have nothing to learn from each other.
         let skips_new = self.state() == SyncState::Discovering && !self.is_coordinator(cx);
         let is_wanted = |peer| {
@@ -129,6 +132,7 @@ impl Kv {
 
     pub(super) fn on_peer_up(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.discovery.reset_backoff();
+        self.hold_if_gateway(cx, peer);
         if self.is_optional(cx, peer) {
             self.replicas.presume(peer);
             self.contacts.schedule_review(cx.now);

@@ -81,6 +81,10 @@ impl Kv {
             (Message::Meet(origin, is_request), ..) => {
                 self.dispatch_handshake(cx, from, Handshake { origin, is_request, progress: None })
             }
+            // No node receives its own updates, so this notice is about none.
+            (Message::Tell(root, _, items), Some(peer), _) if items.is_empty() && root == peer => {
+                self.on_fetch_notice(cx.now, peer)
+            }
             (Message::Tell(root, last, items), _, Some(parent)) if items.is_empty() => {
                 self.on_notice(cx, parent, root, last)
             }
@@ -213,6 +217,9 @@ impl Kv {
         }
         if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
             self.saver.set_unreplicated_writes(false);
+        }
+        if !self.admit_across_zones(cx, from, &message) {
+            return;
         }
         if let Some(peer) = readable {
             self.note_checksum(cx.now, peer, &message);

@@ -155,7 +155,8 @@ impl Kv {
         {
             return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
         }
-        if self.is_receiving_slowly(cx.now) && !self.is_over_capacity() {
+        let awaits_transfer = self.is_receiving_slowly(cx.now) || self.active_fetcher(cx).is_some();
+        if awaits_transfer && !self.is_over_capacity() {
             self.progress = Progress::default();
             return;
         }

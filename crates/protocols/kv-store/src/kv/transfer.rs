@@ -15,8 +15,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const ROOM_RETRY: Duration = Duration::from_secs(30);
 const ROOM_RETRY_DOUBLINGS: u32 = 6;
 
-/// How long a joiner waits for the handshake of a replica in its own zone.
-const NEAR_DONOR_WAIT: Duration = Duration::from_secs(1);
+/// How long a joiner waits for a handshake or a [notice](super::gateway) from its own zone.
+const NEAR_DONOR_WAIT: Duration = Duration::from_secs(2);
 /// Round trips that differ by less than this and a factor of two count as equal.
 const ROUND_TRIP_NOISE: Duration = Duration::from_millis(5);
 
@@ -86,6 +86,7 @@ impl Kv {
             && let Some(donor) = self.choose_donor(cx)
         {
             self.start_transfer(cx, donor);
+            self.notify_zone(cx);
         }
     }
 
@@ -97,15 +98,17 @@ impl Kv {
         let mut donors = self.donors();
         if donors.iter().any(is_local) {
             donors.retain(is_local);
-        } else if zone.is_some() && self.time_in_state(cx.now) < NEAR_DONOR_WAIT {
-            let mut unknown = (0..peers.len())
-                .map(|i| peers.get(i))
-                .filter(|peer| self.replicas.role(*peer).is_none());
-            if let Some(peer) = unknown.find(is_local) {
+        } else if zone.is_some() {
+            let waited = cx.now.since(self.sync.since());
+            let mut locals = (0..peers.len()).map(|i| peers.get(i)).filter(is_local).peekable();
+            let is_early = waited < NEAR_DONOR_WAIT && locals.peek().is_some();
+            let unknown = locals.find(|peer| is_early && self.replicas.role(*peer).is_none());
+            if let Some(peer) = unknown.or(self.zone_fetcher(cx)) {
                 self.request_handshake(cx.now, peer);
                 return None;
             }
-            if self.replicas.outlook().unknown_members {
+            // A member that has not announced the store yet may be the zone's gateway.
+            if is_early || (self.replicas.outlook().unknown_members && self.holds_back(cx.now)) {
                 return None;
             }
         }

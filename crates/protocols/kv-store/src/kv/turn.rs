@@ -112,6 +112,7 @@ impl Kv {
         self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
+        self.advance_hold(cx);
         self.review_differences(cx);
         self.renew_protection(cx);
     }
