@@ -10,6 +10,7 @@ pub(crate) mod endpoint;
 #[cfg(test)]
 mod tests;
 
+use bruit_kit::spaced;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use std::collections::BTreeMap;
 pub(crate) const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Members are asked once no state has arrived for this long. The interval then grows by a quarter
 /// with each unanswered round, which makes 17 rounds before the timeout. With 30 % packet loss, all
-/// of them fail with a chance of 1e-5.
+/// of them fail with a chance of 1e-5. A large cluster [waits longer](spaced), and asks less often.
 const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// A round asks this many members for each answer to the previous round, and as many without one
@@ -26,7 +27,7 @@ const QUERIES_PER_ANSWER: usize = 4;
 /// The answers to a round fit in a socket's buffer, and a thousand members without state have all
 /// been asked after 1.1 s.
 const MAX_QUERIES_PER_ROUND: usize = 128;
-/// Above this many awaited members, their state is checked at intervals instead of in every turn.
+/// Above this many awaited members, their state is checked at intervals instead of at each change.
 const MAX_SCANNED_PER_TURN: usize = 64;
 
 /// What this node knows about the endpoint state of a member.
@@ -73,6 +74,8 @@ pub(crate) struct Evidence {
 pub(crate) trait Sources {
     /// Returns `None` if `peer` is not listed.
     fn evidence(&self, peer: PeerId) -> Option<Evidence>;
+    /// Returns a number that changes when endpoint state arrives.
+    fn checksum(&self) -> u64;
     /// Returns whether the node has not found its cluster yet, so that its peers may not accept its
     /// requests for state.
     fn is_searching(&self) -> bool;
@@ -80,9 +83,25 @@ pub(crate) trait Sources {
     fn has_joined(&self) -> bool;
     /// Returns whether this node's own network works, so that silence can be blamed on a member.
     fn is_connected(&self) -> bool;
-    /// Returns the delay of this node's first query, which keeps a large cluster from asking a
-    /// joiner all at once.
-    fn stagger(&self) -> Duration;
+    /// Returns when and whom this node asks, so that a large cluster does not ask a joiner all at
+    /// once.
+    fn stagger(&self) -> Stagger;
+}
+
+/// This node's place among those that await the same members.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stagger {
+    /// The number of those nodes.
+    pub(crate) askers: u32,
+    /// The delay of the first query.
+    pub(crate) delay: Duration,
+    /// The first member to ask is the one after this id.
+    pub(crate) after: PeerId,
+}
+
+impl Stagger {
+    pub(crate) const NONE: Stagger =
+        Stagger { askers: 1, delay: Duration::ZERO, after: PeerId::NONE };
 }
 
 #[derive(Debug)]
@@ -106,6 +125,8 @@ struct Verdict {
 struct Rounds {
     next: Time,
     interval: Duration,
+    /// The time without progress after which a round follows.
+    timeout: Duration,
     /// The number of answers since the last round.
     answers: usize,
     /// The awaited members are asked in turn, in the order of their ids.
@@ -113,8 +134,10 @@ struct Rounds {
 }
 
 impl Rounds {
-    fn starting_at(next: Time) -> Rounds {
-        Rounds { next, interval: MIN_ROUND_INTERVAL, answers: 0, last_asked: PeerId::NONE }
+    fn new(now: Time, stagger: Stagger) -> Rounds {
+        let timeout = spaced(MIN_ROUND_INTERVAL, stagger.askers);
+        let next = now + stagger.delay + timeout;
+        Rounds { next, interval: timeout, timeout, answers: 0, last_asked: stagger.after }
     }
 }
 
@@ -127,6 +150,8 @@ pub(crate) struct Arrivals {
     completed: Vec<PeerId>,
     rounds: Rounds,
     last_scan: Time,
+    /// The checksum at the last scan, unless a member has changed since.
+    scanned: Option<u64>,
     /// Since when [`Sources::has_joined`] holds.
     joined_at: Option<Time>,
 }
@@ -137,8 +162,9 @@ impl Arrivals {
             awaited: BTreeMap::new(),
             verdicts: BTreeMap::new(),
             completed: Vec::new(),
-            rounds: Rounds::starting_at(Time::ZERO),
+            rounds: Rounds::new(Time::ZERO, Stagger::NONE),
             last_scan: Time::ZERO,
+            scanned: None,
             joined_at: None,
         }
     }
@@ -177,7 +203,6 @@ impl Arrivals {
     /// Returns whether a member is awaited that came up before this node joined, or soon after.
     /// Readiness disregards later ones, because a steady stream of joiners would otherwise postpone
     /// it forever.
-    #[cfg(any(test, feature = "state"))]
     pub(crate) fn awaits_initial(&self) -> bool {
         self.awaited.values().any(|wait| {
             self.joined_at.is_none_or(|joined_at| wait.since <= joined_at + STATE_TIMEOUT)
@@ -196,6 +221,7 @@ impl Arrivals {
 
     /// Handles a change of another member's status, record or generation.
     pub(crate) fn on_change(&mut self, sources: &impl Sources, peer: PeerId, now: Time) {
+        self.scanned = None;
         if !sources.evidence(peer).is_some_and(|evidence| evidence.is_live) {
             self.awaited.remove(&peer);
             // The failure may explain the silence, so the member is awaited again if it returns.
@@ -204,7 +230,7 @@ impl Arrivals {
             }
         } else if !self.awaited.contains_key(&peer) && self.of(sources, peer) == Arrival::Awaited {
             if self.awaited.is_empty() {
-                self.rounds = Rounds::starting_at(now + MIN_ROUND_INTERVAL + sources.stagger());
+                self.rounds = Rounds::new(now, sources.stagger());
                 self.last_scan = now;
             }
             self.awaited.insert(peer, Wait { since: now, version: 0, silence: Duration::ZERO });
@@ -231,12 +257,14 @@ impl Arrivals {
     pub(crate) fn advance(&mut self, sources: &impl Sources, now: Time) -> Vec<PeerId> {
         self.completed = Vec::new();
         self.joined_at = sources.has_joined().then(|| self.joined_at.unwrap_or(now));
-        let is_scan_due = self.awaited.len() <= MAX_SCANNED_PER_TURN
+        let checksum = Some(sources.checksum());
+        let is_scan_due = (self.awaited.len() <= MAX_SCANNED_PER_TURN && self.scanned != checksum)
             || now.since(self.last_scan) >= MIN_ROUND_INTERVAL;
         if self.awaits_any() && (is_scan_due || now >= self.rounds.next) {
+            self.scanned = checksum;
             let progress = self.collect_progress(sources);
             if progress.is_some() {
-                self.rounds.next = self.rounds.next.max(now + MIN_ROUND_INTERVAL);
+                self.rounds.next = self.rounds.next.max(now + self.rounds.timeout);
             }
             self.measure_silence(sources, progress, now);
         }
@@ -289,7 +317,9 @@ impl Arrivals {
     fn next_round(&mut self, now: Time, is_searching: bool) -> Vec<PeerId> {
         let Rounds { interval, answers, last_asked, .. } = self.rounds;
         // Nodes that start together all await each other, and no wait times out during the search.
-        let least = if is_searching { 1 } else { QUERIES_PER_ANSWER };
+        // In a large cluster, hundreds await each joiner.
+        let is_crowded = self.rounds.timeout > MIN_ROUND_INTERVAL;
+        let least = if is_searching || is_crowded { 1 } else { QUERIES_PER_ANSWER };
         let count = (answers * QUERIES_PER_ANSWER).clamp(least, MAX_QUERIES_PER_ROUND);
         let later = self.awaited.range(last_asked..).skip_while(|(peer, _)| **peer == last_asked);
         let in_turn = later.chain(self.awaited.range(..=last_asked));
@@ -304,6 +334,7 @@ impl Arrivals {
             interval: (interval * 5 / 4).min(MAX_ROUND_INTERVAL),
             answers: 0,
             last_asked: asked.last().copied().unwrap_or(last_asked),
+            ..self.rounds
         };
         asked
     }

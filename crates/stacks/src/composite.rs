@@ -74,6 +74,8 @@ pub struct Composite<Q: Protocol, R: Protocol = Never> {
     /// Whether the node announces its wire revision even without an optional protocol.
     pub(crate) announces_revision: bool,
     has_announced: bool,
+    /// Whether the hooks may wait for a later turn to react to the current message.
+    defers_pass: bool,
     /// Present if a feature depends on the endpoint state of all members.
     arrivals: Option<Arrivals>,
     /// When the outlook of the store may next be refreshed in a large cluster.
@@ -273,6 +275,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             as_state: None,
             announces_revision: false,
             has_announced: false,
+            defers_pass: false,
             arrivals: None,
             next_outlook: Time::ZERO,
             next_datagram_test: Time::ZERO,

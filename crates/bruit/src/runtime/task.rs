@@ -501,7 +501,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         if let Some(at) = at
             && self.armed != Some(at)
         {
-            self.timer.as_mut().reset(at);
+            // After a `reset` to a later time, tokio would still wake the thread at the earlier
+            // one, such as the timeout of every answered probe.
+            self.timer.set(sleep_until(at));
         }
         self.armed = at;
     }

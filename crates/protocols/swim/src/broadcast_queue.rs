@@ -1,11 +1,12 @@
 use crate::{Message, Swim, Timer, Update};
-use bruit_kit::{Offered, RetransmitQueue};
-use bruit_proto::{Context, Duration, PeerId, Room, Time, mutant};
+use bruit_kit::{Offered, RetransmitQueue, spaced};
+use bruit_proto::{Context, Duration, PeerId, Peers, Room, Time, mutant};
 
 /// The maximum number of queued updates. The queue holds at most one update per member.
 pub(crate) const MAX_BROADCASTS: usize = 4096;
-/// The number of updates that fit in one packet. A longer backlog is left mainly to delta sync.
-const BULK_THRESHOLD: usize = 24;
+/// A backlog that concerns more than a quarter of the members is left mainly to delta sync. The
+/// threshold is at least the number of updates that fit in one packet, and at most that of five.
+const BULK_THRESHOLD: (usize, usize) = (24, 120);
 /// Gossip rounds are at least the gossip interval divided by this apart, so that updates in quick
 /// succession are batched.
 const ROUND_INTERVAL_DIVISOR: u32 = 10;
@@ -25,6 +26,8 @@ pub(crate) struct BroadcastQueue {
     /// Piggybacking skips that update, so that it is not in the packet twice.
     leading_updates: Vec<(PeerId, PeerId)>,
     timer_armed: bool,
+    /// Whether the next round has been put off to collect a burst of joins and suspicions.
+    is_collecting: bool,
     /// When a member's state last changed locally. Views are expected to differ shortly after a
     /// change.
     pub(crate) last_change: Time,
@@ -35,6 +38,7 @@ bruit_kit::idle!(BroadcastQueue {
     last_round: None,
     leading_updates: Vec::new(),
     timer_armed: false,
+    is_collecting: false,
     last_change: Time::ZERO
 });
 
@@ -62,6 +66,9 @@ impl Swim {
     /// Queues an update and schedules a gossip round: immediately, or after a short delay if the
     /// last round was recent.
     ///
+    /// In a large cluster, that delay is longer for joins and suspicions. They come in bursts, and
+    /// no member is declared dead because they are late.
+    ///
     /// With [`Config::gossip`](crate::Config::gossip) off, the update is only piggybacked on other
     /// packets.
     pub(crate) fn broadcast(
@@ -70,17 +77,30 @@ impl Swim {
         update: Update,
         from: Option<PeerId>,
     ) {
+        let may_wait = self.native()
+            && matches!(update, Update::Alive { incarnation: 0, .. } | Update::Suspect { .. });
         self.active.broadcasts.last_change = cx.now;
         self.active.broadcasts.put(update, from);
         let dropped = self.active.broadcasts.backlog.dropped();
         if dropped > self.active.counters.news_dropped {
             self.active.counters.news_dropped = dropped;
         }
-        if self.config.gossip && !std::mem::replace(&mut self.active.broadcasts.timer_armed, true) {
-            let wait = self.active.broadcasts.last_round.map_or(Duration::ZERO, |last_round| {
-                self.round_interval().saturating_sub(cx.now.since(last_round))
-            });
-            cx.set(Timer::News, wait);
+        if self.config.gossip {
+            self.schedule_round(cx, may_wait);
+        }
+    }
+
+    fn schedule_round(&mut self, cx: &mut Context<'_, Self>, may_wait: bool) {
+        let shortest = self.round_interval();
+        let longest =
+            spaced(self.config.gossip_every / ROUND_INTERVAL_DIVISOR, self.members.count());
+        let interval = if may_wait { shortest.max(longest) } else { shortest };
+        let queue = &mut self.active.broadcasts;
+        let due = queue.last_round.map_or(cx.now, |last_round| cx.now.max(last_round + interval));
+        if !queue.timer_armed || (queue.is_collecting && !may_wait) {
+            queue.is_collecting = interval > shortest && due > cx.now;
+            queue.timer_armed = true;
+            cx.set(Timer::News, due.since(cx.now));
         }
     }
 
@@ -130,8 +150,16 @@ impl Swim {
 
     fn targets(&mut self, cx: &mut Context<'_, Self>) -> Vec<PeerId> {
         let me = self.id();
+        let was_collecting = std::mem::take(&mut self.active.broadcasts.is_collecting);
         if self.has_bulk_backlog() {
             crate::pick_live(&self.members, cx.rng, 1, |_| false)
+        } else if was_collecting {
+            // The successor alone reaches all members, and later rounds repeat these updates.
+            let successor = Peers::next(self, me);
+            let mut out =
+                crate::pick_live(&self.members, cx.rng, 1, |peer| Some(peer) == successor);
+            out.extend(successor);
+            out
         } else if self.native() {
             let mut out = Vec::new();
             bruit_kit::targets(&*self, cx.rng, me, self.config.relay, None, &mut out);
@@ -144,7 +172,9 @@ impl Swim {
     /// Returns whether so many updates are queued that gossiping each to every member would cost
     /// more than delta syncs.
     fn has_bulk_backlog(&self) -> bool {
-        self.native() && self.active.broadcasts.backlog.len() > BULK_THRESHOLD
+        let (least, most) = BULK_THRESHOLD;
+        let threshold = (self.members.count() as usize / 4).clamp(least, most);
+        self.native() && self.active.broadcasts.backlog.len() > threshold
     }
 
     /// Returns how many times one update is transmitted (SWIM section 4.1: lambda log n).

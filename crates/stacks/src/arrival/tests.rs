@@ -15,6 +15,14 @@ impl Sources for View {
         self.members.get(&peer).copied()
     }
 
+    fn checksum(&self) -> u64 {
+        let version = |evidence: &Evidence| match evidence.received {
+            Received::UpTo(version) => version,
+            Received::All => 1 << 32,
+        };
+        self.members.values().map(version).sum()
+    }
+
     fn is_searching(&self) -> bool {
         !self.has_joined
     }
@@ -27,8 +35,8 @@ impl Sources for View {
         self.is_connected
     }
 
-    fn stagger(&self) -> Duration {
-        Duration::ZERO
+    fn stagger(&self) -> Stagger {
+        Stagger::NONE
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::endpoint_state::EndpointState;
 use super::{Composite, Message};
-use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources};
+use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources, Stagger};
 use crate::extension::Extension;
 use crate::lifecycle::Lifecycle;
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
@@ -11,7 +11,7 @@ use bruit_swim::Swim;
 /// The first queries of all members are spread over this time for each of them, so a joiner
 /// receives 500 a second.
 const STAGGER_PER_MEMBER: Duration = Duration::from_millis(2);
-/// The stagger stops growing at four seconds, which leaves time for a dozen rounds of queries.
+/// The stagger stops growing at four seconds, which leaves time for four rounds of queries.
 const MAX_STAGGERED_MEMBERS: u32 = 2_000;
 /// The expected number of nodes that ask a restarted member whether it still has state.
 const VERIFIERS: u64 = 12;
@@ -32,6 +32,10 @@ impl<R: Protocol> Sources for Parts<'_, R> {
         Some(Evidence { session: member.record.session(), is_live: member.is_live(), received })
     }
 
+    fn checksum(&self) -> u64 {
+        self.state.checksum()
+    }
+
     fn is_searching(&self) -> bool {
         self.lifecycle.is_searching()
     }
@@ -44,14 +48,15 @@ impl<R: Protocol> Sources for Parts<'_, R> {
         self.swim.health() == 0 && !self.swim.is_isolated() && self.swim.unreachable().is_none()
     }
 
-    fn stagger(&self) -> Duration {
+    fn stagger(&self) -> Stagger {
         // A joiner is the only node that asks the established members.
         if self.is_searching() {
-            return Duration::ZERO;
+            return Stagger::NONE;
         }
-        STAGGER_PER_MEMBER
-            * (mix(self.swim.me().record.session()) as u32
-                % self.swim.len().clamp(1, MAX_STAGGERED_MEMBERS))
+        let me = self.swim.me();
+        let askers = self.swim.len();
+        let place = mix(me.record.session()) as u32 % askers.clamp(1, MAX_STAGGERED_MEMBERS);
+        Stagger { askers, delay: STAGGER_PER_MEMBER * place, after: me.id() }
     }
 }
 
@@ -59,6 +64,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Makes the node track the arrival of endpoint state. Call this before it starts.
     pub(crate) fn track_arrivals(&mut self) {
         self.arrivals = Some(Arrivals::new());
+    }
+
+    /// Returns whether the state of some member from the time of this node's join is still awaited.
+    pub(crate) fn awaits_initial_state(&self) -> bool {
+        self.arrivals.as_ref().is_some_and(Arrivals::awaits_initial)
     }
 
     #[cfg(feature = "state")]

@@ -20,6 +20,8 @@ pub(crate) trait EndpointState<R: Protocol> {
     fn value(&self, peer: PeerId, key: &str) -> Option<&str>;
     /// Returns how much of a member's state has arrived.
     fn received(&self, member: &Member) -> Received;
+    /// Returns the checksum of the versions of all members' state.
+    fn checksum(&self) -> u64;
     /// Returns the peer whose value for one of `keys` may have changed with an event.
     fn affected_peer(&self, event: &R::Event, keys: &[&str]) -> Option<PeerId>;
     /// Takes the new writes to shared keys, and whether a full reload is requested.
@@ -108,6 +110,9 @@ mod implementation {
         }
         fn received(&self, member: &Member) -> Received {
             crate::arrival::endpoint::received(self, member)
+        }
+        fn checksum(&self) -> u64 {
+            State::checksum(self)
         }
         fn affected_peer(&self, event: &state::Event, keys: &[&str]) -> Option<PeerId> {
             match event {

@@ -9,7 +9,7 @@ use bruit_swim::Status;
 
 /// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of
 /// in every turn.
-const SMALL_CLUSTER: u32 = 64;
+pub(super) const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<Q: Protocol, R: Protocol> Composite<Q, R> {

@@ -4,10 +4,11 @@
 //! probing protocol sends the usual ack, so no announcement is needed.
 
 use super::Composite;
+use super::outlook::SMALL_CLUSTER;
 use crate::lifecycle::{Answer, Probe};
 use bruit_proto::reserved::QUERY_PROBE_SEQ;
 use bruit_proto::{Context, Origin, PeerId, Peers, Protocol};
-use bruit_swim::Message;
+use bruit_swim::{Member, Message, Update};
 
 /// The meaning of a received message of membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         {
             lifecycle.on_message_of_member(cx.now);
         }
+        self.defers_pass = runs_lifecycle && self.is_bulk_update(&message);
         match Incoming::decode(from, &message) {
             Incoming::QueryProbe if runs_queries => {
                 self.call_queries(cx, |queries, cx| queries.on_probe(cx, from));
@@ -89,6 +91,15 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
             _ => self.call_swim(cx, |swim, cx| swim.on_message(cx, from, message)),
         }
+    }
+
+    /// Returns whether `message` adds a member to a large cluster, or repeats one. Those come by
+    /// the dozen in a packet and by the hundred in a sync, so the hooks run once for all of them.
+    fn is_bulk_update(&self, message: &Message) -> bool {
+        let swim = self.core.swim();
+        let Message::Update(Update::Alive { incarnation, record }) = message else { return false };
+        let is_known = |held: &Member| held.incarnation == *incarnation && held.record == *record;
+        swim.len() > SMALL_CLUSTER && swim.member(record.id()).is_none_or(is_known)
     }
 }
 

@@ -44,8 +44,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Returns whether the turn needs another pass.
     fn run_pass(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        // Hooks send and persist, which `fill` must not. They react in a turn of their own.
-        if cx.is_filling() {
+        // Hooks send and persist, which `fill` must not. They react in a turn of their own, as they
+        // do to a series of joins.
+        if std::mem::take(&mut self.defers_pass) || cx.is_filling() {
             if !self.wiring.is_drained() {
                 self.dispatch(cx);
                 self.wake_at(cx, cx.now);

@@ -259,8 +259,11 @@ impl Departing {
     /// Appends the pending joins, and then the leave. Returns when to try again.
     fn append_pending(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
         // The join through the seeds is pending from the start, but has happened only if there is a
-        // peer.
-        let has_join = !self.pending_joins.is_empty() && !full.swim().is_empty();
+        // peer. Until the members' state shows their revisions, its entry would miss the history's
+        // tree, and cost every member a sync.
+        let has_join = !self.pending_joins.is_empty()
+            && !full.swim().is_empty()
+            && !full.awaits_initial_state();
         if !has_join && !matches!(self.step, Step::Recording { entry: None, .. }) {
             return None;
         }

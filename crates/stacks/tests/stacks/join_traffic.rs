@@ -4,12 +4,12 @@
 
 use crate::cluster::Process;
 use crate::cluster::world::{self, Hosts, lossy_udp};
-use crate::effort;
-use bruit_proto::{Duration, Peers};
+use crate::{effort, service_world};
+use bruit_proto::{Duration, Peers, Tags};
 use bruit_sim::{Links, World, id, name};
-use bruit_stacks::Full;
 use bruit_stacks::composite::Event;
 use bruit_stacks::history::{self, Operation};
+use bruit_stacks::{Full, lifecycle};
 use std::sync::Arc;
 
 const STEP: Duration = Duration::from_millis(10);
@@ -27,12 +27,20 @@ enum Level {
     State,
     /// The node records its join.
     History,
+    /// An agent, which finds its cluster through a seed and records that.
+    Agent,
 }
 
 fn node(process: &Process, level: Level) -> Full {
     match level {
         Level::Membership => process.full(),
         Level::Legacy => process.stateful(),
+        Level::Agent => {
+            let mut config = lifecycle::Config::default();
+            config.has_seeds = process.index != 0;
+            config.records_join = config.has_seeds;
+            process.agent(config, |_| {})
+        }
         Level::State | Level::History => {
             process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop))
         }
@@ -72,7 +80,10 @@ impl Cluster {
     }
 
     fn start(&mut self, i: u32) {
-        if world::start(&mut self.world, i) && self.levels[i as usize] >= Level::History {
+        if self.levels[i as usize] == Level::Agent {
+            service_world::start(&mut self.world, i);
+            self.recording.extend((i != 0).then_some(i));
+        } else if world::start(&mut self.world, i) && self.levels[i as usize] >= Level::History {
             self.world.command(i, |full, cx| full.record_join(cx, name(i).into()));
             self.recording.push(i);
         }
@@ -176,6 +187,34 @@ fn joins_cost_about_one_copy_per_node() {
         assert!(cost.announced < cost.members + Duration::from_millis(300), "{cost:?}");
         assert!(cost.recorded < Duration::from_secs(1), "{cost:?}");
     }
+}
+
+#[test]
+fn burst_of_joins_is_batched_in_a_large_cluster() {
+    let members = 275;
+    let joiners = 25;
+    let mut cluster =
+        Cluster::new(vec![Level::Agent; (members + joiners) as usize], 1, Links::default());
+    for i in 0..members {
+        cluster.start(i);
+    }
+    cluster.world.run(2 * WINDOW);
+    let before = cluster.world.total_traffic();
+    for i in members..members + joiners {
+        cluster.start(i);
+        cluster.world.run(6 * STEP);
+    }
+    // A changed record travels like a refutation, which must not wait for the joins.
+    let tags = Tags::from_iter([("role", "web")]);
+    cluster.world.command(7, |full, cx| full.set_tags(cx, tags)).unwrap();
+    cluster.world.run(20 * STEP);
+    for i in 0..members {
+        assert_eq!(cluster.world.protocol(i).swim().member(id(7)).unwrap().incarnation, 1, "{i}");
+    }
+    cluster.world.run(Duration::from_secs(3));
+    assert!(cluster.has_members() && cluster.has_announcements() && cluster.has_history());
+    let packets = (cluster.world.total_traffic().packets - before.packets) / u64::from(members);
+    assert!(packets < 100, "{packets} packets for each member");
 }
 
 #[test]
