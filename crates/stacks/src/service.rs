@@ -53,7 +53,7 @@ pub const MAX_SERVICES_PER_NODE: usize = 200;
 /// The number of instances on live members at which further registrations are refused. Every node
 /// holds all of them, in at most 56 KiB of endpoint state for each member, and once more in its
 /// catalog.
-pub const MAX_INSTANCES: usize = 10_000;
+pub const MAX_INSTANCES: usize = 50_000;
 /// The default for how long a node that has lost all its peers at once keeps its last catalog.
 pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
 

@@ -5,7 +5,7 @@ use bruit_proto::mix;
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// With 10,000 items, changing one in a copy clones 128 pointers to shards and the 80 items of its
+/// With 50,000 items, changing one in a copy clones 128 pointers to shards and the 400 items of its
 /// shard.
 const SHARDS: usize = 128;
 

@@ -8,6 +8,7 @@ use crate::types::exposition::{Exposition, escaped};
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Unready;
 use std::collections::BTreeMap;
+use tokio::task::coop::consume_budget;
 
 pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     let catalog = match node.services().catalog() {
@@ -26,20 +27,24 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         u8::from(is_stale),
     );
 
-    let services = || {
-        catalog
-            .iter()
-            .flat_map(|catalog| catalog.names().map(|name| (label(name), catalog.instances(name))))
-    };
-    let all = services().map(|(label, all)| (label, all.len()));
+    // There may be thousands of services, so other tasks run in between.
+    let mut services = Vec::new();
+    if let Some(catalog) = &catalog {
+        for name in Vec::from_iter(catalog.names()) {
+            let all = catalog.instances(name);
+            let healthy = all.iter().filter(|one| one.is_healthy()).count();
+            services.push((label(name), all.len(), healthy));
+            consume_budget().await;
+        }
+    }
+    let all = services.iter().map(|(label, all, _)| (label.clone(), *all));
     page.family(
         "service_instances",
         "gauge",
         "Instances of the service in the cluster. Omitted until synced.",
         all,
     );
-    let healthy =
-        services().map(|(label, all)| (label, all.iter().filter(|one| one.is_healthy()).count()));
+    let healthy = services.into_iter().map(|(label, _, healthy)| (label, healthy));
     page.family(
         "service_healthy_instances",
         "gauge",

@@ -7,6 +7,7 @@
 mod cluster;
 mod http;
 mod resolver;
+mod synthetic;
 
 use super::child::find_program;
 use super::comparison::{Comparison, Peer};
@@ -169,32 +170,47 @@ async fn crashes(cluster: &mut Cluster, sample: &mut Sample) -> Result<()> {
     Ok(())
 }
 
-/// Measures the latency of a lookup beside one other instance, and beside many, in a new cluster of
-/// two agents.
+/// Measures a lookup and a change of health beside one other instance, and beside many, in a new
+/// cluster of two agents.
 async fn lookups(
     consul: Option<&Path>,
     options: &ServicesBenchOptions,
     sample: &mut Sample,
 ) -> Result<()> {
-    let mut cluster = Cluster::start(consul, 2).await?;
+    let mut cluster = Cluster::start_pair(consul).await?;
     cluster.register(SEED, SERVICE).await?;
     cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, SEED..SEED + 1).await?;
     let others = usize::from(options.instances) - 1;
-    for (figure, added) in
-        [("lookup_1_other_us".to_owned(), 0..1), (format!("lookup_{others}_others_us"), 1..others)]
-    {
+    for (beside, added) in [("1_other".to_owned(), 0..1), (format!("{others}_others"), 1..others)] {
         cluster.add_other_services(added, QUERIED).await?;
-        for (figure, name) in [
-            (figure.clone(), SERVICE.into()),
-            (format!("tag_{figure}"), format!("{TAG}.{SERVICE}")),
-        ] {
+        cluster.until_listed(QUERIED..QUERIED + 1, SERVICE, SEED..SEED + 1).await?;
+        for (lookup, name) in
+            [("lookup", SERVICE.into()), ("tag_lookup", format!("{TAG}.{SERVICE}"))]
+        {
             let resolver =
                 Resolver::new(cluster.dns_address(QUERIED), &cluster.service_name(&name))?;
-            sample.record(&figure, resolver.median_latency_us(1, options.span).await?);
+            let latency = resolver.median_latency_us(1, options.span).await?;
+            sample.record(&format!("{lookup}_{beside}_us"), latency);
         }
+        sample.record(&format!("health_change_{beside}_ms"), local_change_ms(&mut cluster).await?);
     }
     sample.record("large_catalog_rss_mib", process::memory_mib(cluster.agents.id(QUERIED))?.0);
     sample.record("large_catalog_seed_rss_mib", process::memory_mib(cluster.agents.id(SEED))?.0);
     cluster.stop().await;
     Ok(())
+}
+
+/// Returns the median time from a failed check until its own agent no longer lists the instance.
+async fn local_change_ms(cluster: &mut Cluster) -> Result<f64> {
+    let seed = SEED..SEED + 1;
+    let mut times = Vec::new();
+    for _ in 0..FAILURES {
+        let start = Instant::now();
+        cluster.report(SEED, SERVICE, "fail").await?;
+        let end = cluster.until_listed(seed.clone(), SERVICE, SEED..SEED).await?;
+        times.push(milliseconds(start, end));
+        cluster.report(SEED, SERVICE, "pass").await?;
+        cluster.until_listed(seed.clone(), SERVICE, seed.clone()).await?;
+    }
+    Ok(percentile(&mut times, 50))
 }

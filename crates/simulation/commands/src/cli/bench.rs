@@ -182,7 +182,7 @@ pub(crate) struct ServicesBenchOptions {
     #[arg(
         long,
         default_value_t = 10_000,
-        value_parser = clap::value_parser!(u16).range(3..=10_000)
+        value_parser = clap::value_parser!(u16).range(3..=bruit::service::MAX_INSTANCES as i64)
     )]
     pub(crate) instances: u16,
     /// The number of blocking queries that wait on one agent.

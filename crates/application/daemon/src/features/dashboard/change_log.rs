@@ -1,7 +1,6 @@
 //! A bounded list of changes, in which a noisy source displaces only its own entries.
 
 use bruit_api::dashboard::StatusChange;
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
 /// The limit for one member or instance: a few failures, each with its recovery.
@@ -18,6 +17,9 @@ const LIMITS: [usize; 4] = [MAX_PER_SUBJECT, MAX_PER_GROUP, MAX_PER_GROUP, MAX_P
 const SUBJECT: usize = 0;
 const SERVICE: usize = 1;
 const NODE: usize = 2;
+/// The widest groups.
+const ALL_INSTANCES: u64 = 0;
+const ALL_MEMBERS: u64 = 1;
 
 struct Entry {
     /// The hashes of the groups whose [`LIMITS`] apply.
@@ -58,9 +60,10 @@ impl ChangeLog {
         let subject = self.hasher.hash_one((&change.node, &change.service, &change.id));
         match &change.service {
             Some(service) => {
-                [subject, self.hasher.hash_one(service), self.hasher.hash_one(&change.node), 0]
+                let node = self.hasher.hash_one(&change.node);
+                [subject, self.hasher.hash_one(service), node, ALL_INSTANCES]
             }
-            None => [subject, subject, subject, 1],
+            None => [subject, subject, subject, ALL_MEMBERS],
         }
     }
 
@@ -77,6 +80,9 @@ impl ChangeLog {
         };
         let preferred = if level == SUBJECT {
             earlier.iter().position(is_new_reason)
+        } else if group == ALL_MEMBERS {
+            // Each is within the limit of a subject.
+            None
         } else {
             self.oldest_of_noisiest(level, group)
         };
@@ -86,17 +92,17 @@ impl ChangeLog {
     /// Returns the oldest entry of the service or node that takes most of a group. One within the
     /// limit of a subject is not noisy, or old single entries would displace each new incident.
     fn oldest_of_noisiest(&self, level: usize, group: u64) -> Option<usize> {
-        let mut sources = BTreeMap::new();
+        let mut sources = Vec::new();
         for (index, entry) in self.entries.iter().enumerate() {
             for source in [SERVICE, NODE] {
                 if source != level && entry.groups[level] == group {
-                    let (count, _) =
-                        sources.entry((source, entry.groups[source])).or_insert((0, index));
-                    *count += 1;
+                    sources.push((entry.groups[source].wrapping_add(source as u64), index));
                 }
             }
         }
-        let (count, oldest) = sources.into_values().max()?;
+        sources.sort_unstable();
+        let by_source = sources.chunk_by(|one, other| one.0 == other.0);
+        let (count, oldest) = by_source.map(|entries| (entries.len(), entries[0].1)).max()?;
         (count > MAX_PER_SUBJECT).then_some(oldest)
     }
 

@@ -4,9 +4,10 @@ use super::status_of;
 use super::vanished::Removal;
 use crate::agent::Agent;
 use crate::features::failure_detection::packet_loss;
-use crate::features::service::problem;
+use crate::features::service::{problem, render};
 use axum::Json;
 use axum::extract::State;
+use axum::response::Response;
 use bruit::service::{Catalog, Instance};
 use bruit::text::name_some;
 use bruit::{Member, Status, Stopped};
@@ -14,32 +15,38 @@ use bruit_api::dashboard::{
     ChangeStatus, InstanceCounts, MemberOverview, Notice, Overview, ServiceOverview,
     ServicesOverview,
 };
-use bruit_http::JsonResult;
+use bruit_http::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const MAX_NAMED: usize = 5;
 
-pub(super) async fn failures(State(agent): State<Arc<Agent>>) -> JsonResult<Overview> {
+pub(super) async fn failures(State(agent): State<Arc<Agent>>) -> Result<Response, Problem> {
     let all = agent.node.members().await?;
     let catalog = agent.node.services().catalog().ok();
+    let notices = notices(&agent, catalog.as_ref()).await?;
+    let count = catalog.as_ref().map_or(0, Catalog::len);
+    Ok(render(count, move || Json(overview(&all, catalog.as_ref(), notices))).await)
+}
+
+fn overview(all: &[Member], catalog: Option<&Catalog>, notices: Vec<Notice>) -> Overview {
     let mut by_node: BTreeMap<&str, Vec<&Instance>> = BTreeMap::new();
-    for instance in catalog.iter().flat_map(Catalog::iter) {
+    for instance in catalog.into_iter().flat_map(Catalog::iter) {
         by_node.entry(instance.node()).or_default().push(instance);
     }
     let mut members = Vec::new();
-    for member in &all {
+    for member in all {
         let instances = by_node.remove(member.record.name()).unwrap_or_default();
         if !instances.is_empty() || matches!(member.status, Status::Suspect | Status::Dead) {
             members.push(describe_member(member, &instances));
         }
     }
-    Ok(Json(Overview {
+    Overview {
         members,
-        services: catalog.as_ref().map(impaired_services),
-        stale: catalog.as_ref().is_some_and(Catalog::is_stale),
-        notices: notices(&agent, catalog.as_ref()).await?,
-    }))
+        services: catalog.map(impaired_services),
+        stale: catalog.is_some_and(Catalog::is_stale),
+        notices,
+    }
 }
 
 async fn notices(agent: &Agent, catalog: Option<&Catalog>) -> Result<Vec<Notice>, Stopped> {
@@ -88,8 +95,12 @@ fn describe_vanished(removals: &[Removal]) -> Option<String> {
     (!clauses.is_empty()).then(|| clauses.join("; "))
 }
 
-pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<ServicesOverview> {
+pub(super) async fn services(State(agent): State<Arc<Agent>>) -> Result<Response, Problem> {
     let catalog = agent.node.services().catalog().map_err(problem)?;
+    Ok(render(catalog.len(), move || Json(describe_services(&catalog))).await)
+}
+
+fn describe_services(catalog: &Catalog) -> ServicesOverview {
     let describe = |name: &str| {
         let all = catalog.instances(name);
         let mut tags = BTreeSet::new();
@@ -99,7 +110,7 @@ pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<Serv
         ServiceOverview { name: name.into(), instances: count(all), tags: Vec::from_iter(tags) }
     };
     let services = catalog.names().map(describe).collect();
-    Ok(Json(ServicesOverview { stale: catalog.is_stale(), services }))
+    ServicesOverview { stale: catalog.is_stale(), services }
 }
 
 fn describe_member(member: &Member, instances: &[&Instance]) -> MemberOverview {

@@ -1,16 +1,18 @@
 //! Routes that read the catalog of the cluster.
 
+use super::render;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::response::Response;
 use bruit::service::{Catalog, Instance, Selector, Service, ServiceError, Status};
 use bruit::{PeerId, Tags};
 use bruit_api::service::{
     self as api, InstanceQuery, InstanceStatus, Instances, ServiceSummary, Services, VersionQuery,
 };
-use bruit_http::{JsonResult, Path, Problem, ProblemCode, Query, abridge};
+use bruit_http::{Path, Problem, ProblemCode, Query, abridge};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -49,9 +51,11 @@ impl<S: Sync> FromRequestParts<S> for Selection {
     }
 }
 
-pub(super) async fn services(State(agent): State<Arc<Agent>>) -> JsonResult<Services> {
+pub(super) async fn services(State(agent): State<Arc<Agent>>) -> Result<Response, Problem> {
     let catalog = read(&agent)?;
-    Ok(Json(Services { stale: catalog.is_stale(), services: summaries(&catalog) }))
+    let count = catalog.len();
+    let build = move || Json(Services { stale: catalog.is_stale(), services: summaries(&catalog) });
+    Ok(render(count, build).await)
 }
 
 pub(super) async fn service(
@@ -59,33 +63,41 @@ pub(super) async fn service(
     Path(name): Path<String>,
     Selection(query): Selection,
     Query(VersionQuery { since }): Query<VersionQuery>,
-) -> JsonResult<Instances> {
+) -> Result<Response, Problem> {
     let catalog = read(&agent)?;
     let name = service_name(&catalog, &name, &query)?;
     // The selection also depends on the agent's own zone.
     let zone = PeerId::named(catalog.zone().unwrap_or_default()).0;
     let version = since.is_some().then(|| format!("{}-{zone:x}", catalog.service_version(&name)));
     let unchanged = since.is_some() && since == version;
-    let instances = if unchanged { Vec::new() } else { select(&catalog, Some(&name), &query) };
-    Ok(Json(Instances {
-        name: Some(name),
-        stale: catalog.is_stale(),
-        instances,
-        version,
-        unchanged,
-    }))
+    let count = if unchanged { 0 } else { catalog.instances(&name).len() };
+    let build = move || {
+        let selected = if unchanged { Vec::new() } else { select(&catalog, Some(&name), &query) };
+        Json(Instances {
+            name: Some(name),
+            stale: catalog.is_stale(),
+            instances: selected.iter().map(describe).collect(),
+            version,
+            unchanged,
+        })
+    };
+    Ok(render(count, build).await)
 }
 
 pub(super) async fn instances(
     State(agent): State<Arc<Agent>>,
     Selection(query): Selection,
-) -> JsonResult<Instances> {
+) -> Result<Response, Problem> {
     let catalog = read(&agent)?;
-    Ok(Json(Instances {
-        stale: catalog.is_stale(),
-        instances: select(&catalog, None, &query),
-        ..Instances::default()
-    }))
+    let count = catalog.len();
+    let build = move || {
+        Json(Instances {
+            stale: catalog.is_stale(),
+            instances: select(&catalog, None, &query).iter().map(describe).collect(),
+            ..Instances::default()
+        })
+    };
+    Ok(render(count, build).await)
 }
 
 pub(super) fn read(agent: &Agent) -> Result<Catalog, Problem> {
@@ -131,7 +143,7 @@ pub(super) fn select(
     catalog: &Catalog,
     service: Option<&str>,
     query: &InstanceQuery,
-) -> Vec<api::Instance> {
+) -> Vec<Instance> {
     let mut selected = Vec::new();
     for name in service.map_or_else(|| catalog.names().collect(), |name| vec![name]) {
         let selector = query
@@ -142,7 +154,7 @@ pub(super) fn select(
             query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy)
                 && query.node.as_ref().is_none_or(|node| instance.node() == node)
         };
-        selected.extend(catalog.select(&selector).filter(is_wanted).map(describe));
+        selected.extend(catalog.select(&selector).filter(is_wanted).cloned());
     }
     selected
 }
@@ -151,7 +163,7 @@ fn to_map(pairs: &Tags) -> BTreeMap<String, String> {
     pairs.iter().map(|(key, value)| (key.into(), value.into())).collect()
 }
 
-fn describe(instance: &Instance) -> api::Instance {
+pub(super) fn describe(instance: &Instance) -> api::Instance {
     let service = instance.definition();
     let mut described = api::Instance {
         service: instance.service().into(),

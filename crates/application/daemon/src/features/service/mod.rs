@@ -23,6 +23,7 @@ mod prometheus;
 mod publication;
 mod refusal;
 mod registry;
+mod rendering;
 mod request;
 mod restore;
 mod running;
@@ -36,6 +37,7 @@ pub(super) use catalog::problem;
 pub use credentials::mask_arguments;
 pub(super) use local::{InstanceOverview, Local, Overview};
 pub(super) use registry::Registry;
+pub(super) use rendering::render;
 pub(super) use restore::Restored;
 pub(super) use table::{OtherChecks, Removable, is_due_to};
 

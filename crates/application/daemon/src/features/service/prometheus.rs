@@ -1,12 +1,15 @@
 //! `/v1/sd/prometheus`: the catalog in the format of Prometheus's HTTP service discovery.
 
-use super::catalog::{Selection, read, select, service_name};
+use super::catalog::{Selection, describe, read, select, service_name};
+use super::render;
 use crate::agent::Agent;
-use axum::Json;
 use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
 use bruit::service::Address;
 use bruit_api::service::{Instance, TargetGroup, TargetQuery};
-use bruit_http::{JsonResult, Query};
+use bruit_http::{Problem, Query};
+use serde::Serializer;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -15,13 +18,24 @@ pub(super) async fn targets(
     State(agent): State<Arc<Agent>>,
     Query(query): Query<TargetQuery>,
     Selection(selection): Selection,
-) -> JsonResult<Vec<TargetGroup>> {
+) -> Result<Response, Problem> {
     let catalog = read(&agent)?;
     let service =
         query.service.map(|name| service_name(&catalog, &name, &selection)).transpose()?;
-    let mut instances = select(&catalog, service.as_deref(), &selection);
-    instances.retain(|instance| instance.port != 0 && instance.address.parse::<Address>().is_ok());
-    Ok(Json(instances.into_iter().map(|instance| group(instance, catalog.is_stale())).collect()))
+    let count = service.as_ref().map_or(catalog.len(), |name| catalog.instances(name).len());
+    let build = move || {
+        // The groups take several times the memory of their JSON, so they are not collected.
+        let selected = select(&catalog, service.as_deref(), &selection);
+        let groups = selected
+            .iter()
+            .map(describe)
+            .filter(|instance| instance.port != 0 && instance.address.parse::<Address>().is_ok())
+            .map(|instance| group(instance, catalog.is_stale()));
+        let mut body = Vec::new();
+        serde_json::Serializer::new(&mut body).collect_seq(groups).expect("labels are text");
+        ([(CONTENT_TYPE, "application/json")], body)
+    };
+    Ok(render(count, build).await)
 }
 
 fn group(instance: Instance, is_stale: bool) -> TargetGroup {

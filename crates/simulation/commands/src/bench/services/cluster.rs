@@ -1,14 +1,13 @@
 //! A cluster of bruit or Consul agents, each on a loopback address of its own.
 
 use super::resolver::Resolver;
+use super::synthetic::{Feeder, TOLERANCE};
 use crate::bench::child::{free_address, random};
 use crate::bench::client::ApiClient;
 use crate::bench::name;
 use crate::bench::processes::Processes;
 use anyhow::{Context, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use bruit::Node;
-use bruit::service::Service;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -26,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const TAG: &str = "stable";
 const SERVICE_PORT: u16 = 8080;
 /// The number of other services on each of their nodes.
-const SERVICES_PER_HOST: usize = 64;
+const SERVICES_PER_HOST: usize = 50;
 /// The TTL of a check, which must not expire during a trial.
 const CHECK_TTL_S: u64 = 3_600;
 
@@ -39,9 +38,10 @@ struct Ports {
 }
 
 pub(super) struct Cluster {
-    /// The library nodes that hold the services of
-    /// [`add_other_services`](Cluster::add_other_services).
-    fillers: Vec<Node>,
+    /// The sources of the members of [`add_other_services`](Cluster::add_other_services).
+    feeders: Vec<Feeder>,
+    /// The arguments that bruit's agents get in addition.
+    arguments: Vec<String>,
     pub(super) agents: Processes,
     /// Consul's executable and gossip key, or `None` for bruit.
     consul: Option<(PathBuf, String)>,
@@ -55,12 +55,27 @@ fn host(agent: usize) -> IpAddr {
 impl Cluster {
     /// Starts the agents, and waits until all have joined.
     pub(super) async fn start(consul: Option<&Path>, nodes: usize) -> Result<Cluster> {
+        Cluster::start_with(consul, nodes, Vec::new()).await
+    }
+
+    /// Starts two agents, to which [other services](Cluster::add_other_services) can be added.
+    pub(super) async fn start_pair(consul: Option<&Path>) -> Result<Cluster> {
+        let tolerance = format!("--outage-tolerance={}s", TOLERANCE.as_secs());
+        Cluster::start_with(consul, 2, vec![tolerance]).await
+    }
+
+    async fn start_with(
+        consul: Option<&Path>,
+        nodes: usize,
+        arguments: Vec<String>,
+    ) -> Result<Cluster> {
         let port = || free_address().map(|address| address.port());
         let ports =
             Ports { gossip: port()?, dns: port()?, consul_http: port()?, consul_rpc: port()? };
         let key = BASE64_STANDARD.encode(random::<32>()?);
         let consul = consul.map(|program| (program.into(), key));
-        let mut cluster = Cluster { fillers: Vec::new(), agents: Processes::new()?, consul, ports };
+        let mut cluster =
+            Cluster { feeders: Vec::new(), arguments, agents: Processes::new()?, consul, ports };
         for batch in [SEED..SEED + 1, SEED + 1..nodes] {
             for agent in batch.clone() {
                 cluster.agents.spawn(&name(agent), cluster.command(agent)?)?;
@@ -76,7 +91,7 @@ impl Cluster {
 
     /// Stops the library nodes. The agents end when the cluster is dropped.
     pub(super) async fn stop(self) {
-        join_all(self.fillers.iter().map(Node::stop)).await;
+        join_all(self.feeders.iter().map(|feeder| feeder.node.stop())).await;
     }
 
     /// Returns the command for an encrypted and persistent agent with default timing.
@@ -91,6 +106,7 @@ impl Cluster {
             )?;
             command.arg(format!("--dns={}", self.dns_address(agent)));
             command.arg(format!("--consul={}", self.http_address(agent)));
+            command.args(&self.arguments);
             return Ok(command);
         };
         let settings = json!({
@@ -198,21 +214,21 @@ impl Cluster {
     /// Adds numbered services with one instance each, and waits until the agent `observer` resolves
     /// all of them.
     ///
-    /// A node holds a limited number of services, so they belong to library nodes in this process,
-    /// or to external nodes in Consul.
+    /// A node holds a limited number of services, so they belong to synthetic members, or to
+    /// external nodes in Consul.
     pub(super) async fn add_other_services(
         &mut self,
         numbers: Range<usize>,
         observer: usize,
     ) -> Result<()> {
         let services: Vec<String> = numbers.map(|number| format!("other-{number}")).collect();
-        for batch in services.chunks(SERVICES_PER_HOST) {
-            let node = format!("host-{}", batch[0]);
-            if self.consul.is_some() {
-                self.add_external_node(&node, batch).await?;
-            } else {
-                self.add_library_node(&node, batch).await?;
+        let hosts = services.chunks(SERVICES_PER_HOST).map(|all| (format!("host-{}", all[0]), all));
+        if self.consul.is_some() {
+            for (node, services) in hosts {
+                self.add_external_node(&node, services).await?;
             }
+        } else {
+            self.add_synthetic_members(hosts).await?;
         }
         for service in &services {
             self.until(
@@ -240,15 +256,21 @@ impl Cluster {
         self.send(SEED, "PUT", "/v1/txn", Some(services.iter().map(set).collect())).await
     }
 
-    async fn add_library_node(&mut self, name: &str, services: &[String]) -> Result<()> {
-        let mut builder =
-            Node::bind("127.0.0.1:0").name(name).key_file(self.agents.workspace.key_file());
-        for service in services {
-            builder = builder.service(Service::new(service, SERVICE_PORT)?);
+    async fn add_synthetic_members(
+        &mut self,
+        hosts: impl Iterator<Item = (String, &[String])>,
+    ) -> Result<()> {
+        let key_file = self.agents.workspace.key_file();
+        let feeder = Feeder::start(&format!("feeder-{}", self.feeders.len()), &key_file).await?;
+        for (node, services) in hosts {
+            feeder.add_member(&node, services, SERVICE_PORT).await?;
         }
-        let node = builder.start().await?;
-        node.join([SocketAddr::new(host(SEED), self.ports.gossip).to_string()]).await?;
-        self.fillers.push(node);
+        for agent in self.all() {
+            let seeds = json!({ "addresses": [feeder.node.local_addr()] });
+            self.send(agent, "POST", "/v1/join", Some(seeds)).await?;
+            feeder.feed(&name(agent)).await?;
+        }
+        self.feeders.push(feeder);
         Ok(())
     }
 

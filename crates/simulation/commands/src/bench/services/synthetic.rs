@@ -1,0 +1,74 @@
+//! Members that exist only as records and endpoint state. A thousand real nodes that each hold a
+//! large catalog would not fit on one machine.
+//!
+//! They answer no probe, so the agents that list them need an outage tolerance of [`TOLERANCE`].
+
+use anyhow::Result;
+use bruit::proto::{Origin, Path, Protocol};
+use bruit::stacks::composite::Message;
+use bruit::stacks::{state, swim};
+use bruit::{Key, Node, PeerId, Record, StateConfig, Tags, Value};
+use std::net::{Ipv4Addr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longer than a trial.
+pub(super) const TOLERANCE: Duration = Duration::from_secs(3_600);
+const SESSION: u64 = 1;
+
+/// A library node that passes synthetic members on to the cluster.
+pub(super) struct Feeder {
+    pub(super) node: Node,
+    /// The address of all its members. Nothing reads it.
+    sink: UdpSocket,
+}
+
+impl Feeder {
+    pub(super) async fn start(name: &str, key_file: &std::path::Path) -> Result<Feeder> {
+        let builder = Node::bind("127.0.0.1:0").name(name).key_file(key_file);
+        let node =
+            builder.state(StateConfig::default()).outage_tolerance(TOLERANCE).start().await?;
+        Ok(Feeder { node, sink: UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))? })
+    }
+
+    /// Adds a member with a passing instance of each service.
+    pub(super) async fn add_member(
+        &self,
+        name: &str,
+        services: &[String],
+        port: u16,
+    ) -> Result<()> {
+        let record = Record::new(name, SESSION, vec![self.sink.local_addr()?], Tags::default())?;
+        let value: Arc<str> = format!("service/1 {SESSION:08x} {port} passing").into();
+        let instance = |(service, version)| {
+            let value = Value { value: Arc::clone(&value), version, stamp: None };
+            (Key::own(&format!("@{service}")), value)
+        };
+        let delta = state::Delta {
+            node: record.id(),
+            generation: 1,
+            status: state::Status::Running,
+            above: 0,
+            heartbeat: 1,
+            age: 0,
+            values: services.iter().zip(2..).map(instance).collect(),
+        };
+        let from = Origin { peer: Some(record.id()), path: Path::new(0, None) };
+        let alive = swim::Update::Alive { incarnation: 0, record: Arc::new(record) };
+        let receive = self.node.handle().command(move |full, cx| {
+            full.on_message(cx, from, Message::Swim(swim::Message::Update(alive)));
+            full.on_message(cx, from, Message::Also(state::Message::News(delta)));
+        });
+        Ok(receive.await?)
+    }
+
+    /// Begins to send an agent the state that it lacks. Gossip would rarely choose it among the
+    /// synthetic members.
+    pub(super) async fn feed(&self, agent: &str) -> Result<()> {
+        let agent = PeerId::named(agent);
+        let begin = self.node.handle().command(move |full, cx| {
+            full.in_state(cx, |state, cx| state.catch_up(cx, agent));
+        });
+        Ok(begin.await?)
+    }
+}
