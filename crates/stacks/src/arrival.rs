@@ -4,6 +4,8 @@
 //! A member that comes up or restarts is awaited until its state is complete, it answers that it
 //! has none, or the wait times out. The node that waits asks, so a lost answer is requested again,
 //! and nothing is sent while no member is awaited.
+//!
+//! Only faulty members and those of earlier releases run into the timeout.
 
 #[cfg(feature = "state")]
 pub(crate) mod endpoint;

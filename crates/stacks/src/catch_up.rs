@@ -1,5 +1,8 @@
 //! Reconciles the protocols of [`Full`] over streams with a peer that has answered a probe only
 //! over TCP.
+//!
+//! This covers endpoint state, user events and the history. The key-value store has its own
+//! tunnels.
 
 use crate::Full;
 use crate::composite::TurnHook;

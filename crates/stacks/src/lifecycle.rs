@@ -13,7 +13,8 @@
 //!         reaches none of its stored members
 //! ```
 //!
-//! Features read the [`Status`], and add only the evidence about their own data.
+//! Features read the [`Status`], and add only the evidence about their own data. The drivers only
+//! look the seeds up and stop the process.
 //!
 //! | module | purpose |
 //! |---|---|

@@ -4,6 +4,8 @@
 //! time, and a large one only while some of the budget is free. A response of any size therefore
 //! fits, and only the last one exceeds the budget. Taking turns also leaves the thread to other
 //! tasks between any two large responses, however many clients read.
+//!
+//! The agent's native API and Consul's share the budget.
 
 mod cache;
 mod flights;

@@ -1,4 +1,8 @@
 //! Detects differences between replicas that repair fails to close.
+//!
+//! The key-value store, endpoint state and user events each feed a [`Stalls`] from their existing
+//! messages, so all three follow its rule. The module `progress` of `bruit-stacks` words the
+//! result.
 
 use bruit_proto::{CloseReason, Duration, PeerId, Time, mix};
 

@@ -1,5 +1,10 @@
 //! Announcements in endpoint state: which optional protocols a member runs, and which wire revision
 //! it understands.
+//!
+//! A node announces a custom protocol, aggregation and the key-value store. The peers of such a
+//! part are only the members with the same announcement. Agents of every release run membership,
+//! events, the history and endpoint state, so these need none. Protocols read a member's revision
+//! with [`Peers::supports`].
 
 use super::Composite;
 use crate::participants::{Capability, Participants};

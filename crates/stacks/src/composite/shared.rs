@@ -1,6 +1,8 @@
 //! Synchronises the shared keys of endpoint state with the key-value store, which holds them when a
 //! node runs both. Writes to shared keys go to the store, and the store's changes are applied to
 //! endpoint state.
+//!
+//! The keys are also published in endpoint state only while some member lacks the store.
 
 use super::Composite;
 use super::endpoint_state::StoreStatus;

@@ -1,8 +1,9 @@
 //! Compares the dependency tables in ARCHITECTURE.md with `cargo metadata`.
 
-use super::repository::{assert_none, root, short_name, table};
+use super::repository::{assert_none, folder_name, root, table};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::Command;
 
 const HEADER: [&str; 3] = ["crate", "may use", "and never"];
@@ -81,7 +82,7 @@ pub(super) fn metadata() -> Value {
 }
 
 /// The crates of the workspace and their dependencies, without dev-dependencies. Crates are
-/// identified by their short names.
+/// identified by their folder names.
 struct Workspace {
     crates: BTreeSet<String>,
     edges: BTreeSet<Edge>,
@@ -89,26 +90,35 @@ struct Workspace {
     external: BTreeSet<(String, String)>,
 }
 
+/// Returns the folder name of a package in the output of `cargo metadata`.
+fn package_folder(package: &Value) -> String {
+    let manifest = Path::new(package["manifest_path"].as_str().expect("a manifest path"));
+    folder_name(manifest.parent().expect("the manifest is in a folder")).to_owned()
+}
+
 fn workspace() -> Workspace {
     let metadata = metadata();
     let packages = metadata["packages"].as_array().expect("packages");
     let text = |v: &Value| v.as_str().unwrap_or_default().to_owned();
-    let short = |p: &Value| short_name(&text(&p["name"])).to_owned();
     let by_name: BTreeMap<String, String> =
-        packages.iter().map(|p| (text(&p["name"]), short(p))).collect();
-    let (mut edges, mut external) = (BTreeSet::new(), BTreeSet::new());
+        packages.iter().map(|p| (text(&p["name"]), package_folder(p))).collect();
+    let crates: BTreeSet<String> = by_name.values().cloned().collect();
+    assert_eq!(crates.len(), packages.len(), "two crates have the same folder name");
+    let mut edges = BTreeSet::new();
+    let mut external = BTreeSet::new();
     for package in packages {
         let dependencies = package["dependencies"].as_array().expect("dependencies");
         for dependency in dependencies.iter().filter(|d| d["kind"] != "dev") {
-            let (from, name, optional) =
-                (short(package), text(&dependency["name"]), dependency["optional"] == true);
+            let from = package_folder(package);
+            let name = text(&dependency["name"]);
+            let optional = dependency["optional"] == true;
             match by_name.get(&name) {
                 Some(to) => drop(edges.insert(Edge { from, to: to.clone(), optional })),
                 None => drop(external.insert((from, name))),
             }
         }
     }
-    Workspace { crates: by_name.into_values().collect(), edges, external }
+    Workspace { crates, edges, external }
 }
 
 fn architecture() -> String {

@@ -22,6 +22,11 @@ impl TextFile {
         Some(&self.owner()?.name)
     }
 
+    /// Returns the [folder name](folder_name) of the crate that contains the file.
+    pub(crate) fn crate_folder_name(&self) -> Option<&'static str> {
+        Some(folder_name(Path::new(&self.owner()?.folder)))
+    }
+
     /// Returns the file's path from the folder of its crate.
     pub(crate) fn path_in_crate(&self) -> Option<&str> {
         self.path.strip_prefix(&self.owner()?.folder)
@@ -65,8 +70,13 @@ static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
     crates
 });
 
-/// Returns the name by which ARCHITECTURE.md refers to a package.
-pub(crate) fn short_name(package: &str) -> &str {
+/// Returns the last component of a crate's folder, by which ARCHITECTURE.md refers to the crate.
+pub(crate) fn folder_name(folder: &Path) -> &str {
+    folder.file_name().and_then(|name| name.to_str()).expect("a folder with a name")
+}
+
+/// Returns the name of a package without its prefix, which is also the name of its test binary.
+fn short_name(package: &str) -> &str {
     package.strip_prefix("bruit-").unwrap_or(package)
 }
 

@@ -6,18 +6,18 @@ use super::repository::{TextFile, assert_none, files_with};
 /// The maximum length of a source file, chosen so that it can be read in one sitting.
 const MAX_LINES: usize = 600;
 
-/// The crates that may perform I/O. All others receive the time and an RNG from their caller and
-/// return their effects.
+/// The folder names of the crates that may perform I/O. All others receive the time and an RNG from
+/// their caller and return their effects.
 pub(crate) const IO_CRATES: [&str; 11] = [
     "bruit",
-    "api",
-    "tls",
-    "http",
-    "observer",
+    "api-types",
+    "tls-client",
+    "http-server",
+    "dashboard",
     "daemon",
-    "interop",
+    "observe",
     "terminal",
-    "workbench",
+    "commands",
     "agent",
     "blackbox",
 ];
@@ -109,7 +109,7 @@ fn sans_io_crates_disable_no_lints() {
         .filter(|t| {
             t.is_source()
                 && !EXEMPT_FILES.contains(&t.path.as_str())
-                && t.krate().is_some_and(|k| !IO_CRATES.contains(&k))
+                && t.crate_folder_name().is_some_and(|k| !IO_CRATES.contains(&k))
         })
         .collect();
     assert!(sans_io.len() > 20, "only {} files of protocol crates found", sans_io.len());

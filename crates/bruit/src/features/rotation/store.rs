@@ -1,4 +1,6 @@
 //! The file in the data directory that holds the keys, from the first rotation on.
+//!
+//! The keys have a file of their own, because a log would retain the retired ones.
 
 use super::LOG;
 use crate::runtime::disk::read_if_present;

@@ -1,4 +1,7 @@
 //! Small files beside the logs of a data directory, which are replaced as a whole.
+//!
+//! A replacement takes three operations of the platform, so that the test kit can crash a host or
+//! cut its power between them.
 
 use super::{DataDirectory, directory};
 use crate::runtime::platform::Platform;
