@@ -8,6 +8,8 @@ use percent_encoding::percent_decode_str;
 /// A name with one of these parts suggests a credential.
 const SECRET_NAMES: [&str; 10] =
     ["auth", "code", "cred", "key", "pass", "pw", "secret", "session", "sig", "token"];
+/// The common options of curl that take no value, and so can precede `u` in one word.
+const CURL_SWITCHES: [char; 11] = ['4', '6', 'f', 'g', 'i', 'I', 'k', 'L', 's', 'S', 'v'];
 /// This many letters are no longer an ordinary word.
 const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
@@ -92,7 +94,8 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
     }
-    let attached = word.strip_prefix("-u").map(|value| ("-u", value));
+    let options = word.strip_prefix('-').unwrap_or_default().trim_start_matches(CURL_SWITCHES);
+    let attached = options.strip_prefix('u').map(|value| ("-u", value));
     let pair = word
         .split_once('=')
         .into_iter()
@@ -179,6 +182,7 @@ mod tests {
         for (arguments, output, expected) in [
             ("--password|open up", "bad: open up", "bad: *******"),
             ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "****** *******"),
+            ("-fsSume:sesame", "bad: sesame", "bad: ******"),
             ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"******"}"#),
             ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
@@ -207,7 +211,7 @@ mod tests {
             "-c 1: -a nginx",
             "is-active postgresql@15-main",
             "backup-2026.tar.gz",
-            "-H db-primary",
+            "-H db-primary -Hcluster:5432",
             "-u http://db1:80/health -upstream=db1:80",
             "--no-password localhost",
             "-h postgres1.internal -P 3306",
