@@ -54,7 +54,7 @@ pub enum Awaiting {
     Members,
     /// A replica with a complete copy. None is reachable.
     Donor,
-    /// The end of a running transfer.
+    /// The end of a transfer, to this node or to another one of its zone.
     Transfer,
     /// Room for the cluster's data.
     Room,
@@ -76,7 +76,7 @@ pub struct SyncStatus {
     /// How complete the copy is.
     pub state: SyncState,
     /// Whether the node should receive traffic: it is readable, has its cluster's database and,
-    /// after a restart, has caught up with the replicas that it can reach.
+    /// after a restart, has caught up with up to three other replicas.
     pub ready: bool,
     /// The condition that the replica is waiting for; `None` when it is synced and ready.
     pub awaiting: Option<Awaiting>,

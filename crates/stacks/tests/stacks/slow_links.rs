@@ -11,7 +11,7 @@ use crate::service_world::{lists, services, start};
 use bruit_proto::{Change, Duration, Tags};
 use bruit_sim::{Bandwidth, World};
 use bruit_stacks::events::Filter;
-use bruit_stacks::kv::{Kv, Mutation};
+use bruit_stacks::kv::{Awaiting, Kv, Mutation};
 use bruit_stacks::parts::ServicesPart;
 use bruit_stacks::{Event, Full, composite, lifecycle};
 use std::ops::Range;
@@ -260,6 +260,32 @@ fn site_that_joins_together_copies_the_store_once() {
             }
             sites.finish(has_all_keys).assert_within(70, 2_500);
         }
+    }
+}
+
+/// A missing donor is reported with the advice to accept the incomplete copy.
+#[test]
+fn site_that_loses_its_fetcher_misses_no_donor() {
+    for seed in effort::sample(SEEDS) {
+        let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
+        sites.write(1_000, 1_000);
+        sites.world.run(2 * SECOND);
+        sites.limit(256, SECOND);
+        let Sites { mut world, mut far, .. } = sites;
+        for i in &far {
+            start(&mut world, *i);
+        }
+        world.run(20 * SECOND);
+        let status = |world: &World<Full>, i| kv(world, i).sync_status(world.monotonic(i));
+        far.sort_by_key(|i| status(&world, *i).progress);
+        world.kill(far.pop().unwrap());
+        let elapsed = until(&mut world, 100 * MS, 120 * SECOND, |world| {
+            for i in &far {
+                assert_ne!(status(world, *i).awaiting, Some(Awaiting::Donor), "seed {seed}");
+            }
+            far.iter().all(|i| has_all_keys(world, *i))
+        });
+        assert!(elapsed.is_some(), "seed {seed}");
     }
 }
 

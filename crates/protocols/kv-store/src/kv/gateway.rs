@@ -7,8 +7,9 @@
 //!   transfer.
 //! * The others compare within their zone, where they find what the gateway has fetched.
 //!
-//! A replica that is fetching from another zone meanwhile prolongs this with a notice to its own.
-//! If none does, the time runs out, and any peer may serve again.
+//! A replica that is fetching from another zone meanwhile prolongs this with a notice to its own,
+//! and acts as the gateway even if one with a lower id joins later. If none does, the time runs
+//! out, and any peer may serve again.
 
 use super::{Cx, Kv};
 use crate::codec;

@@ -64,7 +64,7 @@ impl Kv {
     }
 
     /// Returns `true` if the node should receive traffic: it is readable, has its cluster's
-    /// database and, after a restart, has caught up with the replicas that it can reach.
+    /// database and, after a restart, has caught up with up to three other replicas.
     pub fn is_ready(&self) -> bool {
         match self.state() {
             _ if self.admission_obstacle().is_some() => false,
@@ -92,6 +92,8 @@ impl Kv {
             _ if is_transferring => Some(Awaiting::Transfer),
             SyncState::CatchingUp if has_donor => Some(Awaiting::Comparison),
             _ if has_donor && self.lacks_purged_donor() => Some(Awaiting::PurgedDonor),
+            // The zone's gateway brings the data, so this node has not looked for a donor yet.
+            SyncState::Bootstrapping if self.holds_back(now) => Some(Awaiting::Transfer),
             _ => Some(Awaiting::Donor),
         };
         SyncStatus {
