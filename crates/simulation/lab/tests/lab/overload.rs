@@ -72,8 +72,7 @@ fn assert_recovers(world: &mut World<Full>) {
 #[test]
 fn a_cold_start_on_a_slow_link_settles() {
     let mut world = start(1, link(1_000));
-    // Congestion prolongs a suspicion to 15 s. A node that has missed the refutation asks only
-    // then.
+    // Congestion prolongs a suspicion. A node that has missed the refutation asks only at its end.
     world.run(Duration::from_secs(15));
     assert_recovers(&mut world);
 }
