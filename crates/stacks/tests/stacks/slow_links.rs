@@ -263,29 +263,50 @@ fn site_that_joins_together_copies_the_store_once() {
     }
 }
 
-/// A missing donor is reported with the advice to accept the incomplete copy.
+/// Starts the far site, and returns while one of its agents is fetching the store.
+fn site_in_mid_copy(seed: u64) -> Sites {
+    let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
+    sites.write(1_000, 1_000);
+    sites.world.run(2 * SECOND);
+    sites.limit(256, SECOND);
+    for i in 10..20 {
+        start(&mut sites.world, i);
+    }
+    sites.world.run(20 * SECOND);
+    sites
+}
+
+/// Returns whether the operator would be advised to accept the incomplete copy.
+fn misses_donor(world: &World<Full>, i: u32) -> bool {
+    kv(world, i).sync_status(world.monotonic(i)).awaiting == Some(Awaiting::Donor)
+}
+
 #[test]
 fn site_that_loses_its_fetcher_misses_no_donor() {
     for seed in effort::sample(SEEDS) {
-        let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
-        sites.write(1_000, 1_000);
-        sites.world.run(2 * SECOND);
-        sites.limit(256, SECOND);
-        let Sites { mut world, mut far, .. } = sites;
-        for i in &far {
-            start(&mut world, *i);
-        }
-        world.run(20 * SECOND);
-        let status = |world: &World<Full>, i| kv(world, i).sync_status(world.monotonic(i));
-        far.sort_by_key(|i| status(&world, *i).progress);
+        let Sites { mut world, mut far, .. } = site_in_mid_copy(seed);
+        far.sort_by_key(|i| kv(&world, *i).sync_status(world.monotonic(*i)).progress);
         world.kill(far.pop().unwrap());
         let elapsed = until(&mut world, 100 * MS, 120 * SECOND, |world| {
-            for i in &far {
-                assert_ne!(status(world, *i).awaiting, Some(Awaiting::Donor), "seed {seed}");
-            }
+            assert!(!far.iter().any(|i| misses_donor(world, *i)), "seed {seed}");
             far.iter().all(|i| has_all_keys(world, *i))
         });
         assert!(elapsed.is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn site_that_loses_all_donors_reports_that() {
+    for seed in effort::sample(SEEDS) {
+        let Sites { mut world, far, .. } = site_in_mid_copy(seed);
+        for i in 0..10 {
+            world.unplug(i);
+        }
+        world.run(40 * SECOND);
+        for _ in 0..60 {
+            assert!(far.iter().all(|i| misses_donor(&world, *i)), "seed {seed}");
+            world.run(SECOND);
+        }
     }
 }
 

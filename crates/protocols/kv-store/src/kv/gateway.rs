@@ -132,7 +132,9 @@ impl Kv {
     /// Makes the local zone hold back, if this node is fetching from another.
     pub(super) fn notify_zone(&mut self, cx: Cx<'_, '_>) {
         let peers = cx.peers;
-        if self.repair.source().is_none_or(|(source, _)| !self.is_in_other_zone(peers, source)) {
+        // A transfer keeps retrying a dead donor if there is no other.
+        let source = self.repair.source().filter(|(source, _)| peers.contains(*source));
+        if source.is_none_or(|(source, _)| !self.is_in_other_zone(peers, source)) {
             return;
         }
         self.hold.until = cx.now + HOLD;
