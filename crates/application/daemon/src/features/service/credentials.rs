@@ -8,8 +8,8 @@ use percent_encoding::percent_decode_str;
 /// A name with one of these parts suggests a credential.
 const SECRET_NAMES: [&str; 10] =
     ["auth", "code", "cred", "key", "pass", "pw", "secret", "session", "sig", "token"];
-/// The common options of curl that take no value, and so can precede `u` in one word.
-const CURL_SWITCHES: [char; 11] = ['4', '6', 'f', 'g', 'i', 'I', 'k', 'L', 's', 'S', 'v'];
+/// The options of curl that take no value, and so can precede `u` in one word.
+const CURL_SWITCHES: &str = "#012346aBfgGiIjJklLMnNOpqRsSvVZ";
 /// This many letters are no longer an ordinary word.
 const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
@@ -82,11 +82,11 @@ fn is_login(text: &str) -> bool {
 fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
     let is_secret = |name: &str, value: &str| {
         let is_short = name.starts_with('-') && !name.starts_with("--");
-        let takes_login = name.ends_with("-user") || (is_short && name.ends_with('u'));
+        let takes_login = name.ends_with("-user") || (is_short && name.ends_with(['u', 'U']));
         (is_secret_name(name) && !name.starts_with("--no-")) || (takes_login && is_login(value))
     };
-    let is_label =
-        (previous.starts_with('-') || previous.ends_with(':')) && !previous.contains('=');
+    let has_value = previous.trim_end_matches(':').contains(['=', ':']);
+    let is_label = (previous.starts_with('-') || previous.ends_with(':')) && !has_value;
     if (is_label && is_secret(previous, word) && !word.starts_with('-')) || previous == "Bearer" {
         return with_parts(word);
     }
@@ -94,8 +94,9 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
         return [user.unwrap_or_default(), of_query(rest)].concat();
     }
-    let options = word.strip_prefix('-').unwrap_or_default().trim_start_matches(CURL_SWITCHES);
-    let attached = options.strip_prefix('u').map(|value| ("-u", value));
+    let options = word.strip_prefix('-').unwrap_or_default();
+    let options = options.trim_start_matches(|c| CURL_SWITCHES.contains(c));
+    let attached = options.strip_prefix(['u', 'U']).map(|value| ("-u", value));
     let pair = word
         .split_once('=')
         .into_iter()
@@ -182,7 +183,8 @@ mod tests {
         for (arguments, output, expected) in [
             ("--password|open up", "bad: open up", "bad: *******"),
             ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "****** *******"),
-            ("-fsSume:sesame", "bad: sesame", "bad: ******"),
+            ("-sNume:sesame|-U|you:hunter2", "sesame hunter2", "****** *******"),
+            ("-ume:password|db1:80", "password db1:80", "******** db1:80"),
             ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"******"}"#),
             ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
