@@ -35,7 +35,7 @@ pub enum Excuse {
     /// A node leaves as the last member, or as the last live one with writes on its disk that every
     /// absent member has had.
     LastReplica,
-    /// A node joins one side of a partition while the sides reunite.
+    /// A node starts while the sides of a partition reunite, and joins one of them.
     JoinDuringReunion,
     /// A node that was cut off keeps serving a ring, which lacks the members that it has lost.
     CutOffRing,
@@ -197,21 +197,16 @@ impl Truth {
     pub(super) fn excuse_reunion(&self, a: u32, b: u32, at: Duration) -> Option<Excuse> {
         let since = self.contact_since(a, b).filter(|since| at < *since + REUNION_TIME)?;
         let pair = [self.process(a), self.process(b)];
-        let was_ready = |node| self.process(node).ready_since.is_some_and(|ready| ready <= since);
-        let served_apart = (was_ready(a) && was_ready(b))
+        let is_ready_before =
+            pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
+        let served_apart = is_ready_before
             || pair.iter().any(|process| process.has_second_database && process.started < since);
         // An autoscaler also starts nodes during a reunion, which join one of its sides.
-        let has_just_started = self.reunited_at.is_some_and(|reunion| {
-            at < reunion + REUNION_TIME
-                && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
-        });
-        // An older node may be about to join a side that was already serving.
-        let is_on_serving_side = |node| {
-            let has_met = |other| self.contact_since(node, other).is_some_and(|met| met < since);
-            was_ready(node) || self.contacts(node).any(|other| has_met(other) && was_ready(other))
-        };
         let joins_a_side = self.setup.is_fleet()
-            && (has_just_started || (is_on_serving_side(a) && is_on_serving_side(b)));
+            && self.reunited_at.is_some_and(|reunion| {
+                at < reunion + REUNION_TIME
+                    && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
+            });
         served_apart
             .then_some(Excuse::Reunion)
             .or(joins_a_side.then_some(Excuse::JoinDuringReunion))
