@@ -246,32 +246,31 @@ fn joiner_copies_the_store_from_its_own_zone() {
     }
 }
 
-#[test]
-fn site_that_joins_together_copies_the_store_once() {
-    for seed in effort::sample(SEEDS) {
-        for interval in [Duration::ZERO, SECOND] {
-            let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
-            sites.write(1_000, 1_000);
-            sites.world.run(2 * SECOND);
-            sites.limit(256, SECOND);
-            for i in 10..20 {
-                start(&mut sites.world, i);
-                sites.world.run(interval);
-            }
-            sites.finish(has_all_keys).assert_within(70, 2_500);
-        }
-    }
-}
-
-/// Starts the far site, and returns while one of its agents is fetching the store.
-fn site_in_mid_copy(seed: u64) -> Sites {
+/// Starts the agents of the far site behind a slow link, one per `interval`.
+fn joining_site(seed: u64, interval: Duration) -> Sites {
     let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
     sites.write(1_000, 1_000);
     sites.world.run(2 * SECOND);
     sites.limit(256, SECOND);
     for i in 10..20 {
         start(&mut sites.world, i);
+        sites.world.run(interval);
     }
+    sites
+}
+
+#[test]
+fn site_that_joins_together_copies_the_store_once() {
+    for seed in effort::sample(SEEDS) {
+        for interval in [Duration::ZERO, SECOND] {
+            joining_site(seed, interval).finish(has_all_keys).assert_within(70, 2_500);
+        }
+    }
+}
+
+/// Starts the far site, and returns while one of its agents is fetching the store.
+fn site_in_mid_copy(seed: u64) -> Sites {
+    let mut sites = joining_site(seed, Duration::ZERO);
     sites.world.run(20 * SECOND);
     sites
 }
