@@ -10,6 +10,8 @@ const SECRET_NAMES: [&str; 10] =
     ["auth", "code", "cred", "key", "pass", "pw", "secret", "session", "sig", "token"];
 /// The options of curl that take no value, and so can precede `u` in one word.
 const CURL_SWITCHES: &str = "#012346aBfgGiIjJklLMnNOpqRsSvVZ";
+/// These end a word in a shell, even without a space.
+const SHELL_OPERATORS: [char; 8] = ['|', '&', ';', '(', ')', '<', '>', '`'];
 /// This many letters are no longer an ordinary word.
 const MIN_TOKEN_BYTES: usize = 16;
 /// The number of a query's parameters that are examined one by one. A redirect may have any number,
@@ -71,10 +73,9 @@ fn with_parts(text: &str) -> Vec<&str> {
     text.splitn(2, ':').chain([text]).collect()
 }
 
-/// Returns whether a text is `user:password`, rather than a URL or a drive.
+/// Returns whether a text is `user:password` or `key:`, rather than a URL.
 fn is_login(text: &str) -> bool {
-    let is_password = |rest: &str| !rest.is_empty() && !rest.starts_with("//");
-    text.split_once(':').is_some_and(|(user, rest)| !user.contains('=') && is_password(rest))
+    text.split_once(':').is_some_and(|(user, rest)| !user.contains('=') && !rest.starts_with("//"))
 }
 
 /// Returns the credentials in a word of a command: those of a URL, or the value of an option, a
@@ -139,12 +140,21 @@ fn traced_token(line: &str) -> Option<Secret> {
     has_token.then_some(Secret(words.next()?.into()))
 }
 
-/// Returns the arguments, and the words within each, which may be the command line of a shell.
+/// Returns the arguments, and the words within each, which may be the command line of a shell. An
+/// operator may also be part of a quoted password, so such a line is read both whole and in pieces.
 fn word_lists(arguments: &[String]) -> Vec<Vec<String>> {
-    let words = arguments.iter().flat_map(|argument| argument.split_whitespace());
-    let words = words.map(|word| word.trim_matches(['"', '\'', ';']).to_owned()).collect();
-    let quoted = arguments.iter().filter_map(|argument| shlex::split(argument));
-    [arguments.to_vec(), words].into_iter().chain(quoted).collect()
+    let words = |text: &str| -> Vec<String> {
+        text.split_whitespace().map(|word| word.trim_matches(['"', '\'', ';']).into()).collect()
+    };
+    let mut lists = vec![arguments.to_vec(), words(&arguments.join(" "))];
+    for argument in arguments {
+        lists.extend(shlex::split(argument));
+        for piece in argument.split(SHELL_OPERATORS) {
+            lists.push(words(piece));
+            lists.extend(shlex::split(piece));
+        }
+    }
+    lists
 }
 
 /// Returns the output of a script, with `*` for those of its arguments that are credentials.
@@ -186,6 +196,7 @@ mod tests {
             ("-sNume:sesame|-U|you:hunter2", "sesame hunter2", "****** *******"),
             ("-ume:password|db1:80", "password db1:80", "******** db1:80"),
             ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"******"}"#),
+            ("-u|sesame:", "bad key sesame", "bad key ******"),
             ("--token=abc", "abc", "***"),
             ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
             ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
@@ -204,6 +215,23 @@ mod tests {
         let public = "-w 10% --path=/var/lib -H db.example.org -p 5432 [::1]:80 CRITICAL: replica";
         let arguments: Vec<_> = public.split(' ').map(String::from).collect();
         assert_eq!(mask_arguments(public, &arguments), public);
+    }
+
+    #[test]
+    fn an_operator_of_the_shell_ends_a_password_unless_it_is_quoted() {
+        for (script, password) in [
+            ("r=$(curl db -u me:sesame); echo $r", "sesame"),
+            ("r=`curl db -u me:sesame`", "sesame"),
+            ("r=$(curl db -u \"me:open up\")", "open up"),
+            ("curl db -u me:sesame|cat", "sesame"),
+            ("db --password sesame&&true", "sesame"),
+            ("db --password=sesame>log", "sesame"),
+            ("true;PGPASSWORD=sesame;psql", "sesame"),
+            ("curl db -u 'me:open;sesame'", "open;sesame"),
+        ] {
+            let masked = mask_arguments(&format!("db: {password}"), &["-c".into(), script.into()]);
+            assert_eq!(masked, format!("db: {}", "*".repeat(password.len())), "{script}");
+        }
     }
 
     #[test]
