@@ -140,15 +140,29 @@ fn traced_token(line: &str) -> Option<Secret> {
     has_token.then_some(Secret(words.next()?.into()))
 }
 
-/// Returns the arguments, and the words within each, which may be the command line of a shell. An
-/// operator may also be part of a quoted password, so such a line is read both whole and in pieces.
+/// Returns the words of each command in a line of a shell. The text before a quoted or escaped
+/// operator does not parse, so such an operator ends no command.
+fn shell_commands(line: &str) -> Vec<Vec<String>> {
+    let mut commands = Vec::new();
+    let mut start = 0;
+    for (end, operator) in line.match_indices(SHELL_OPERATORS).chain([(line.len(), "")]) {
+        if let Some(words) = shlex::split(&line[start..end]) {
+            commands.push(words);
+            start = end + operator.len();
+        }
+    }
+    commands
+}
+
+/// Returns the arguments, and the words within each, which may be the command line of a shell.
+/// Quotes may hold a command too, as in `"$(…)"`, so a line is also cut at every operator.
 fn word_lists(arguments: &[String]) -> Vec<Vec<String>> {
     let words = |text: &str| -> Vec<String> {
         text.split_whitespace().map(|word| word.trim_matches(['"', '\'', ';']).into()).collect()
     };
     let mut lists = vec![arguments.to_vec(), words(&arguments.join(" "))];
     for argument in arguments {
-        lists.extend(shlex::split(argument));
+        lists.extend(shell_commands(argument));
         for piece in argument.split(SHELL_OPERATORS) {
             lists.push(words(piece));
             lists.extend(shlex::split(piece));
@@ -228,9 +242,16 @@ mod tests {
             ("db --password=sesame>log", "sesame"),
             ("true;PGPASSWORD=sesame;psql", "sesame"),
             ("curl db -u 'me:open;sesame'", "open;sesame"),
+            ("curl db -u 'me:open&sesame'|cat", "open&sesame"),
+            ("(curl db -u 'me:open&sesame')", "open&sesame"),
+            ("true;db --password='open;se)same'&&true", "open;se)same"),
+            (r"db --password=open\;sesame;true", "open;sesame"),
+            ("r=\"$(curl db -u me:sesame)\"", "sesame"),
         ] {
-            let masked = mask_arguments(&format!("db: {password}"), &["-c".into(), script.into()]);
-            assert_eq!(masked, format!("db: {}", "*".repeat(password.len())), "{script}");
+            // At the end of the output, a password would be masked as the start of a longer one.
+            let output = format!("db: {password} is wrong");
+            let masked = mask_arguments(&output, &["-c".into(), script.into()]);
+            assert_eq!(masked, format!("db: {} is wrong", "*".repeat(password.len())), "{script}");
         }
     }
 
