@@ -35,7 +35,7 @@ pub enum Excuse {
     /// A node leaves as the last member, or as the last live one with writes on its disk that every
     /// absent member has had.
     LastReplica,
-    /// A node starts while the sides of a partition reunite, and joins one of them.
+    /// A node joins one side of a partition while the sides reunite.
     JoinDuringReunion,
     /// A node that was cut off keeps serving a ring, which lacks the members that it has lost.
     CutOffRing,
@@ -207,9 +207,12 @@ impl Truth {
                 at < reunion + REUNION_TIME
                     && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
             });
+        // An older joiner must call the members that its side misses, so it is excused only if that
+        // side has to wait for a call.
+        let is_found = pair.iter().any(|process| process.found_while_joining == Some(since));
         served_apart
             .then_some(Excuse::Reunion)
-            .or(joins_a_side.then_some(Excuse::JoinDuringReunion))
+            .or((joins_a_side || is_found).then_some(Excuse::JoinDuringReunion))
     }
 
     /// Returns whether a returning node that expects others has met nobody, although it has seeds

@@ -92,6 +92,8 @@ pub(super) struct Process {
     pub(super) has_met_peer: bool,
     /// When it was first ready.
     pub(super) ready_since: Option<Duration>,
+    /// When another side found its own, which knew no way there, while it was not ready yet.
+    pub(super) found_while_joining: Option<Duration>,
     /// Whether it has served a database that was created after the established one.
     pub(super) has_second_database: bool,
     /// Whether it has been in contact with an outdated replica while it fetched its data.
@@ -351,10 +353,18 @@ impl Truth {
             !self.are_separated(a, b) && (self.contact_since(a, b).is_some() || self.calls(a, b))
         };
         let mut contacts = BTreeMap::new();
+        let mut found = Vec::new();
         for node in self.running() {
-            for &other in &self.linked(node, is_link)[1..] {
+            let linked = self.linked(node, is_link);
+            for &other in &linked[1..] {
                 contacts.insert((node, other), self.contact_since(node, other).unwrap_or(now));
             }
+            if self.process(node).ready_since.is_none() && self.is_side_found(node, &linked) {
+                found.push(node);
+            }
+        }
+        for node in found {
+            self.process_mut(node).found_while_joining = Some(now);
         }
         for (&(a, b), &since) in &contacts {
             self.host_mut(a).has_had_witness = true;
@@ -364,6 +374,16 @@ impl Truth {
             }
         }
         self.contacts = contacts;
+    }
+
+    /// Returns whether the nodes that are now `linked` are two sides that both serve, and nobody on
+    /// the side of `node` can call the other one.
+    fn is_side_found(&self, node: u32, linked: &[u32]) -> bool {
+        let is_own = |other: &u32| *other == node || self.contact_since(node, *other).is_some();
+        let (own, others): (Vec<u32>, Vec<u32>) = linked.iter().copied().partition(is_own);
+        let serves = |side: &[u32]| side.iter().any(|member| self.is_in_service(*member));
+        let knows_way = |caller: &u32| others.iter().any(|other| self.calls(*caller, *other));
+        serves(&own) && serves(&others) && !own.iter().any(knows_way)
     }
 
     /// Records a contact that nothing obliged the nodes to make. A returning node also tries the
