@@ -27,6 +27,7 @@
 //! elections or unique names.
 
 mod admission;
+mod bulk;
 mod changes;
 mod clock;
 mod codec;

@@ -22,7 +22,7 @@ mod world;
 
 pub use crash_mid_send::CrashMidSend;
 pub use deprecated::*;
-pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, PathMtu, Uplink};
+pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, PathFault, PathMtu, Uplink};
 pub use node_ids::NodeIds;
 pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 #[doc(hidden)]

@@ -213,6 +213,15 @@ pub enum Direction {
     Both,
 }
 
+/// What the path between two hosts silently drops, in both directions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PathFault {
+    /// All TCP segments.
+    Tcp,
+    /// The packets above an MTU.
+    LargePackets(PathMtu),
+}
+
 /// The network state. It changes only at bucket boundaries, so all nodes see the same state within
 /// a bucket.
 #[derive(Clone, Debug, Default)]
@@ -227,6 +236,8 @@ pub(crate) struct Network {
     pub(crate) tcp_blocks: BTreeSet<u32>,
     /// The hosts behind a path that drops large packets.
     pub(crate) path_mtus: BTreeMap<u32, PathMtu>,
+    /// The pairs of hosts with a fault between them, each in both orders.
+    pub(crate) path_faults: BTreeMap<(u32, u32), PathFault>,
     pub(crate) hosts: Vec<HostStatus>,
     pub(crate) ports: Vec<u16>,
     /// For each host, the time in microseconds until which inbound packets are held. They then
@@ -273,16 +284,23 @@ impl Network {
 
     /// Returns `true` if TCP segments can travel in both directions between two hosts.
     pub(crate) fn connects(&self, a: u32, b: u32) -> bool {
-        let is_blocked = self.tcp_blocks.contains(&a) || self.tcp_blocks.contains(&b);
+        let is_blocked = self.tcp_blocks.contains(&a)
+            || self.tcp_blocks.contains(&b)
+            || self.path_faults.get(&(a, b)) == Some(&PathFault::Tcp);
         self.hosts[b as usize] != HostStatus::Gone
             && !is_blocked
             && !self.cuts.has(a, b)
             && !self.cuts.has(b, a)
     }
 
-    /// Returns the MTU between two hosts, if either is behind a path that drops large packets.
+    /// Returns the MTU between two hosts, if their path drops large packets.
     pub(crate) fn path_mtu(&self, a: u32, b: u32) -> Option<PathMtu> {
-        [a, b].iter().filter_map(|i| self.path_mtus.get(i)).min().copied().filter(|_| a != b)
+        let of_pair = match self.path_faults.get(&(a, b)) {
+            Some(PathFault::LargePackets(mtu)) => Some(mtu),
+            _ => None,
+        };
+        let of_hosts = [a, b].into_iter().filter_map(|i| self.path_mtus.get(&i));
+        of_hosts.chain(of_pair).min().copied().filter(|_| a != b)
     }
 
     /// Returns `true` if a cut, a wrong MTU or a firewall drops a datagram with this payload.
@@ -307,6 +325,16 @@ mod tests {
         assert_eq!(network.address(0), "10.0.0.1:7946".parse().unwrap());
         assert_eq!(network.node_at("10.0.0.1:7947".parse().unwrap()), None);
         assert_eq!(network.node_at("10.0.0.0:7946".parse().unwrap()), None);
+    }
+
+    #[test]
+    fn fault_of_a_path_spares_other_paths_and_small_datagrams() {
+        let mut network = Network { hosts: vec![HostStatus::Up; 4], ..Network::default() };
+        network.path_faults.insert((0, 1), PathFault::Tcp);
+        network.path_faults.insert((0, 2), PathFault::LargePackets(PathMtu::new(1_000)));
+        assert_eq!([1, 2, 3].map(|to| network.connects(0, to)), [false, true, true]);
+        assert_eq!([1, 2, 3].map(|to| network.drops_datagram(0, to, 1_200)), [false, true, false]);
+        assert!(!network.drops_datagram(0, 2, 900));
     }
 
     #[test]

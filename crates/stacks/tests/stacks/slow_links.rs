@@ -1,6 +1,7 @@
 //! Agents in two sites that share a slow link with a deep queue.
 #![cfg(feature = "state")]
 
+mod broken_paths;
 mod detection;
 mod wrong_clocks;
 

@@ -34,6 +34,7 @@ impl Kv {
             self.tunnels.on_handshake(cx, from, is_request);
         }
         self.note_transfer(cx.now, from, &message);
+        self.note_source(from, &message);
         match codec::decode(message, self.channel(cx, from)) {
             Incoming::Plain(message) => {
                 if let Some(stream) = from.path.stream() {

@@ -8,14 +8,16 @@
 //! * The others compare within their zone, where they find what the gateway has fetched.
 //!
 //! A replica that is fetching from another zone meanwhile prolongs this with a notice to its own,
-//! and acts as the gateway even if one with a lower id joins later. If none does, the time runs
-//! out, and any peer may serve again.
+//! and acts as the gateway even if one with a lower id joins later. After its first notice, it sends
+//! them only while its stream makes progress. Without notices the time runs out, and any peer may
+//! serve again.
 
 use super::{Cx, Kv};
+use crate::bulk::BulkProgress;
 use crate::codec;
 use crate::compare::Repair;
 use crate::message::Message;
-use bruit_proto::{Duration, Origin, PeerId, Peers, Time};
+use bruit_proto::{Duration, Origin, PeerId, Peers, Time, mutant};
 
 /// How long a replica holds back. It suffices to spread the data within a zone of hundreds.
 const HOLD: Duration = Duration::from_secs(10);
@@ -25,6 +27,11 @@ pub(super) struct Hold {
     until: Time,
     /// The replica of the local zone that has sent the last notice. It acts as the gateway.
     fetcher: Option<PeerId>,
+    /// Whether this node has sent the first notice of this hold, which needs no progress.
+    has_notified: bool,
+    bulk: BulkProgress,
+    /// The last source that has made progress.
+    advancing: Option<(PeerId, Time)>,
 }
 
 impl Kv {
@@ -110,12 +117,23 @@ impl Kv {
     /// Holds back if the new `peer` is the gateway of another zone.
     pub(super) fn hold_if_gateway(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         if self.is_in_other_zone(cx.peers, peer) && self.is_gateway(cx.peers, peer) {
-            self.hold = Hold { until: cx.now + HOLD, fetcher: self.active_fetcher(cx) };
+            self.hold.fetcher = self.active_fetcher(cx);
+            self.hold.until = cx.now + HOLD;
+            self.hold.has_notified = false;
         }
     }
 
     pub(super) fn on_fetch_notice(&mut self, now: Time, fetcher: PeerId) {
-        self.hold = Hold { until: now + HOLD, fetcher: Some(fetcher) };
+        self.hold.until = now + HOLD;
+        self.hold.fetcher = Some(fetcher);
+    }
+
+    /// Notes whether the stream that brings bulk data makes progress.
+    pub(super) fn note_source(&mut self, from: Origin, message: &Message) {
+        let source = self.repair.source().filter(|(source, _)| from.peer == Some(*source));
+        if source.is_some() && from.path.stream().is_some() && self.hold.bulk.record(message) {
+            self.hold.advancing = source;
+        }
     }
 
     /// Sends the notices or starts the comparisons of one tick.
@@ -123,21 +141,25 @@ impl Kv {
         if !self.holds_back(cx.now) {
             return;
         }
-        match self.repair.source() {
-            Some(_) => self.notify_zone(cx),
-            None => self.compare_by_zone(cx),
+        let source = self.repair.source();
+        if source.is_none() {
+            self.compare_by_zone(cx);
+        } else if !self.hold.has_notified
+            || source == self.hold.advancing
+            || mutant("zone waits for a stuck fetcher")
+        {
+            self.notify_zone(cx);
         }
     }
 
     /// Makes the local zone hold back, if this node is fetching from another.
     pub(super) fn notify_zone(&mut self, cx: Cx<'_, '_>) {
         let peers = cx.peers;
-        // A transfer keeps retrying a dead donor if there is no other.
-        let source = self.repair.source().filter(|(source, _)| peers.contains(*source));
-        if source.is_none_or(|(source, _)| !self.is_in_other_zone(peers, source)) {
+        if self.repair.source().is_none_or(|(source, _)| !self.is_in_other_zone(peers, source)) {
             return;
         }
         self.hold.until = cx.now + HOLD;
+        self.hold.has_notified = true;
         for peer in (0..peers.len()).map(|i| peers.get(i)) {
             if !self.is_in_other_zone(peers, peer) {
                 self.tunnels.send(cx, peer, codec::item_start(self.me, peer));

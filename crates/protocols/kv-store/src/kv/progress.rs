@@ -4,19 +4,18 @@
 //! individual entries. From then on, each replica watches the entries that it lacks.
 
 use super::{Cx, Kv};
+use crate::bulk::BulkProgress;
 use crate::compare::{self, Ranges, Repair};
 use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::Flow;
 use bruit_kit::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
-use bruit_proto::{Duration, Origin, PeerId, StreamEvent, StreamId, Time, Wire, mutant};
+use bruit_proto::{Duration, Origin, PeerId, StreamEvent, StreamId, Time, mutant};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A difference of this age has outlasted the timeout of a peer's stream. The replica then opens
 /// one itself, which either passes a one-way firewall or shows what is wrong with the path.
 const OWN_STREAM_AFTER: Duration = Duration::from_secs(15);
-/// A message of this size fills a TCP segment, so it shows that large transfers work.
-const BULK_SIZE: usize = 2048;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -40,9 +39,7 @@ pub(super) struct Progress {
     stalls: Stalls<Subject>,
     /// The recheck that waits for the reply to a probe.
     probed: Option<Recheck<Subject>>,
-    /// How far a large value has got since one was last complete. A transfer that always breaks at
-    /// the same point makes no progress.
-    furthest_piece: usize,
+    bulk: BulkProgress,
     /// Whether the copy of a later generation was stalled at the last review.
     is_copy_stalled: bool,
 }
@@ -111,22 +108,11 @@ impl Kv {
         }
         let progress = &mut self.progress;
         if progress.stalls.is_empty() {
-            progress.furthest_piece = 0;
+            progress.bulk = BulkProgress::default();
             return;
         }
         let Some(peer) = from.peer else { return };
-        if from.path.stream().is_none() {
-            return;
-        }
-        if let Message::Repair(Repair::Piece { at, size, bytes }) = message {
-            let end = *at as usize + bytes.len();
-            let is_last = end >= *size as usize;
-            if !is_last && end <= progress.furthest_piece {
-                return;
-            }
-            progress.furthest_piece = if is_last { 0 } else { end };
-        }
-        if message.size() < BULK_SIZE {
+        if from.path.stream().is_none() || !progress.bulk.record(message) {
             return;
         }
         if self.repair.is_fetching()

@@ -1,7 +1,7 @@
 //! The network faults of a [`World`]: cuts, firewalls, delays and changes to the links.
 
 use super::World;
-use crate::links::{Bandwidth, Direction, LinkModel, Links, PathMtu};
+use crate::links::{Bandwidth, Direction, LinkModel, Links, PathFault, PathMtu};
 use bruit_proto::{Protocol, Wire};
 use std::time::Duration;
 
@@ -46,6 +46,14 @@ where
         self.shared.log(|| format!("the path to {i} drops packets above {bytes} B"));
     }
 
+    /// Breaks the paths between host `i` and each of `peers`. All other paths are not affected.
+    pub fn break_paths(&mut self, i: u32, peers: &[u32], fault: PathFault) {
+        self.shared.log(|| format!("the paths between {i} and {peers:?} drop {fault:?}"));
+        for &peer in peers {
+            self.shared.network.path_faults.extend([((i, peer), fault), ((peer, i), fault)]);
+        }
+    }
+
     /// Partitions the hosts in `side` from all others, in both directions.
     pub fn partition(&mut self, side: &[u32]) {
         self.shared.log(|| format!("{side:?} are cut off"));
@@ -71,6 +79,7 @@ where
         self.shared.network.udp_blocks.clear();
         self.shared.network.tcp_blocks.clear();
         self.shared.network.path_mtus.clear();
+        self.shared.network.path_faults.clear();
     }
 
     /// Returns the link properties.

@@ -1,0 +1,87 @@
+//! One host of a site has a broken path to the other site.
+
+use super::{SEEDS, Setup, Sites, has_all_keys, kv, site_in_mid_copy};
+use crate::cluster::SECOND;
+use crate::cluster::world::until;
+use crate::effort;
+use crate::service_world::start;
+use bruit_sim::{PathFault, PathMtu, id};
+
+const SMALL_SITES: Setup = Setup { near: 3, far: 4, has_zones: true, instances: 0 };
+
+fn faults() -> [PathFault; 2] {
+    [PathFault::Tcp, PathFault::LargePackets(PathMtu::new(1_400))]
+}
+
+impl Sites {
+    fn near(&self) -> Vec<u32> {
+        (0..self.far[0]).collect()
+    }
+
+    /// Breaks the paths from a far host to the near site. It no longer counts as one of `far`.
+    fn break_paths(&mut self, host: u32, fault: PathFault) {
+        self.world.break_paths(host, &self.near(), fault);
+        self.far.retain(|other| *other != host);
+    }
+
+    fn far_gateway(&self) -> u32 {
+        self.far.iter().copied().min_by_key(|i| id(*i)).unwrap()
+    }
+
+    #[track_caller]
+    fn assert_neighbours_catch_up(&mut self, seconds: u32, seed: u64) {
+        let elapsed = until(&mut self.world, SECOND, seconds * SECOND, |world| {
+            self.far.iter().all(|i| has_all_keys(world, *i))
+        });
+        assert!(elapsed.is_some(), "seed {seed}");
+    }
+}
+
+#[test]
+fn site_that_joins_replaces_a_stuck_fetcher() {
+    for seed in effort::sample(SEEDS) {
+        for fault in faults() {
+            let mut sites = site_in_mid_copy(seed);
+            let progress = |i: &u32| kv(&sites.world, *i).table().len();
+            let fetcher = sites.far.iter().copied().max_by_key(progress).unwrap();
+            sites.break_paths(fetcher, fault);
+            sites.limit(100_000, SECOND);
+            sites.assert_neighbours_catch_up(45, seed);
+        }
+    }
+}
+
+#[test]
+fn site_that_returns_does_not_wait_for_a_stuck_gateway() {
+    for seed in effort::sample(SEEDS) {
+        for fault in faults() {
+            let mut sites = SMALL_SITES.start(seed, 0);
+            sites.world.partition(&sites.far);
+            sites.world.run(30 * SECOND);
+            sites.write(30, 12_000);
+            sites.world.run(2 * SECOND);
+            sites.world.heal();
+            sites.break_paths(sites.far_gateway(), fault);
+            sites.assert_neighbours_catch_up(40, seed);
+        }
+    }
+}
+
+#[test]
+fn restart_of_the_other_site_does_not_stop_a_site_with_a_stuck_gateway() {
+    for seed in effort::sample(SEEDS) {
+        for fault in faults() {
+            let mut sites = SMALL_SITES.start(seed, 0);
+            let near = sites.near();
+            sites.break_paths(sites.far_gateway(), fault);
+            for i in near {
+                sites.world.kill(i);
+                sites.world.run(8 * SECOND);
+                start(&mut sites.world, i);
+                sites.world.run(3 * SECOND);
+                sites.write(30, 12_000 + i as usize);
+            }
+            sites.assert_neighbours_catch_up(30, seed);
+        }
+    }
+}
