@@ -76,6 +76,9 @@ impl Cluster {
         } else {
             agent.args(["--encrypt", "off"]);
         }
+        if self.layout.has_zones {
+            agent.args(["--tag", ["zone=a", "zone=b"][node.0 % 2]]);
+        }
         if self.layout.disks.contains(node) {
             agent.arg("--data-dir").arg(self.disk(node).data_dir());
         }

@@ -35,6 +35,8 @@ pub(crate) struct Layout {
     /// Nodes whose power may be cut. Their disks are ext4 file systems on loop devices.
     pub(crate) on_ext4: NodeSet,
     pub(crate) encrypted: bool,
+    /// Whether the nodes alternate between two zones.
+    pub(crate) has_zones: bool,
     /// The setting `ring_crash`, if the agents take part in the ring.
     pub(crate) ring_crash: Option<&'static str>,
 }
@@ -197,8 +199,10 @@ impl Plan {
         let policy = ["move", "move", "hold"][rng.usize(..3)];
         let ring_crash = selection.workloads.contains(&Feature::Ring).then_some(policy);
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
-        let layout = Layout { nodes, disks, skewed, fake_clocks, on_ext4, encrypted, ring_crash };
         let simultaneous_start = rng.bool();
+        let has_zones = rng.u8(..3) == 0;
+        let layout =
+            Layout { nodes, disks, skewed, fake_clocks, on_ext4, encrypted, has_zones, ring_crash };
         // The upgrade is drawn last, so that a seed has the same other episodes with and without
         // it.
         if selection.upgrade_from.is_some() {

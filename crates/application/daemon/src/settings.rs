@@ -7,6 +7,8 @@
 )]
 
 mod address;
+#[cfg(test)]
+mod coverage;
 pub mod document;
 mod fault;
 mod file;

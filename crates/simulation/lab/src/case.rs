@@ -1,7 +1,7 @@
 //! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and
 //! can be saved as JSON, replayed and shrunk.
 
-use bruit_sim::{Bandwidth, Delay, Links, PathMtu};
+use bruit_sim::{Bandwidth, Delay, Links, PathFault, PathMtu};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// The maximum packet size with the default settings, in bytes, which invariant M8 checks.
 pub(crate) const MAX_PACKET_BYTES: usize = 1_200;
+/// The MTU of a typical tunnel, which passes every datagram of a node, but no full segment.
+pub(crate) const TUNNEL_MTU: usize = 1_400;
 /// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes
 /// and all faults active.
 pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
@@ -43,6 +45,9 @@ pub struct Case {
     /// segment `i % segments`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub segments: u32,
+    /// The number of zones; 0 for nodes without the tag `zone`. Host `i` is in zone `i % zones`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub zones: u32,
     /// Whether nodes use partial membership, in which each tracks only its neighbours.
     #[serde(default, skip_serializing_if = "is_default")]
     pub partial: bool,
@@ -102,6 +107,25 @@ impl Dissemination {
             (Dissemination::Rumor, _) | (Dissemination::Mixed, 1) => Spread::rumor(interval),
             (Dissemination::Mail, _) | (Dissemination::Mixed, 2) => Spread::mail(interval),
             (Dissemination::Tree, _) | (Dissemination::Mixed, _) => Spread::tree(interval),
+        }
+    }
+}
+
+/// What a broken path silently drops, in both directions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Drops {
+    /// All TCP segments.
+    Tcp,
+    /// Full TCP segments, like a tunnel with a wrong MTU.
+    LargePackets,
+}
+
+impl From<Drops> for PathFault {
+    fn from(drops: Drops) -> PathFault {
+        match drops {
+            Drops::Tcp => PathFault::Tcp,
+            Drops::LargePackets => PathFault::LargePackets(PathMtu::new(TUNNEL_MTU)),
         }
     }
 }
@@ -205,7 +229,16 @@ pub enum Act {
         /// The size of the largest IP packet that passes; at least 68.
         bytes: usize,
     },
-    /// Ends all partitions, including one-way ones, and all wrong MTUs.
+    /// Breaks the paths between one host and several others. Small datagrams still pass.
+    BreakPaths {
+        /// The host at one end of each path.
+        node: u32,
+        /// The hosts at the other ends.
+        peers: Vec<u32>,
+        /// What the paths drop.
+        drops: Drops,
+    },
+    /// Ends all partitions, including one-way ones, wrong MTUs and broken paths.
     Heal,
     /// Changes the network conditions.
     Links {
@@ -254,7 +287,7 @@ pub enum Act {
         #[serde(default, skip_serializing_if = "is_default")]
         keep: bool,
     },
-    /// Replaces the tags of a node with a single tag named `value`.
+    /// Replaces the tags of a node with a tag named `value`, and its zone.
     Tag {
         /// The host.
         node: u32,
@@ -475,7 +508,8 @@ impl Act {
         Act::plain_write(node, keys, None)
     }
 
-    fn plain_write(node: u32, keys: Range<u32>, bytes: Option<u32>) -> Act {
+    /// Returns an unconditional write without a TTL, or a delete.
+    pub(crate) fn plain_write(node: u32, keys: Range<u32>, bytes: Option<u32>) -> Act {
         let key = keys.start;
         Act::Write { node, key, keys: keys.end - key, bytes, ttl_ms: 0, if_last: false, disks: 0 }
     }
@@ -521,6 +555,7 @@ impl Act {
             | Act::Query { node, .. }
             | Act::Tag { node, .. } => vec![*node],
             Act::Claim { node, of } => vec![*node, *of],
+            Act::BreakPaths { node, peers, .. } => [&[*node], peers.as_slice()].concat(),
             Act::Cut { side } | Act::SiteLink { site: side, .. } => side.clone(),
             Act::OneWay { from, to } => [from.as_slice(), to].concat(),
             Act::Heal | Act::Links { .. } | Act::Bottleneck { .. } => vec![],

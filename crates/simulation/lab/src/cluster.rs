@@ -22,7 +22,24 @@ pub fn full_with(
     encryption: Option<EncryptionConfig>,
     add: impl FnOnce(Full) -> Full,
 ) -> Node<Full> {
-    let record = Record::new(name, start.seed, vec![start.address], Tags::default());
+    tagged_full_with(start, config, name, Tags::default(), encryption, add)
+}
+
+/// Returns the tag `zone` of a host, if the hosts are dealt out to a number of `zones` above zero.
+pub(crate) fn zone_tag(host: u32, zones: u32) -> Option<(&'static str, String)> {
+    host.checked_rem(zones).map(|zone| ("zone", format!("zone-{zone}")))
+}
+
+/// Like [`full_with`], for a node that starts with `tags`.
+pub(crate) fn tagged_full_with(
+    start: &ProcessStart<'_>,
+    config: &CoreConfig,
+    name: &str,
+    tags: Tags,
+    encryption: Option<EncryptionConfig>,
+    add: impl FnOnce(Full) -> Full,
+) -> Node<Full> {
+    let record = Record::new(name, start.seed, vec![start.address], tags);
     let record = Arc::new(record.expect("the record is within the size limits"));
     let full =
         Full::full(start.seed, config.clone(), config.history(), record, &start.disk.restored());

@@ -9,7 +9,7 @@ use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
     A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, P1, Q1, Q2,
-    R2, R3, S1, T1, T2, V1, V2,
+    R2, R3, S1, T1, T2, T3, V1, V2,
 };
 use bruit_sim::{Links, runner};
 
@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 54] = [
+pub const ALL: [Mutant; 55] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "replaced entry keeps its size", expected_invariants: &[P1] },
     Mutant { name: "endpoint miscounts its size", expected_invariants: &[P1] },
@@ -86,6 +86,7 @@ pub const ALL: [Mutant; 54] = [
     Mutant { name: "an unacknowledged request counts as unsent", expected_invariants: &[Q2] },
     Mutant { name: "changing instance is not listed", expected_invariants: &[V1] },
     Mutant { name: "removed instance stays listed", expected_invariants: &[V2] },
+    Mutant { name: "zone waits for a stuck fetcher", expected_invariants: &[T3] },
 ];
 
 /// The cases for mutants that random cases rarely expose. Each names its mutant.
@@ -99,6 +100,7 @@ const STORED_CASES: &[&str] = &[
     include_str!("../cases/mutants/q1-pause-before-the-request.json"),
     include_str!("../cases/mutants/q1-restart-before-the-answer.json"),
     include_str!("../cases/mutants/q2-partition-after-the-request.json"),
+    include_str!("../cases/mutants/t3-site-joins-behind-a-stuck-fetcher.json"),
     include_str!("../cases/mutants/v1-large-description-changes.json"),
     include_str!("../cases/mutants/v2-instance-is-removed.json"),
 ];
@@ -162,6 +164,7 @@ fn interrupted_bootstrap(seed: u64) -> Case {
         sealed: false,
         carry: Dissemination::Backlog,
         segments: 0,
+        zones: 0,
         partial: false,
         kv: true,
         ring: None,

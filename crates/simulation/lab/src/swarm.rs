@@ -6,6 +6,7 @@ mod database;
 mod mtu;
 mod purges;
 mod services;
+mod sites;
 mod slow_links;
 
 use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
@@ -122,6 +123,12 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
             generator.lasting_wrong_mtu(&links);
         }
     }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "zones");
+    let sites = 2 + generator.rng.below(2);
+    let zones = if generator.rng.below(3) == 0 { sites } else { 0 };
+    if kv && generator.rng.below(if zones > 0 { 2 } else { 8 }) == 0 {
+        generator.site_with_a_broken_path(sites, &links);
+    }
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "services");
     if generator.rng.below(4) > 0 {
         generator.services();
@@ -140,6 +147,7 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
         sealed,
         carry,
         segments,
+        zones,
         partial: false,
         ring: None,
         kv,

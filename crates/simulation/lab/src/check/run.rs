@@ -25,7 +25,8 @@ use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
 use crate::case::{Act, Case};
 use crate::cluster::{
-    check_one_node, encryption_config, full_with, gauge, id, join, name, report_seeds,
+    check_one_node, encryption_config, gauge, id, join, name, report_seeds, tagged_full_with,
+    zone_tag,
 };
 use bruit_node::Mode;
 use bruit_proto::{PeerId, Rng, Tags};
@@ -108,7 +109,7 @@ pub(crate) struct Run<'a> {
     last_traffic: Vec<Traffic>,
     /// The start and end of the latest CPU slowdown of each host.
     slow: Vec<(Duration, Duration)>,
-    /// The start and end of the latest partition or wrong MTU.
+    /// The start and end of the latest partition, wrong MTU or broken path.
     partition_interval: (Duration, Duration),
     peak_packet_rate: u64,
     converged_after: Option<Duration>,
@@ -128,6 +129,7 @@ impl<'a> Run<'a> {
         let sealed = case.sealed;
         let carry = case.carry;
         let ring = case.ring;
+        let zones = case.zones;
         let has_state = restarts::has_state(case);
         let has_services = services::has_services(case);
         let queries = queries::Queries::new();
@@ -145,7 +147,8 @@ impl<'a> Run<'a> {
             // The receiver may already be dropped when a node emits its last event.
             let listener = Box::new(move |event| _ = sender.send((host, event)));
             let encryption = sealed.then(|| encryption_config(start.seed, Mode::Require));
-            full_with(&start, &config, &name(name_of), encryption, |full| {
+            let tags = Tags::from_iter(zone_tag(host, zones));
+            tagged_full_with(&start, &config, &name(name_of), tags, encryption, |full| {
                 let mut lifecycle = lifecycle::Config::default();
                 lifecycle.has_seeds = name_of == host;
                 lifecycle.may_be_seed = true;
@@ -358,6 +361,10 @@ impl<'a> Run<'a> {
                 extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
                 self.world.set_path_mtu(*node, *bytes);
             }
+            Act::BreakPaths { node, peers, drops } => {
+                extend_interval(&mut self.partition_interval, self.world.now(), Duration::MAX);
+                self.world.break_paths(*node, peers, (*drops).into());
+            }
             Act::Heal => self.heal(),
             Act::Bottleneck { link } => self.world.set_bottleneck(*link),
             Act::SiteLink { site, link } => self.world.set_site_link(site, *link),
@@ -396,7 +403,8 @@ impl<'a> Run<'a> {
                 });
             }
             Act::Tag { node, value } if self.can_act(*node) => {
-                let tags: Tags = [("value", value.to_string())].into_iter().collect();
+                let zone = zone_tag(*node, self.case.zones);
+                let tags: Tags = [("value", value.to_string())].into_iter().chain(zone).collect();
                 let changed = self.world.command(*node, |core, cx| core.set_tags(cx, tags));
                 // A node that is leaving correctly rejects the change.
                 if changed.is_ok() && self.converged_after.is_some() {

@@ -83,6 +83,7 @@ invariants! {
          reports stalled repair",
     T2: "no node reports stalled repair unless a fault has hindered repair within the last two \
          minutes",
+    T3: "a host with a broken path keeps no other replica from a value for more than a minute",
     Q1: "a query runs at most once on a member, and never starts after its deadline",
     Q2: "each addressed member gets one outcome, which agrees with what it ran; without faults, \
          every running member answers",

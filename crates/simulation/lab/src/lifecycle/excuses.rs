@@ -92,6 +92,10 @@ impl Excuse {
 }
 
 impl Truth {
+    fn reunion_time(&self) -> Duration {
+        self.setup.paced(REUNION_TIME)
+    }
+
     /// Returns whether a node that knows only of the nodes in `side` cannot tell its situation from
     /// the first start of a cluster.
     pub(super) fn looks_like_first_start(&self, node: u32, side: &[u32]) -> bool {
@@ -167,7 +171,7 @@ impl Truth {
     pub(super) fn excuse_omission(&self, node: u32, member: u32, now: Duration) -> Option<Excuse> {
         if self.contact_since(node, member).is_some() {
             // The node that brought the removal may have stopped since.
-            let is_reunion = self.reunited_at.is_some_and(|at| now < at + REUNION_TIME);
+            let is_reunion = self.reunited_at.is_some_and(|at| now < at + self.reunion_time());
             if self.removed.contains(&member)
                 && (is_reunion
                     || self.has_new_contact(node, now, |other| self.is_in_service(other)))
@@ -195,7 +199,7 @@ impl Truth {
 
     /// Excuses two nodes that served apart, and may not have noticed each other at the time `at`.
     pub(super) fn excuse_reunion(&self, a: u32, b: u32, at: Duration) -> Option<Excuse> {
-        let since = self.contact_since(a, b).filter(|since| at < *since + REUNION_TIME)?;
+        let since = self.contact_since(a, b).filter(|since| at < *since + self.reunion_time())?;
         let pair = [self.process(a), self.process(b)];
         let is_ready_before =
             pair.iter().all(|process| process.ready_since.is_some_and(|ready| ready <= since));
@@ -204,8 +208,8 @@ impl Truth {
         // An autoscaler also starts nodes during a reunion, which join one of its sides.
         let joins_a_side = self.setup.is_fleet()
             && self.reunited_at.is_some_and(|reunion| {
-                at < reunion + REUNION_TIME
-                    && pair.iter().any(|process| process.started + REUNION_TIME > reunion)
+                at < reunion + self.reunion_time()
+                    && pair.iter().any(|process| process.started + self.reunion_time() > reunion)
             });
         // An older joiner must call the members that its side misses, so it is excused only if that
         // side has to wait for a call.
@@ -236,7 +240,7 @@ impl Truth {
 
     fn has_new_contact(&self, node: u32, now: Duration, counts: impl Fn(u32) -> bool) -> bool {
         let is_new = |other: u32| {
-            self.contact_since(node, other).is_some_and(|since| now < since + REUNION_TIME)
+            self.contact_since(node, other).is_some_and(|since| now < since + self.reunion_time())
         };
         self.contacts(node).any(|other| counts(other) && is_new(other))
     }
@@ -249,9 +253,9 @@ impl Truth {
         member: u32,
         now: Duration,
     ) -> Option<Excuse> {
-        let is_partitioned = self
-            .contact_since(node, member)
-            .is_none_or(|since| since > self.process(node).started && now < since + REUNION_TIME);
+        let is_partitioned = self.contact_since(node, member).is_none_or(|since| {
+            since > self.process(node).started && now < since + self.reunion_time()
+        });
         // In a fleet, a node is also cut off long after it has joined with an empty disk.
         let has_had_ring = self.setup.is_fleet() && self.process(node).ready_since.is_some();
         let has_restarted = !self.process(node).is_blank();
@@ -278,7 +282,7 @@ impl Truth {
     /// ago.
     pub(super) fn is_member_missing(&self, node: u32, now: Duration) -> bool {
         let is_missing = |member: &u32| {
-            self.contact_since(node, *member).is_none_or(|since| now < since + REUNION_TIME)
+            self.contact_since(node, *member).is_none_or(|since| now < since + self.reunion_time())
         };
         self.host(node).members.keys().any(is_missing)
     }

@@ -11,10 +11,11 @@ mod machines;
 mod plan;
 mod purge_actions;
 mod purging;
+mod sites;
 
 use super::run::{Founding, Run, Step};
 use super::scenario::SeedList;
-use super::truth::Setup;
+use super::truth::{Agents, Setup};
 use super::{Excuse, Verdict, finish};
 use crate::check::Violation;
 use actions::Fleet;
@@ -83,7 +84,7 @@ pub fn verify(seed: u64) -> Verdict {
 #[cfg(feature = "mutants")]
 pub(super) fn verify_without_purges(seed: u64) -> Verdict {
     let (mut run, mut plan) = prepare(seed);
-    plan.extend(&mut run, |fleet| fleet.live())
+    plan.extend(&mut run, |fleet| live_without_purges(fleet, seed))
 }
 
 /// Runs a fleet like [`verify`], and records its timeline.
@@ -97,8 +98,17 @@ pub fn record(seed: u64) -> (Verdict, Plan) {
     (plan.extend(&mut run.with_timeline(), |fleet| live(fleet, seed)), plan)
 }
 
+fn live_without_purges(fleet: &mut Fleet<'_>, seed: u64) -> Step {
+    let episodes = std::mem::replace(&mut fleet.run.rng, Rng::named(seed, PeerId(0), "site"));
+    if fleet.one_in(2) {
+        fleet.restart_site()?;
+    }
+    fleet.run.rng = episodes;
+    fleet.live()
+}
+
 fn live(fleet: &mut Fleet<'_>, seed: u64) -> Step {
-    fleet.live()?;
+    live_without_purges(fleet, seed)?;
     fleet.run.rng = Rng::named(seed, PeerId(0), "purges");
     fleet.live_with_purges()
 }
@@ -141,6 +151,7 @@ impl Settings {
             // Every machine may have a replacement beside it, and an episode adds fewer than ten.
             addresses: 2 * self.size + 20,
             retention: Some(RETENTION),
+            agents: self.agents,
         };
         Run::new(setup, self.seed, rng)
     }
@@ -167,11 +178,21 @@ fn prepare(seed: u64) -> (Run, Plan) {
         seeds,
         bootstrap_expect,
         is_manual: seed.is_multiple_of(2),
+        agents: draw_agents(seed),
         seed: rng.bits(),
         founding: Founding::draw(&mut rng, size),
         image_seed: rng.bits(),
     };
     (fleet.new_run(rng), Plan { fleet, actions: Vec::new() })
+}
+
+fn draw_agents(seed: u64) -> Agents {
+    let mut rng = Rng::named(seed, PeerId(0), "agents");
+    Agents {
+        zones: if rng.below(3) == 0 { 2 + rng.below(2) } else { 0 },
+        wan: rng.below(8) == 0,
+        phi: rng.below(8) == 0,
+    }
 }
 
 /// Verifies `count` fleets with the seeds from `first_seed` on, on `threads` threads. Calls

@@ -2,14 +2,14 @@
 //! clients' requests to it.
 
 use super::scenario::SeedList;
-use super::truth::{Dns, Truth};
+use super::truth::{Agents, Dns, Truth};
 use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::cluster::{
-    encryption_config, full_with, gauge, id, name, report_seeds, restore_replica,
+    encryption_config, gauge, id, name, report_seeds, restore_replica, tagged_full_with, zone_tag,
 };
 use bruit_kv::{self as kv, Kv, PurgeOptions, Version};
 use bruit_node::{Mode, Node};
-use bruit_proto::{Context, PeerId, Time};
+use bruit_proto::{Context, PeerId, Tags, Time};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::events::{EventId, Filter};
 use bruit_stacks::lifecycle::{self, Bootstrap, Seed, SeedAddress};
@@ -94,6 +94,7 @@ pub(super) struct Answers {
 struct Settings {
     node: u32,
     retention: Option<Duration>,
+    agents: Agents,
     lifecycle: lifecycle::Config,
     has_disk: bool,
     port: u16,
@@ -148,13 +149,17 @@ fn agent(
         }
     });
     let encryption = Some(encryption_config(start.seed, Mode::Require));
-    let mut core = CoreConfig::default();
+    let mut core = CoreConfig::of(settings.agents.profile());
     let mut state = state::Config::default();
+    if settings.agents.phi {
+        state.detector = state::Detector::Phi;
+    }
     if let Some(retention) = settings.retention {
         Arc::make_mut(&mut core.swim).tombstone = retention;
         state.expire = retention;
     }
-    full_with(start, &core, &name(settings.node), encryption, |full| {
+    let tags = Tags::from_iter(zone_tag(start.node, settings.agents.zones));
+    tagged_full_with(start, &core, &name(settings.node), tags, encryption, |full| {
         let load = gauge(&full, "load1", 1.0);
         full.into_agent(settings.lifecycle, &restored, |parts| {
             parts.queries = Some(Box::new(handler));
@@ -310,10 +315,10 @@ impl Hosts {
             lifecycle.bootstrap = Bootstrap::Manual;
         }
         lifecycle.records_join = lifecycle.has_seeds && self.disk(node).rows().is_empty();
-        let retention = truth.setup.retention;
         self.settings.set(Settings {
             node,
-            retention,
+            retention: truth.setup.retention,
+            agents: truth.setup.agents,
             lifecycle,
             has_disk: !process.is_diskless,
             port: process.port,
@@ -327,7 +332,13 @@ impl Hosts {
         let mut lifecycle = lifecycle::Config::default();
         lifecycle.has_seeds = true;
         lifecycle.bootstrap = Bootstrap::Manual;
-        self.settings.set(Settings { node, retention: None, lifecycle, has_disk: true, port: 80 });
+        self.settings.set(Settings {
+            node,
+            lifecycle,
+            has_disk: true,
+            port: 80,
+            ..Settings::default()
+        });
         self.world.start(address);
         report_seeds(&mut self.world, address, seeds);
     }

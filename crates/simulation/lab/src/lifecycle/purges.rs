@@ -241,16 +241,18 @@ impl Run {
         {
             request.alone_at = self.now();
         }
-        let detected_at = request.alone_at.min(request.at + SOLE_PROBE_INTERVAL * request.replicas);
+        let timeout = self.truth.setup.paced(PURGE_TIMEOUT);
+        let detection = self.truth.setup.paced(SOLE_PROBE_INTERVAL) * request.replicas;
+        let detected_at = request.alone_at.min(request.at + detection);
         if status.is_finished() {
             self.log(|| format!("the purge on n{node} ends: {:?}", status.stage));
             return Ok(());
         }
-        if self.now() > request.at + PURGE_TIMEOUT
-            && !self.allows(Excuse::SoleSurvivor, self.now() <= detected_at + PURGE_TIMEOUT)
+        if self.now() > request.at + timeout
+            && !self.allows(Excuse::SoleSurvivor, self.now() <= detected_at + timeout)
         {
             let violation = self.violation(N3, node, format!("does not end its purge: {status:?}"));
-            let bound = detected_at - request.at + PURGE_TIMEOUT;
+            let bound = detected_at - request.at + timeout;
             self.misses.record_wait(violation, Wait { since: request.at, bound })?;
         }
         self.purges.requests.insert(node, request);

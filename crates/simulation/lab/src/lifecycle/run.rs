@@ -183,6 +183,7 @@ impl Run {
     /// Ends all faults of the network and of DNS.
     pub(super) fn repair(&mut self) {
         self.hosts.world.heal();
+        self.hosts.world.set_site_link(&[], None);
         self.truth.fault = None;
         self.truth.partition.clear();
         self.truth.dns = Dns::Current;
@@ -215,8 +216,10 @@ impl Run {
             // A disk with a complete copy has the first writes, unless it is an earlier backup that
             // has not stored them yet. `docs/reference/guarantees.md`: "A complete replica can be
             // stale". K7 applies from when a node "has stored its delete".
-            let is_first =
-                !matches!(write, Write::Numbered(_) | Write::Record { .. } | Write::Imported(_));
+            let is_first = !matches!(
+                write,
+                Write::Numbered(_) | Write::Large(_) | Write::Record { .. } | Write::Imported(_)
+            );
             (is_first && stored.state().is_readable() && !host.missed_writes.contains(write))
                 || host.stored_writes.contains(write)
                 || self.hosts.is_applied(*write, stored.table())
@@ -320,7 +323,7 @@ impl Run {
 
     /// Runs until `check` passes. Taking more than [`REST_TIMEOUT`] is a timing miss.
     pub(super) fn eventually(&mut self, check: impl Fn(&Self) -> Step) -> Step {
-        self.within(REST_TIMEOUT, check)
+        self.within(self.truth.setup.paced(REST_TIMEOUT), check)
     }
 
     /// Runs until `check` passes. Taking more than `bound` is a timing miss, and never passing is a

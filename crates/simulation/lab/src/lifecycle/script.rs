@@ -6,7 +6,7 @@
 
 use super::run::{Backup, Founding, Run, Step};
 use super::scenario::{Block, Return, Scenario, SeedList, Stop, Storage};
-use super::truth::{Dns, Origin, Process, Setup};
+use super::truth::{Agents, Dns, Origin, Process, Setup};
 use super::writes::Write;
 use bruit_proto::{PeerId, Rng};
 use bruit_sim::Direction;
@@ -26,6 +26,7 @@ impl Run {
             addresses: scenario.hosts(),
             retention: None,
             is_manual: false,
+            agents: Agents::default(),
         };
         let mut rng = Rng::named(seed, PeerId(0), &scenario.to_string());
         let mut run = Run::new(setup, rng.bits(), rng);

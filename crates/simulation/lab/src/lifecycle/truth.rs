@@ -7,6 +7,8 @@
 use super::excuses::Excuse;
 use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
+use bruit_swim::{self as swim, Profile};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -24,12 +26,41 @@ pub(super) struct Setup {
     pub(super) addresses: u32,
     /// How long nodes remember absent members and their state, if not as long as an agent does.
     pub(super) retention: Option<Duration>,
+    pub(super) agents: Agents,
+}
+
+/// The settings of agents that only some fleets have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Agents {
+    /// The number of zones, or 0. Address `i` is in zone `i % zones`.
+    pub(super) zones: u32,
+    /// Whether `profile` is `wan`.
+    pub(super) wan: bool,
+    /// Whether `state.detector` is `phi`.
+    pub(super) phi: bool,
+}
+
+impl Agents {
+    pub(super) fn is_default(&self) -> bool {
+        *self == Agents::default()
+    }
+
+    pub(super) fn profile(self) -> Profile {
+        if self.wan { Profile::Wan } else { Profile::Lan }
+    }
 }
 
 impl Setup {
     /// Returns whether the run is a fleet's life. Only those shorten the retention.
     pub(super) fn is_fleet(self) -> bool {
         self.retention.is_some()
+    }
+
+    /// Returns how long something takes that takes `on_lan` with the default profile, and depends
+    /// on the interval between probes.
+    pub(super) fn paced(self, on_lan: Duration) -> Duration {
+        on_lan * swim::Config::of(self.agents.profile()).probe_every.as_secs() as u32
     }
 }
 

@@ -15,6 +15,8 @@ pub(super) const NAMESPACE: &str = "records";
 const LONG_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The TTL with which a record is made to expire.
 const SHORT_TTL: Duration = Duration::from_secs(2);
+/// The size of a [`Write::Large`], which is sent to each zone once.
+const LARGE_SIZE: usize = 12_000;
 
 /// How a [`Write::Record`] is put and removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub(super) enum Write {
     Unrivalled(u32),
     /// One of the puts that a fleet takes throughout its life.
     Numbered(u32),
+    /// A put whose value needs a stream.
+    Large(u32),
     /// A put with a TTL.
     Session(u32),
     /// Deletes that session.
@@ -90,7 +94,7 @@ impl Write {
             Write::Recent => "recent".into(),
             Write::Last(node) => format!("last/n{node}"),
             Write::Unrivalled(node) => format!("new/n{node}"),
-            Write::Numbered(number) => format!("item/{number}"),
+            Write::Numbered(number) | Write::Large(number) => format!("item/{number}"),
             Write::Session(number) | Write::Logout(number) => format!("session/{number}"),
             Write::Imported(number) => format!("imported/{number}"),
             Write::Record { number, .. } if self.kind() == Kind::Shared => {
@@ -101,6 +105,9 @@ impl Write {
     }
 
     pub(super) fn value(self) -> Option<Vec<u8>> {
+        if let Write::Large(number) = self {
+            return Some(vec![number as u8; LARGE_SIZE]);
+        }
         (!self.is_removal() || self.kind() == Kind::Expiring)
             .then(|| format!("{self:?}").into_bytes())
     }
@@ -131,6 +138,7 @@ impl Write {
                 | Write::Last(_)
                 | Write::Unrivalled(_)
                 | Write::Numbered(_)
+                | Write::Large(_)
                 | Write::Imported(_)
                 | Write::Record { .. }
         )

@@ -1,15 +1,13 @@
 //! Generates paths that silently drop large packets.
 
 use super::{FAULT_PHASE_MS, Generator, STARTUP_MS};
-use crate::case::Act;
+use crate::case::{Act, TUNNEL_MTU};
 use bruit_sim::Links;
 
-/// The MTU of a typical tunnel, which passes every datagram of a node, but no full segment.
-const TUNNEL_MTU: usize = 1_400;
-/// A time in which earlier faults wear off and the deadline of invariant T1 passes.
+/// A time in which earlier faults wear off and the deadlines of invariants T1 and T3 pass.
 const LASTING_MS: u64 = 180_000;
 /// The first of the keys that no other write uses.
-const SPARE_KEY: u32 = 100;
+pub(super) const SPARE_KEY: u32 = 100;
 
 impl Generator {
     /// Adds wrong MTUs of up to two minutes among the other faults. Half of them also drop large
@@ -26,9 +24,22 @@ impl Generator {
         }
     }
 
-    /// Adds a wrong MTU that keeps large values from a node for minutes, and then returns to
-    /// `links`. It replaces the severe faults of that time, which would excuse a silent node.
+    /// Adds a wrong MTU that keeps large values from a node for minutes.
     pub(super) fn lasting_wrong_mtu(&mut self, links: &Links) {
+        let at = self.reserve_for_lasting_fault(links);
+        let node = self.node();
+        self.push(at, Act::Mtu { node, bytes: TUNNEL_MTU });
+        for key in SPARE_KEY..SPARE_KEY + 3 {
+            let at = self.between(at, at + 30_000);
+            let node = self.node();
+            let bytes = Some(2_000 + self.rng.below(18_000));
+            self.push(at, Act::plain_write(node, key..key + 1, bytes));
+        }
+    }
+
+    /// Removes the severe faults from a few minutes, because they would excuse a node that lacks
+    /// data. Returns their start. At their end, the network heals and returns to `links`.
+    pub(super) fn reserve_for_lasting_fault(&mut self, links: &Links) -> u64 {
         let at = self.between(STARTUP_MS, FAULT_PHASE_MS - LASTING_MS);
         let end = at + LASTING_MS;
         let interferes =
@@ -38,18 +49,8 @@ impl Generator {
         self.push(at, Act::Heal);
         self.push(at, Act::Bottleneck { link: None });
         self.push(at, Act::Links { links: Links::default() });
-        let node = self.node();
-        self.push(at, Act::Mtu { node, bytes: TUNNEL_MTU });
-        for key in SPARE_KEY..SPARE_KEY + 3 {
-            let at = self.between(at, at + 30_000);
-            let node = self.node();
-            let bytes = Some(2_000 + self.rng.below(18_000));
-            self.push(
-                at,
-                Act::Write { node, key, keys: 1, bytes, ttl_ms: 0, if_last: false, disks: 0 },
-            );
-        }
         self.push(end, Act::Heal);
         self.push(end, Act::Links { links: links.clone() });
+        at
     }
 }

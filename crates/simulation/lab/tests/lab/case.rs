@@ -30,6 +30,7 @@ fn case_round_trips_through_json() {
         sealed: true,
         carry: Dissemination::Mixed,
         segments: 2,
+        zones: 2,
         partial: false,
         ring: None,
         kv: true,

@@ -39,6 +39,7 @@ fn with_a_slow_processor(service_us: u64) -> Case {
         links,
         carry,
         segments: 0,
+        zones: 0,
         calm_ms: 90_000,
         end_ms: 200_000,
         script,

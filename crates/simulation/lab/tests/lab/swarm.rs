@@ -1,6 +1,6 @@
 //! Generation of random cases from a seed.
 
-use bruit_lab::case::{Act, Case, Entry};
+use bruit_lab::case::{Act, Case, Drops, Entry};
 use bruit_lab::swarm::generate;
 use std::time::Duration;
 
@@ -57,6 +57,17 @@ fn half_of_the_cases_use_the_kv_store() {
 fn an_eighth_of_the_cases_have_a_wrong_mtu() {
     let has_fault = |case: &Case| case.script.iter().any(|e| matches!(e.act, Act::Mtu { .. }));
     assert!((15..40).contains(&(0..200).map(generate).filter(has_fault).count()));
+}
+
+#[test]
+fn a_third_of_the_cases_have_zones_and_some_a_broken_path() {
+    let zoned: Vec<Case> = (0..600).map(generate).filter(|case| case.zones > 0).collect();
+    assert!((160..240).contains(&zoned.len()), "{}", zoned.len());
+    for fault in [Drops::Tcp, Drops::LargePackets] {
+        let breaks = |e: &Entry| matches!(e.act, Act::BreakPaths { drops, .. } if drops == fault);
+        let count = zoned.iter().filter(|case| case.script.iter().any(breaks)).count();
+        assert!((12..40).contains(&count), "{fault:?}: {count}");
+    }
 }
 
 #[test]

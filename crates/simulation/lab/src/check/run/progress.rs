@@ -1,4 +1,5 @@
-//! Checks that nodes report stalled repair when they should (T1), and only then (T2).
+//! Checks that nodes report stalled repair when they should (T1), and only then (T2), and that
+//! one host's broken path stalls no other host (T3).
 
 use super::Run;
 use crate::case::{Act, MAX_PACKET_BYTES, is_reliable};
@@ -16,12 +17,16 @@ use std::time::Duration;
 const REPORT_DEADLINE: Duration = Duration::from_secs(60);
 /// T2: the 90 seconds in which membership recovers, and 30 for a report to end.
 const CLEAR_DEADLINE: Duration = Duration::from_secs(120);
+/// T3: the time in which a stream times out, a zone stops waiting, and other replicas fetch.
+const REPAIR_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The faults that hinder repair, and the differences that have outlasted it.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The hosts behind a wrong MTU that passes all datagrams.
     tunnelled: BTreeSet<u32>,
+    /// The hosts with a broken path to some others.
+    broken: BTreeSet<u32>,
     /// Whether a partition or a wrong MTU drops datagrams.
     is_cut: bool,
     has_bottleneck: bool,
@@ -31,7 +36,7 @@ pub(super) struct Progress {
     delayed_until: Duration,
     /// The last time at which any of these faults was seen.
     hindered_at: Option<Duration>,
-    /// Since when a process has been behind on a key, with no other fault than a wrong MTU.
+    /// Since when a process has been behind on a key, with only a wrong MTU or only broken paths.
     behind_since: BTreeMap<(Process, String), Duration>,
     /// The hosts that reported a stall at the last check.
     reporting: BTreeSet<u32>,
@@ -44,7 +49,10 @@ impl Progress {
                 _ = self.tunnelled.insert(*node)
             }
             Act::Mtu { .. } | Act::Cut { .. } | Act::OneWay { .. } => self.is_cut = true,
+            Act::BreakPaths { node, .. } => _ = self.broken.insert(*node),
             Act::Heal => {
+                self.broken.clear();
+                self.behind_since.clear();
                 self.tunnelled.clear();
                 self.is_cut = false;
             }
@@ -72,13 +80,15 @@ impl Run<'_> {
     pub(super) fn check_progress(&mut self) -> Result<(), Violation> {
         let now = self.world.now();
         let has_other_faults = self.has_other_faults();
-        if has_other_faults || !self.progress.tunnelled.is_empty() {
+        let has_tunnel = !self.progress.tunnelled.is_empty();
+        let has_broken_path = !self.progress.broken.is_empty();
+        if has_other_faults || has_tunnel || has_broken_path {
             self.progress.hindered_at = Some(now);
         }
-        if has_other_faults {
-            self.progress.behind_since.clear();
-        } else {
-            self.check_stalls_reported()?;
+        match (has_other_faults, has_tunnel, has_broken_path) {
+            (false, true, false) => self.check_stalls_reported()?,
+            (false, false, true) => self.check_healthy_hosts_catch_up()?,
+            _ => self.progress.behind_since.clear(),
         }
         self.check_nothing_reported()
     }
@@ -148,6 +158,45 @@ impl Run<'_> {
             }
         }
         self.record_overdue(Invariant::T1, overdue)
+    }
+
+    fn check_healthy_hosts_catch_up(&mut self) -> Result<(), Violation> {
+        let now = self.world.now();
+        let earlier = std::mem::take(&mut self.progress.behind_since);
+        let healthy: Vec<u32> = self
+            .members()
+            .filter(|(i, it)| !self.progress.broken.contains(i) && self.holders(it.id) == 1)
+            .map(|(i, _)| i)
+            .collect();
+        let mut overdue = Vec::new();
+        for &node in &healthy {
+            for key in self.available_keys(node, &healthy) {
+                let difference = (self.process(node), key);
+                let since = earlier.get(&difference).copied().unwrap_or(now);
+                if now >= since + REPAIR_DEADLINE {
+                    let message = format!("has lacked {} since {since:?}", difference.1);
+                    let wait = Wait { since, bound: REPAIR_DEADLINE };
+                    overdue.push(Overdue { node, message, wait });
+                }
+                self.progress.behind_since.insert(difference, since);
+            }
+        }
+        self.record_overdue(Invariant::T3, overdue)
+    }
+
+    /// Returns the keys for which a ready replica on one of the `hosts` has a later value than
+    /// `node`, in the same database and generation.
+    fn available_keys(&self, node: u32, hosts: &[u32]) -> BTreeSet<String> {
+        let Some(own) = self.kv(node) else { return BTreeSet::new() };
+        let source = |kv: &Kv| (kv.id(), kv.generation().id());
+        let peers = hosts.iter().filter_map(|host| self.kv(*host));
+        let tables = peers.filter(|kv| kv.is_ready() && source(kv) == source(own)).map(Kv::table);
+        let is_later = |row: &&Row| {
+            own.table().last_write(row.key()).is_none_or(|write| write.stamp < row.version())
+        };
+        let differing = tables.filter(|table| table.checksum() != own.table().checksum());
+        let rows = differing.flat_map(|table| table.scan("", None)).filter(is_later);
+        rows.map(|row| row.key().to_owned()).collect()
     }
 
     /// Returns the keys for which all live peers with a sound path have a later value than `node`.

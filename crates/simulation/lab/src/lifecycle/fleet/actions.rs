@@ -57,7 +57,7 @@ impl<'a> Fleet<'a> {
             } else {
                 format!("bootstrap_expect: {bootstrap_expect}")
             };
-            format!("a fleet of {size} (seeds: {seeds:?}, {bootstrap})")
+            format!("a fleet of {size} (seeds: {seeds:?}, {bootstrap}, {:?})", settings.agents)
         });
         for address in 0..size {
             let node = run.add_node(address);
@@ -108,6 +108,8 @@ impl<'a> Fleet<'a> {
             }
             Action::RemoveDead(node) => self.run.remove_dead(node),
             Action::Partition(addresses) => self.cut_off(addresses),
+            Action::SlowLink(addresses) => self.slow_down(&addresses),
+            Action::BreakPaths { node, peers, drops } => self.break_paths(node, &peers, drops),
             Action::FreezeDns => {
                 self.run.truth.dns = Dns::Stale(self.run.truth.running_addresses());
                 self.run.record_change(|| "the seed name becomes stale".into());
@@ -118,7 +120,8 @@ impl<'a> Fleet<'a> {
             }
             Action::SecondCluster(nodes) => self.run_second_cluster(&nodes)?,
             Action::Repair => self.run.repair(),
-            Action::Put(node) => self.put(node),
+            Action::Put(node) => self.put(node, Write::Numbered),
+            Action::PutLarge(node) => self.put(node, Write::Large),
             Action::LogIn { node, session } => {
                 let write = Write::Session(session);
                 self.write_transient(node, write);
@@ -153,9 +156,11 @@ impl<'a> Fleet<'a> {
             Action::DeferMerge(is_deferred) => self.run.purges.is_merge_deferred = is_deferred,
             Action::ExpectNoSide(node) => self.expect_no_side(node)?,
             Action::ExpectDetection => {
-                self.run.within(DETECTION_TIME, Run::check_failures_are_known)?;
+                let bound = self.run.truth.setup.paced(DETECTION_TIME);
+                self.run.within(bound, Run::check_failures_are_known)?;
             }
             Action::ExpectLeft(nodes) => self.expect_left(&nodes)?,
+            Action::ExpectCatchUp(nodes) => self.expect_catch_up(&nodes)?,
             Action::ExpectRecovery => self.expect_recovery()?,
             Action::ExpectOneGeneration => self.expect_one_generation()?,
             Action::ExpectAnswers => self.run.ask_all_members()?,
@@ -249,9 +254,9 @@ impl<'a> Fleet<'a> {
     }
 
     /// Makes a put on a node that has been ready.
-    fn put(&mut self, node: u32) {
+    fn put(&mut self, node: u32, write: fn(u32) -> Write) {
         if self.run.truth.is_in_service(node) {
-            self.run.write(node, &[Write::Numbered(self.run.truth.writes.len() as u32)]);
+            self.run.write(node, &[write(self.run.truth.writes.len() as u32)]);
         }
     }
 
@@ -263,7 +268,7 @@ impl<'a> Fleet<'a> {
 
     /// Runs `bruit wait` on these nodes.
     fn wait_for(&mut self, nodes: &[u32]) -> Step {
-        let end = self.run.now() + WAIT_TIMEOUT;
+        let end = self.run.now() + self.run.truth.setup.paced(WAIT_TIMEOUT);
         while let Some(node) = nodes.iter().find(|node| !self.run.truth.is_in_service(**node)) {
             if self.run.now() >= end {
                 self.run.log(|| format!("the wait for n{node} times out"));
@@ -278,7 +283,7 @@ impl<'a> Fleet<'a> {
     fn leave(&mut self, nodes: &[u32], writers: &[u32]) -> Step {
         for &node in nodes {
             if writers.contains(&node) {
-                self.put(node);
+                self.put(node, Write::Numbered);
             }
             self.run.truth.process_mut(node).will_stop = true;
             self.run.request_leave(node);

@@ -27,7 +27,7 @@ impl Run {
             let listener = Box::new(move |outcome| _ = sender.send(outcome));
             self.hosts.command(node, |full, cx| full.init(cx, false, listener));
         }
-        self.wait(Duration::from_secs(8))?;
+        self.wait(self.truth.setup.paced(Duration::from_secs(8)))?;
         let outcomes: Vec<_> = outcomes.try_iter().collect();
         match outcomes.iter().filter(|outcome| outcome.is_ok()).count() {
             1 => Ok(()),

@@ -1,8 +1,10 @@
 //! The stored form of a fleet, which keeps its meaning when the generator changes.
 
 use super::MIN_SIZE;
+use crate::case::Drops;
 use crate::lifecycle::run::Founding;
 use crate::lifecycle::scenario::{SeedList, Stop};
+use crate::lifecycle::truth::Agents;
 use serde::{Deserialize, Serialize};
 
 /// The limit for the size and the node numbers in a file.
@@ -24,6 +26,8 @@ pub(super) struct Settings {
     pub(super) bootstrap_expect: u32,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_manual: bool,
+    #[serde(default, skip_serializing_if = "Agents::is_default")]
+    pub(super) agents: Agents,
     /// Determines the latencies and the random choices of the nodes.
     pub(super) seed: u64,
     pub(super) founding: Founding,
@@ -101,6 +105,14 @@ pub(super) enum Action {
 
     /// Separates these addresses from all others.
     Partition(Vec<u32>),
+    /// Puts these addresses behind a link of 2 Mbit/s.
+    SlowLink(Vec<u32>),
+    /// Breaks the paths between a machine and its `peers`.
+    BreakPaths {
+        node: u32,
+        peers: Vec<u32>,
+        drops: Drops,
+    },
     FreezeDns,
     /// Makes the seed name list these addresses.
     PointDns(Vec<u32>),
@@ -109,6 +121,7 @@ pub(super) enum Action {
     Repair,
 
     Put(u32),
+    PutLarge(u32),
     LogIn {
         node: u32,
         session: u32,
@@ -152,6 +165,9 @@ pub(super) enum Action {
 
     ExpectDetection,
     ExpectLeft(Vec<u32>),
+    /// Checks that machines which have just started become ready, and only with the writes that all
+    /// machines in service have.
+    ExpectCatchUp(Vec<u32>),
     ExpectRecovery,
     ExpectOneGeneration,
     /// Checks that an empty machine, which has started during a divergence, has copied no side.
