@@ -14,13 +14,12 @@ mod expiry;
 mod fallback;
 mod follow;
 mod follower;
-mod gateway;
 mod generations;
 mod handover;
 mod identity;
-mod inflow;
 mod invariants;
 mod merge;
+mod notices;
 mod progress;
 mod purge;
 mod purger;
@@ -43,18 +42,16 @@ use self::discovery::Discovery;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::follower::Follower;
-use self::gateway::Hold;
 use self::handover::Handover;
-use self::inflow::Inflow;
 use self::progress::Progress;
 use self::purge::Scan;
 use self::purger::Purger;
 use self::replicate::Dissemination;
 use self::survey::CheckedGenerations;
-use self::transfer::Transfer;
 use crate::changes::Cursor;
 use crate::compare::Comparisons;
 use crate::config::Config;
+use crate::copier::Copier;
 use crate::counters::Counters;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
@@ -141,7 +138,7 @@ pub struct Kv {
     replicas: Replicas,
 
     sync: SyncMachine,
-    transfer: Transfer,
+    copier: Copier,
     catch_up: CatchUp,
     comparisons: Comparisons,
     progress: Progress,
@@ -157,8 +154,6 @@ pub struct Kv {
     deferred_writes: BTreeMap<String, LastWrite>,
 
     dissemination: Dissemination,
-    inflow: Inflow,
-    hold: Hold,
     acks: Acks,
 
     schedule: Schedule,
@@ -224,7 +219,7 @@ impl Kv {
             discovery: Discovery::new(origin),
             contacts: Contacts::default(),
             tunnels: Tunnels::default(),
-            transfer: Transfer::default(),
+            copier: Copier::default(),
             catch_up: CatchUp::default(),
             comparisons: Comparisons::default(),
             progress: Progress::default(),
@@ -238,8 +233,6 @@ impl Kv {
             expiry: Expiry::default(),
             downtime: Downtime::default(),
             dissemination: Dissemination::default(),
-            inflow: Inflow::default(),
-            hold: Hold::default(),
             acks: Acks::default(),
             schedule: Schedule::default(),
             counters: Counters::default(),
@@ -419,7 +412,7 @@ impl Protocol for Kv {
                 });
             }
             Timer::Repair(timer @ antientropy::Timer::Fetch) => {
-                let donors = self.donors_for_retry(cx);
+                let donors = self.copier.donors_for_retry(&self.evidence(cx), self.donors());
                 self.in_repair_among(cx, PeerSelection::Only(&donors), |repair, cx| {
                     repair.on_timer(cx, timer)
                 });
@@ -487,7 +480,7 @@ impl Protocol for Kv {
     fn on_pause(&mut self, cx: &mut Context<'_, Self>, lost: Duration) {
         self.distrust_long_pause(cx.now, lost);
         self.expire(cx);
-        self.transfer.on_activity(cx.now);
+        self.copier.on_activity(cx.now);
         self.expiry.on_pause(cx.now, lost);
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
         self.flush(cx);

@@ -33,6 +33,7 @@ mod clock;
 mod codec;
 mod compare;
 mod config;
+mod copier;
 mod counters;
 mod deferred;
 mod deprecated;

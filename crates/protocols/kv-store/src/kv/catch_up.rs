@@ -6,6 +6,7 @@
 use super::discovery::{ANNOUNCEMENT_GRACE, WITNESSES};
 use super::{Cx, Kv};
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
+use crate::copier::{Action, Copier};
 use crate::replicas::choose;
 use crate::sync::Input;
 use bruit_proto::{Duration, PeerId, Time};
@@ -73,8 +74,9 @@ impl Kv {
             || self.replicas.knows_all_members()
             || elapsed >= ANNOUNCEMENT_GRACE;
         // A witness that never matches may be behind itself, or unreachable from here.
-        let is_overdue =
-            elapsed >= PROBE_TIMEOUT && !self.repair.is_fetching() && !self.holds_back(cx.now);
+        let is_overdue = elapsed >= PROBE_TIMEOUT
+            && !self.repair.is_fetching()
+            && !self.copier.holds_back(cx.now);
         let settles_for_fewer = matched > 0 && is_overdue;
         if (matched == witnesses.len() && has_enough) || settles_for_fewer {
             self.comparisons.on_success(cx.now);
@@ -87,13 +89,12 @@ impl Kv {
             for (peer, _) in witnesses.iter().filter(|(_, ranges)| !ranges.is_all()) {
                 self.tunnels.send(cx, *peer, compare::probe(self.repair.ledger()));
             }
-            // At random, because a node that is fetching cannot donate, and replicas that restart
-            // together time out together.
-            if is_overdue && self.repair.source().is_none() && cx.rng.below(16) == 0 {
-                let donor = witnesses[cx.rng.below(witnesses.len() as u32) as usize].0;
-                if self.shares_generation(donor) {
-                    self.start_transfer(cx, donor);
-                }
+            let peers: Vec<PeerId> = witnesses.iter().map(|(peer, _)| *peer).collect();
+            if is_overdue
+                && let Some(donor) = Copier::fall_back(&self.evidence(cx), &peers, cx.rng)
+                && self.shares_generation(donor)
+            {
+                self.carry_out(cx, [Action::StartTransfer(donor)]);
             }
         }
         Some(self.catch_up.next_probe)
@@ -108,11 +109,8 @@ impl Kv {
         };
         for peer in choose(cx.rng, replicas.active(), WITNESSES - witnesses.len(), skip) {
             if self.catch_up.witnesses.is_empty() {
-                if self.leaves_to_gateways(cx, peer) {
-                    self.compare_by_zone(cx);
-                } else {
-                    self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
-                }
+                let actions = self.copier.catch_up_with(&self.evidence(cx), peer, cx.rng);
+                self.carry_out(cx, actions);
             }
             self.catch_up.witnesses.push((peer, Ranges::default()));
             self.catch_up.next_probe = cx.now;

@@ -132,7 +132,7 @@ impl Kv {
 
     pub(super) fn on_peer_up(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.discovery.reset_backoff();
-        self.hold_if_gateway(cx, peer);
+        self.copier.on_peer_up(&self.evidence(cx), peer);
         if self.is_optional(cx, peer) {
             self.replicas.presume(peer);
             self.contacts.schedule_review(cx.now);

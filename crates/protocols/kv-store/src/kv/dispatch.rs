@@ -2,7 +2,8 @@
 
 use super::{Cx, Kv};
 use crate::codec::{self, Channel, END, Incoming};
-use crate::compare;
+use crate::compare::{self, Repair};
+use crate::copier::Allowance;
 use crate::extended::{self, ExtendedMessage, GenerationProgress};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
@@ -34,7 +35,7 @@ impl Kv {
             self.tunnels.on_handshake(cx, from, is_request);
         }
         self.note_transfer(cx.now, from, &message);
-        self.note_source(from, &message);
+        self.copier.on_message(&self.evidence(cx), from, &message);
         match codec::decode(message, self.channel(cx, from)) {
             Incoming::Plain(message) => {
                 if let Some(stream) = from.path.stream() {
@@ -84,10 +85,11 @@ impl Kv {
             }
             // No node receives its own updates, so this notice is about none.
             (Message::Tell(root, _, items), Some(peer), _) if items.is_empty() && root == peer => {
-                self.on_fetch_notice(cx.now, peer)
+                self.copier.on_fetch_notice(cx.now, peer)
             }
             (Message::Tell(root, last, items), _, Some(parent)) if items.is_empty() => {
-                self.on_notice(cx, parent, root, last)
+                self.copier.on_update_notice(cx.now, cx.peers.round_trip(parent));
+                self.send_notice(cx, root, last);
             }
             (Message::Tell(root, last, items), _, Some(_)) => {
                 self.on_updates(cx, root, last, items)
@@ -219,8 +221,15 @@ impl Kv {
         if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
             self.saver.set_unreplicated_writes(false);
         }
-        if !self.admit_across_zones(cx, from, &message) {
-            return;
+        match (self.copier.allowance(&self.evidence(cx), from, &message), peer) {
+            (Allowance::All, _) => {}
+            (Allowance::Nothing, Some(peer)) => {
+                // An empty request tells the peer that data is arriving.
+                self.tunnels.send(cx, peer, Message::Repair(Repair::Places(Vec::new())));
+                return;
+            }
+            // This lasts until the end of the turn.
+            _ => self.repair.set_busy(true),
         }
         if let Some(peer) = readable {
             self.note_checksum(cx.now, peer, &message);
@@ -244,7 +253,7 @@ impl Kv {
             // Anti-entropy would only keep fetching the entries that do not fit.
             _ if self.is_over_capacity() && !is_open => return,
             antientropy::Message::Items(_) | antientropy::Message::Piece { .. } => {
-                self.transfer.on_activity(cx.now)
+                self.copier.on_activity(cx.now)
             }
             _ => {}
         }

@@ -4,6 +4,7 @@
 use super::follower::{Action, STEP_INTERVAL};
 use super::{Cx, Kv, TICK};
 use crate::compare::{Ranges, Repair};
+use crate::copier;
 use crate::divergence::{Decision, refuses};
 use crate::extended::{ExtendedMessage, Report};
 use crate::generation::{Generation, Part, Source};
@@ -275,7 +276,7 @@ impl Kv {
             None if self.may_start_transfer(cx.now) => {
                 self.apply(cx, Input::FellBehind);
                 self.send_recent_writes(cx, donor);
-                self.start_transfer(cx, donor);
+                self.carry_out(cx, [copier::Action::StartTransfer(donor)]);
             }
             _ => {}
         }
@@ -305,7 +306,7 @@ impl Kv {
     /// Handles the end of the donor's copy. A replica that had no room for all of it continues too,
     /// because the sweep makes room for the next attempt.
     pub(super) fn on_copied(&mut self, cx: Cx<'_, '_>) {
-        let is_incomplete_merge = self.follower.is_joining() && self.transfer.has_overflowed();
+        let is_incomplete_merge = self.follower.is_joining() && self.copier.has_overflowed();
         if let Some((source, key)) = self.follower.source().zip(self.table().revived_key()) {
             let horizon = self.table().target_generation().horizon();
             self.refuse(cx, source, key, self.divergence(cx.now).protection_to_store(horizon));
@@ -317,7 +318,7 @@ impl Kv {
     }
 
     fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool, database: Option<Origin>) {
-        let is_partial = has_copied && self.transfer.has_overflowed();
+        let is_partial = has_copied && self.copier.has_overflowed();
         self.table_mut().commit_transition();
         self.table_mut().set_partial(is_partial);
         if let Some(origin) = database {

@@ -141,8 +141,7 @@ impl Kv {
         {
             return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
         }
-        let awaits_transfer = self.is_receiving_slowly(cx.now) || self.active_fetcher(cx).is_some();
-        if awaits_transfer && !self.is_over_capacity() {
+        if self.copier.awaits_transfer(&self.evidence(cx)) && !self.is_over_capacity() {
             self.progress = Progress::default();
             return;
         }

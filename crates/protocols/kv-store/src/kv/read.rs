@@ -57,7 +57,7 @@ impl Kv {
         match self.state() {
             SyncState::Discovering => Stage::Looking,
             SyncState::Bootstrapping | SyncState::Degraded(_) => {
-                Stage::Filling(self.transfer.permille())
+                Stage::Filling(self.copier.permille())
             }
             SyncState::CatchingUp | SyncState::Synced => Stage::Whole,
         }
@@ -93,14 +93,14 @@ impl Kv {
             SyncState::CatchingUp if has_donor => Some(Awaiting::Comparison),
             _ if has_donor && self.lacks_purged_donor() => Some(Awaiting::PurgedDonor),
             // The zone's gateway brings the data, so this node has not looked for a donor yet.
-            SyncState::Bootstrapping if self.holds_back(now) => Some(Awaiting::Transfer),
+            SyncState::Bootstrapping if self.copier.holds_back(now) => Some(Awaiting::Transfer),
             _ => Some(Awaiting::Donor),
         };
         SyncStatus {
             state: self.state(),
             ready: self.is_ready(),
             awaiting: self.admission_obstacle().or(awaiting),
-            progress: self.repair.is_fetching().then(|| self.transfer.permille()),
+            progress: self.repair.is_fetching().then(|| self.copier.permille()),
             lag: self.comparisons.lag(),
             last_comparison: self.comparisons.succeeded_at().map(|at| now.since(at)),
         }

@@ -45,6 +45,7 @@ pub(super) struct Dissemination {
     early_sync: EarlySync,
     pub(super) unconfirmed: Unconfirmed,
     pub(super) arrivals: Arrivals,
+    pub(super) next_notice: Time,
 }
 
 impl Dissemination {

@@ -34,7 +34,7 @@ impl Kv {
         self.announce(cx);
         self.save(cx);
         self.send_updates(cx);
-        let notice = self.advance_inflow(cx);
+        let notice = self.advance_notices(cx);
         self.advance_writes(cx);
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
@@ -76,9 +76,7 @@ impl Kv {
         while let Some(Said::Repair(event)) = self.wiring.next_event() {
             match event {
                 antientropy::Event::NewItem(item) => self.on_repaired(&item),
-                antientropy::Event::Progress { permille, .. } => {
-                    self.transfer.on_progress(permille)
-                }
+                antientropy::Event::Progress { permille, .. } => self.copier.on_progress(permille),
                 antientropy::Event::FetchComplete => self.on_transferred(cx),
             }
         }
@@ -109,10 +107,10 @@ impl Kv {
         }
         self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
         self.advance_downtime(cx.now);
-        self.abort_stalled_transfer(cx.now);
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
-        self.advance_hold(cx);
+        let actions = self.copier.on_tick(&self.evidence(cx), cx.rng);
+        self.carry_out(cx, actions);
         self.review_differences(cx);
         self.renew_protection(cx);
     }

@@ -1,0 +1,42 @@
+//! Tells the replicas below this one in the broadcast tree that an update is slow to arrive, so that
+//! they do not fetch it. A *notice* is an update without items, in a datagram.
+
+use super::{Cx, Kv};
+use crate::codec;
+use bruit_proto::{Duration, PeerId, Time};
+use std::collections::BTreeSet;
+
+/// The age of an incomplete update at which notices begin. A LAN delivers the largest one sooner.
+const NOTICE_DELAY: Duration = Duration::from_millis(100);
+const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of subtrees that get a notice at once.
+const MAX_NOTICES: usize = 16;
+
+impl Kv {
+    pub(super) fn send_notice(&mut self, cx: Cx<'_, '_>, root: PeerId, last: PeerId) {
+        let Some(segment) = self.subtree(root, last) else { return };
+        for (child, segment) in self.tree(cx.peers, root).children(segment, self.me) {
+            let last = PeerId(root.0.wrapping_add(segment.last()));
+            self.send_to_replica(cx, child, codec::item_start(root, last));
+        }
+    }
+
+    /// Tells anti-entropy and the subtrees whether updates are on their way. Returns the next
+    /// deadline.
+    pub(super) fn advance_notices(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        let reassembly = &self.dissemination.reassembly;
+        let oldest = reassembly.arriving().map(|(.., started)| started).min();
+        self.repair.set_busy(self.copier.awaits_tree(cx.now, self.sync.state(), oldest.is_some()));
+        let due = self.dissemination.next_notice.max(oldest? + NOTICE_DELAY);
+        if cx.now < due {
+            return Some(due);
+        }
+        let subtrees: BTreeSet<_> =
+            reassembly.arriving().map(|(root, last, _)| (root, last)).collect();
+        for (root, last) in subtrees.into_iter().take(MAX_NOTICES) {
+            self.send_notice(cx, root, last);
+        }
+        self.dissemination.next_notice = cx.now + NOTICE_INTERVAL;
+        Some(self.dissemination.next_notice)
+    }
+}
