@@ -17,12 +17,13 @@
 //! | endpoint state | checksum of omitted nodes | a checksum (56) before a SYN, with heartbeats |
 //! | history | entry to forward | the entry of a sync session (49), in a datagram |
 //! | key-value store | entries are on their way | an update (120) without entries |
+//! | key-value store | the sender fetches for its zone | the same, with the sender as its root |
 //! | key-value store | update to confirm | anti-entropy pieces (124), in datagrams |
 //! | key-value store | request for range checksums | a comparison (124) in which no entries flow |
 //! | key-value store | barrier of a handover | an acknowledgement request (121) without versions |
 //! | key-value store | start of a tunnel | a handshake request (123) that opens a stream |
 //! | key-value store | end of a tunnel or of updates | the end of an anti-entropy session |
-//! | key-value store | purges and TTL audits (125) | in memory only, an anti-entropy piece |
+//! | key-value store | purges, TTL audits and probes (125) | in memory only, an anti-entropy piece |
 //! | direct messages | offer to keep a stream | an acknowledgement (119) of 1 from the initiator |
 //! | direct messages | acceptance of that offer | a second acknowledgement of 1 |
 //! | direct messages | end of a kept stream | an acknowledgement of 0 from the initiator |

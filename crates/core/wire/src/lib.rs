@@ -58,4 +58,4 @@ pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED};
 
 /// The revision of wire format 1 that this release understands. See
 /// [`Peers::supports`](bruit_proto::Peers::supports).
-pub const REVISION: u8 = 6;
+pub const REVISION: u8 = 7;

@@ -29,6 +29,8 @@ pub(crate) struct Ranges(u16);
 pub(crate) type RangeChecksums = [u64; 16];
 
 impl Ranges {
+    pub(crate) const ALL: Ranges = Ranges(u16::MAX);
+
     pub(crate) fn matching(mine: &RangeChecksums, theirs: &RangeChecksums) -> Ranges {
         Ranges((0..mine.len()).filter(|i| mine[*i] == theirs[*i]).map(|i| 1 << i).sum())
     }
@@ -42,7 +44,7 @@ impl Ranges {
     }
 
     pub(crate) fn is_all(self) -> bool {
-        self.0 == u16::MAX
+        self == Ranges::ALL
     }
 
     /// Returns the first range that is not in the set.
@@ -66,6 +68,18 @@ pub(crate) fn probe(table: &Table) -> Message {
     })
 }
 
+pub(crate) fn is_probe(message: &Repair) -> bool {
+    matches!(message, Repair::Check { flow: PROBE, .. })
+}
+
+pub(crate) fn range_checksums(table: &Table) -> RangeChecksums {
+    let mut checksums = RangeChecksums::default();
+    for (checksum, (_, span)) in checksums.iter_mut().zip(each_range()) {
+        *checksum = Ledger::checksum(table, Order::Place, span).prints;
+    }
+    checksums
+}
+
 /// Returns `true` if `message` opens an exchange with the checksum that `table` has too, so that it
 /// causes no reply.
 pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
@@ -75,13 +89,7 @@ pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
 /// Returns the ranges that match, if `message` is the reply to a probe.
 pub(crate) fn matching_ranges(table: &Table, message: &Repair) -> Option<Ranges> {
     let Repair::Sums { flow: PROBE, part: Part::ALL, sums } = message else { return None };
-    let mut matching = Ranges::default();
-    for ((range, span), theirs) in each_range().zip(sums) {
-        if Ledger::checksum(table, Order::Place, span).prints == *theirs {
-            matching.add(range);
-        }
-    }
-    Some(matching)
+    Some(Ranges::matching(&range_checksums(table), sums))
 }
 
 /// The outcome of the latest comparisons with readable replicas.

@@ -36,6 +36,8 @@ const ROOM_RETRY_DOUBLINGS: u32 = 6;
 const NEAR_DONOR_WAIT: Duration = Duration::from_secs(2);
 /// Round trips that differ by less than this and a factor of two count as equal.
 const ROUND_TRIP_NOISE: Duration = Duration::from_millis(5);
+/// A stream that only repairs a few recent writes ends sooner.
+const BULK_AGE: Duration = Duration::from_secs(1);
 /// A stream of this age has outlived its idle timeout, so its bytes are arriving.
 const PROVEN_AGE: Duration = Duration::from_secs(20);
 
@@ -192,6 +194,17 @@ impl Copier {
         self.hold.is_active(now)
     }
 
+    /// Returns `true` if this node has asked for bulk data, or leaves that to its zone.
+    pub(crate) fn awaits_data(&self, evidence: &Evidence<'_>) -> bool {
+        evidence.is_fetching || evidence.source.is_some() || self.holds_back(evidence.now)
+    }
+
+    /// Returns `true` if a stream is bringing more than anti-entropy fetches of ordinary writes.
+    pub(crate) fn is_repairing(&self, evidence: &Evidence<'_>) -> bool {
+        let least_age = if evidence.source == self.advancing { BULK_AGE } else { PROVEN_AGE };
+        evidence.source.is_some_and(|(_, started)| evidence.now.since(started) >= least_age)
+    }
+
     /// Returns `true` if a long transfer is advancing, behind which all differences wait.
     pub(crate) fn awaits_transfer(&self, evidence: &Evidence<'_>) -> bool {
         let Evidence { now, source, .. } = *evidence;
@@ -257,16 +270,12 @@ impl Copier {
         }
     }
 
-    /// Chooses a donor among the `witnesses` of a catch-up that is overdue. It does so only now and
-    /// then, because a node that is fetching cannot donate, and replicas that restart together time
-    /// out together.
-    pub(crate) fn fall_back(
-        evidence: &Evidence<'_>,
-        witnesses: &[PeerId],
-        rng: &mut Rng,
-    ) -> Option<PeerId> {
-        let is_due = evidence.source.is_none() && rng.below(16) == 0;
-        is_due.then(|| witnesses[rng.below(witnesses.len() as u32) as usize])
+    /// Chooses one of the `donors` for a catch-up that is overdue. It does so only now and then,
+    /// because a node that is fetching cannot donate, and replicas that restart together time out
+    /// together.
+    pub(crate) fn fall_back(donors: &[PeerId], rng: &mut Rng) -> Option<PeerId> {
+        let is_due = !donors.is_empty() && rng.below(16) == 0;
+        is_due.then(|| donors[rng.below(donors.len() as u32) as usize])
     }
 
     /// Keeps a message of anti-entropy from starting a transfer that is left to the gateways.

@@ -1,9 +1,11 @@
-//! The messages of purges and of TTL audits, which share one tag because [`Message`] cannot grow.
+//! The messages of purges, TTL audits and probes, which share one tag because [`Message`] cannot
+//! grow.
 //!
 //! They do not belong to the stack's `Extension`, because they must also travel in the store's
 //! tunnels, and a [`Kv`](crate::Kv) outside that stack must understand them. In memory, [`Message`]
 //! carries them as an anti-entropy piece with an impossible offset.
 
+use crate::catch_up::Freshness;
 use crate::compare::{RangeChecksums, Repair};
 use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
 use crate::item::KeyVersion;
@@ -18,6 +20,8 @@ use bruit_proto::{Malformed, Reader, Wall, Wire, put_varint};
 pub(crate) const REVISION: u8 = 5;
 /// The wire revision that answers [`ExtendedMessage::LifetimeRequest`].
 pub(crate) const LIFETIME_REVISION: u8 = 6;
+/// The wire revision that adds [`ExtendedMessage::Probe`] and its reply.
+pub(crate) const PROBE_REVISION: u8 = 7;
 /// The number of tombstones that a report can list, in half a packet.
 pub(crate) const MAX_KEPT: usize = 64;
 
@@ -28,6 +32,8 @@ const REPORT: u8 = 3;
 const LIFETIME_REQUEST: u8 = 4;
 const LIFETIME: u8 = 5;
 const VERIFYING: u8 = 6;
+const PROBE: u8 = 7;
+const CHECKSUMS: u8 = 8;
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum ExtendedMessage {
@@ -54,6 +60,13 @@ pub(crate) enum ExtendedMessage {
     Lifetime(LifetimeAnswer),
     /// The answer of a replica that has the version, but is still verifying its own deadlines.
     Verifying,
+    /// Asks for [`Checksums`](ExtendedMessage::Checksums).
+    Probe,
+    /// The reply to a probe.
+    Checksums {
+        freshness: Freshness,
+        checksums: RangeChecksums,
+    },
 }
 
 #[derive(Debug, PartialEq)]
@@ -133,7 +146,26 @@ pub(crate) fn is_purge(message: &Message) -> bool {
     matches!(payload(message), Some([HANDSHAKE..=REPORT, ..]))
 }
 
+fn take_checksums(input: &mut Reader<'_>) -> Result<RangeChecksums, Malformed> {
+    let mut checksums = RangeChecksums::default();
+    for checksum in &mut checksums {
+        *checksum = input.u64()?;
+    }
+    Ok(checksums)
+}
+
 impl ExtendedMessage {
+    /// Returns the mechanism that the message belongs to.
+    pub(crate) fn topic(&self) -> &'static str {
+        match self {
+            Self::Handshake { .. } | Self::Donation(_) | Self::Survey { .. } | Self::Report(_) => {
+                "purge"
+            }
+            Self::LifetimeRequest { .. } | Self::Lifetime(_) | Self::Verifying => "audit",
+            Self::Probe | Self::Checksums { .. } => "catch-up",
+        }
+    }
+
     pub(crate) fn into_message(self) -> Message {
         let mut out = Vec::new();
         match self {
@@ -191,6 +223,11 @@ impl ExtendedMessage {
                 out.push(u8::from(is_confirmed));
             }
             ExtendedMessage::Verifying => out.push(VERIFYING),
+            ExtendedMessage::Probe => out.push(PROBE),
+            ExtendedMessage::Checksums { freshness, checksums } => {
+                out.extend([CHECKSUMS, freshness as u8]);
+                out.extend(checksums.into_iter().flat_map(u64::to_be_bytes));
+            }
         }
         wrap(out)
     }
@@ -212,22 +249,14 @@ impl ExtendedMessage {
             },
             DONATION => ExtendedMessage::Donation(Source::decode(input)?),
             SURVEY => ExtendedMessage::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },
-            REPORT => {
-                let mut report = Report {
-                    id: input.u64()?,
-                    source: Source::decode(input)?,
-                    wall: Wall(input.u64()?),
-                    can_follow: take_bool(input)?,
-                    checksums: RangeChecksums::default(),
-                    kept: None,
-                };
-                for checksum in &mut report.checksums {
-                    *checksum = input.u64()?;
-                }
-                report.kept =
-                    input.u8().and_then(|count| (0..count).map(|_| input.u64()).collect()).ok();
-                ExtendedMessage::Report(report)
-            }
+            REPORT => ExtendedMessage::Report(Report {
+                id: input.u64()?,
+                source: Source::decode(input)?,
+                wall: Wall(input.u64()?),
+                can_follow: take_bool(input)?,
+                checksums: take_checksums(input)?,
+                kept: input.u8().and_then(|count| (0..count).map(|_| input.u64()).collect()).ok(),
+            }),
             LIFETIME_REQUEST => ExtendedMessage::LifetimeRequest {
                 version: KeyVersion::decode(input)?,
                 id: input.u16()?,
@@ -238,6 +267,15 @@ impl ExtendedMessage {
                 id: input.u16()?,
                 is_confirmed: take_bool(input)?,
             }),
+            PROBE => ExtendedMessage::Probe,
+            CHECKSUMS => ExtendedMessage::Checksums {
+                freshness: match input.u8()? {
+                    0 => Freshness::Synced,
+                    2 => Freshness::Repairing,
+                    _ => Freshness::Stale,
+                },
+                checksums: take_checksums(input)?,
+            },
             VERIFYING => ExtendedMessage::Verifying,
             _ => return Ok(None),
         }))

@@ -36,7 +36,6 @@ pub use handover::HandoverState;
 pub use write::{Accepted, Ack, Expected, Mutation};
 
 use self::acks::Acks;
-use self::catch_up::CatchUp;
 use self::contacts::Contacts;
 use self::discovery::Discovery;
 use self::downtime::Downtime;
@@ -48,6 +47,7 @@ use self::purge::Scan;
 use self::purger::Purger;
 use self::replicate::Dissemination;
 use self::survey::CheckedGenerations;
+use crate::catch_up::CatchUp;
 use crate::changes::Cursor;
 use crate::compare::Comparisons;
 use crate::config::Config;

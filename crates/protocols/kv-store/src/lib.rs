@@ -28,6 +28,7 @@
 
 mod admission;
 mod bulk;
+mod catch_up;
 mod changes;
 mod clock;
 mod codec;

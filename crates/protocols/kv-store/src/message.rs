@@ -146,8 +146,7 @@ impl Notation for Message {
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
         if let Some(Ok(Some(decoded))) = extended::payload(self).map(ExtendedMessage::decode) {
-            let topic = if extended::is_purge(self) { "purge" } else { "audit" };
-            return format!("{topic} {decoded:x?}");
+            return format!("{} {decoded:x?}", decoded.topic());
         }
         match self {
             Message::Tell(root, last, items) => {

@@ -3,6 +3,10 @@
 use bruit_proto::{PeerId, Rng};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The number of replicas whose replies suffice for a decision. A large cluster always has some
+/// unresponsive peer.
+pub(crate) const WITNESSES: usize = 3;
+
 /// Information from the membership layer about members that may hold a copy but are not among the
 /// store's peers.
 ///

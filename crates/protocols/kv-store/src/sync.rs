@@ -76,7 +76,7 @@ pub struct SyncStatus {
     /// How complete the copy is.
     pub state: SyncState,
     /// Whether the node should receive traffic: it is readable, has its cluster's database and,
-    /// after a restart, has caught up with up to three other replicas.
+    /// after a restart, has caught up with a synced replica, or with all that it reaches.
     pub ready: bool,
     /// The condition that the replica is waiting for; `None` when it is synced and ready.
     pub awaiting: Option<Awaiting>,

@@ -465,7 +465,10 @@ impl Protocol for Swim {
         }
         match message {
             Message::Ping { seq, digest } => self.on_ping(cx, from, seq, digest),
-            Message::Ack { seq, digest } => self.on_ack(cx, from, seq, digest),
+            Message::Ack { seq, digest } => {
+                self.note_neighbour_digest(from, digest);
+                self.on_ack(cx, from, seq, digest);
+            }
             Message::PingReq { seq, target } => self.on_ping_req(cx, from, seq, target),
             Message::Nack { seq } if from.path.stream().is_some() => {
                 self.on_stream_nack(cx, from, seq)
@@ -494,7 +497,10 @@ impl Protocol for Swim {
         match timer {
             Timer::News => self.send_broadcasts(cx),
             Timer::Indirect => self.ask_helpers(cx),
-            Timer::Probe => self.begin_period(cx),
+            Timer::Probe => {
+                self.ping_unlisted_neighbours(cx);
+                self.begin_period(cx);
+            }
             Timer::Relay => {
                 self.advance_survey(cx);
                 self.nack_relays(cx);

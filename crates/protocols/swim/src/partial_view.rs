@@ -9,7 +9,7 @@ use crate::duplicate_name::DuplicateName;
 use crate::member::{Member, Status};
 use crate::{Event, Message, Swim, Update};
 use bruit_proto::{Change, Context, NoPeers, Origin, PeerId, Peers, Record};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The maximum number of failed neighbours that remain listed as dead.
@@ -18,13 +18,17 @@ const MAX_FAILED: usize = 8;
 /// largest active view.
 const MAX_REMOVED: usize = 16;
 
+/// The digest in the acks of a node without a member list.
+const NO_DIGEST: u32 = 0;
+
 /// The membership state supplied by the overlay protocol.
 #[derive(Debug, Default)]
 pub(crate) struct PartialView {
     /// Whether the table contains only neighbours, because full membership is off.
     neighbours_only: bool,
-    /// The overlay's neighbours, when it runs alongside full membership.
-    overlay_neighbours: Vec<PeerId>,
+    /// The overlay's neighbours, when it runs alongside full membership, and whether each is known
+    /// to run partial membership.
+    overlay_neighbours: BTreeMap<PeerId, bool>,
     /// Neighbours removed from the table, newest last. Events that refer to them are processed
     /// after the turn has ended.
     removed: VecDeque<Member>,
@@ -61,15 +65,50 @@ impl Swim {
             && peer != self.id()
             && peer != PeerId::NONE
             && !peer.is_contact();
-        may_be_member || self.contains(peer) || partial_view.overlay_neighbours.contains(&peer)
+        may_be_member || self.contains(peer) || partial_view.overlay_neighbours.contains_key(&peer)
     }
 
     /// Adds (`Change::Up`) or removes a neighbour of an overlay that runs alongside full
     /// membership.
     pub fn set_overlay_neighbour(&mut self, peer: PeerId, change: Change) {
         let overlay_neighbours = &mut self.partial_view.get_or_insert_default().overlay_neighbours;
-        overlay_neighbours.retain(|other| *other != peer);
-        overlay_neighbours.extend((change == Change::Up).then_some(peer));
+        if change == Change::Up {
+            overlay_neighbours.insert(peer, false);
+        } else {
+            overlay_neighbours.remove(&peer);
+        }
+    }
+
+    /// Pings the overlay's neighbours that are not in the table. Their acks show whether they run
+    /// partial membership, or have merely not been listed yet.
+    #[doc(hidden)]
+    pub fn ping_unlisted_neighbours(&mut self, cx: &mut Context<'_, Self>) {
+        for peer in self.unlisted_neighbours(false).collect::<Vec<_>>() {
+            let seq = self.next_seq();
+            cx.send(peer, Message::Ping { seq, digest: self.advertised_digest() });
+        }
+    }
+
+    /// Notes the digest in an ack, if it comes from a neighbour in the overlay.
+    pub(crate) fn note_neighbour_digest(&mut self, from: Origin, digest: u32) {
+        if let Some((view, peer)) = self.partial_view.as_mut().zip(from.peer)
+            && let Some(is_partial) = view.overlay_neighbours.get_mut(&peer)
+        {
+            *is_partial = digest == NO_DIGEST;
+        }
+    }
+
+    /// Returns whether a neighbour in the overlay is known to run partial membership.
+    #[doc(hidden)]
+    pub fn has_partial_neighbours(&self) -> bool {
+        self.unlisted_neighbours(true).next().is_some()
+    }
+
+    fn unlisted_neighbours(&self, is_partial: bool) -> impl Iterator<Item = PeerId> {
+        let neighbours = self.partial_view.iter().flat_map(|view| &view.overlay_neighbours);
+        neighbours
+            .filter(move |(peer, known)| **known == is_partial && !self.contains(**peer))
+            .map(|(peer, _)| *peer)
     }
 
     /// Returns the peer table for protocols that need the whole member list. It is empty under
@@ -163,7 +202,9 @@ impl Swim {
         message: Message,
     ) {
         match message {
-            Message::Ping { seq, .. } => cx.reply(from.path, Message::Ack { seq, digest: 0 }),
+            Message::Ping { seq, .. } => {
+                cx.reply(from.path, Message::Ack { seq, digest: NO_DIGEST })
+            }
             Message::Ack { seq, .. } => {
                 _ = from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq))
             }

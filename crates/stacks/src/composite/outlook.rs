@@ -27,9 +27,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// store and never become live members here, so neither the seeds nor the members known to an
     /// earlier process are worth waiting for.
     pub(crate) fn has_partial_neighbours(&self) -> bool {
-        self.core
-            .view()
-            .is_some_and(|view| view.neighbours().any(|card| !self.core.swim().contains(card.id())))
+        self.core.swim().has_partial_neighbours()
     }
 
     fn outlook(&self) -> Outlook {

@@ -158,6 +158,7 @@ pub(crate) trait CoreWiring: Protocol {
             hyparview::Event::Peer { change: Change::Changed, .. } => {}
             hyparview::Event::Peer { peer, change } => {
                 self.core_mut().swim.set_overlay_neighbour(peer, change);
+                self.with_swim(cx, Swim::ping_unlisted_neighbours);
                 // The first neighbour connects this node to the cluster, whichever full members it
                 // meets later.
                 self.with_events(cx, |events, cx| events.on_peer(cx, peer, change));

@@ -3,6 +3,7 @@
 
 mod broken_paths;
 mod detection;
+mod restarts;
 mod wrong_clocks;
 
 use crate::cluster::world::{Hosts, until};
@@ -14,7 +15,7 @@ use bruit_sim::{Bandwidth, World};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{Awaiting, Kv, Mutation};
 use bruit_stacks::parts::ServicesPart;
-use bruit_stacks::{Event, Full, composite, lifecycle};
+use bruit_stacks::{Event, Full, Membership, composite, lifecycle};
 use std::ops::Range;
 
 const SEEDS: Range<u64> = 1..4;
@@ -27,11 +28,20 @@ struct Setup {
     /// The hosts behind the link.
     far: u32,
     has_zones: bool,
+    membership: Membership,
+    pause_tolerance: Duration,
     /// The instances of each near host.
     instances: usize,
 }
 
-const DEVICE: Setup = Setup { near: 3, far: 1, has_zones: false, instances: 0 };
+const DEVICE: Setup = Setup {
+    near: 3,
+    far: 1,
+    has_zones: false,
+    membership: Membership::Full,
+    pause_tolerance: Duration::from_secs(10),
+    instances: 0,
+};
 const TWO_SITES: Setup = Setup { near: 10, far: 10, ..DEVICE };
 
 struct Sites {
@@ -58,7 +68,10 @@ impl Setup {
             let tags = Tags::from_iter(self.has_zones.then_some(("zone", zone)));
             let mut config = lifecycle::Config::default();
             config.has_seeds = process.index != 0;
-            Process { tags, ..process }.agent(config, |parts| {
+            let process = Process { tags, ..process };
+            let full = process.full().with_membership(self.membership, Default::default());
+            let full = full.with_pause_tolerance(self.pause_tolerance);
+            full.into_agent(config, &process.restored, |parts| {
                 if is_near && self.instances > 0 {
                     parts.services = Some(ServicesPart::new(services(self.instances)));
                 }

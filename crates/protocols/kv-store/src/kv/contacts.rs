@@ -14,13 +14,12 @@
 //! node that all peers have replied to. The [`COORDINATORS`] ask them, and the other new nodes
 //! adopt their result.
 
-use super::discovery::WITNESSES;
 use super::{Cx, Kv};
 use crate::compare;
 use crate::deferred::{Deferred, Pending};
 use crate::message::{Message, REVISION};
 use crate::push::Push;
-use crate::replicas::Role;
+use crate::replicas::{Role, WITNESSES};
 use crate::sync::SyncState;
 use bruit_kit::{Segment, spaced};
 use bruit_proto::{Duration, Origin, PeerId, Protocol, Time};
@@ -31,8 +30,8 @@ const SMALL_CLUSTER: u32 = 8;
 /// The number of replies that a node collects: enough for a decision although one peer becomes
 /// unresponsive.
 const MIN_CONTACTS: usize = WITNESSES + 1;
-/// This many nodes with the lowest ids ask all peers while they have no database. They are enough
-/// witnesses for the others.
+/// This many nodes with the lowest ids ask all peers while they have no database, or while all
+/// that they know have restarted too. They are enough witnesses for the others.
 const COORDINATORS: usize = WITNESSES;
 /// The delay from a change of the peers to the next review of the contacts, since changes arrive in
 /// bursts.
@@ -106,7 +105,7 @@ impl Kv {
         [cx.peers.previous(self.me), cx.peers.next(self.me)].into_iter().flatten()
     }
 
-    fn is_coordinator(&self, cx: Cx<'_, '_>) -> bool {
+    pub(super) fn is_coordinator(&self, cx: Cx<'_, '_>) -> bool {
         lowest_peers(cx).get(COORDINATORS - 1).is_none_or(|last| self.me < *last)
     }
 
@@ -259,7 +258,9 @@ impl Kv {
         let is_undecided = match self.state() {
             SyncState::Discovering => waited >= REVIEW_INTERVAL && self.is_coordinator(cx),
             SyncState::CatchingUp => {
-                waited >= ESCALATION_DELAY && self.replicas.readable().nth(WITNESSES - 1).is_none()
+                let lacks_witnesses = self.replicas.readable().nth(WITNESSES - 1).is_none();
+                (waited >= ESCALATION_DELAY && lacks_witnesses)
+                    || self.catch_up.asks_all(&self.catch_up_evidence(cx, &self.replicas))
             }
             _ => false,
         };

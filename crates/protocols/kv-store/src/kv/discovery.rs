@@ -31,9 +31,6 @@ const MAX_BACKOFF_UNSYNCED: u32 = 2;
 /// For this long a new node accepts only donors that were readable before it started, since others
 /// may lack recent writes.
 const PREFER_ESTABLISHED: Duration = Duration::from_secs(2);
-/// The number of replicas whose replies suffice for a decision. A large cluster always has some
-/// unresponsive peer.
-pub(super) const WITNESSES: usize = 3;
 /// How long members that have not announced their features can delay a node that already has an
 /// answer from a replica.
 pub(super) const ANNOUNCEMENT_GRACE: Duration = Duration::from_secs(2);

@@ -1,15 +1,17 @@
 //! Passes each incoming message to its handler, if the sender's role allows it.
 
 use super::{Cx, Kv};
+use crate::catch_up::Freshness;
 use crate::codec::{self, Channel, END, Incoming};
-use crate::compare::{self, Repair};
+use crate::compare::{self, Ranges, Repair};
 use crate::copier::Allowance;
-use crate::extended::{self, ExtendedMessage, GenerationProgress};
+use crate::extended::{self, ExtendedMessage, GenerationProgress, PROBE_REVISION};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
 use crate::origin;
 use crate::replicas::Role;
+use crate::sync::SyncState;
 use crate::tunnels::TUNNEL_PATH;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Origin, PeerId, Protocol};
@@ -140,6 +142,18 @@ impl Kv {
             (ExtendedMessage::LifetimeRequest { version, id }, Some(peer), _) => {
                 self.on_lifetime_request(cx, peer, version, id)
             }
+            (ExtendedMessage::Probe, Some(peer), _) => {
+                if self.replicas.is_active(peer) && self.shares_generation(peer) {
+                    self.answer_probe(cx, peer);
+                }
+                self.request_handshake(cx.now, peer);
+            }
+            (ExtendedMessage::Checksums { freshness, checksums }, Some(peer), _) => {
+                if self.replicas.is_readable(peer) && self.shares_generation(peer) {
+                    let own = compare::range_checksums(self.table());
+                    self.on_probe_reply(cx, peer, Ranges::matching(&own, &checksums), freshness);
+                }
+            }
             (ExtendedMessage::Verifying, Some(peer), _) => self.expiry.on_peer_verifying(peer),
             (ExtendedMessage::Lifetime(answer), Some(_), _) => {
                 self.table_mut().set_sender(peer);
@@ -208,14 +222,18 @@ impl Kv {
         }
         let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
         if let Some(ranges) = compare::matching_ranges(self.table(), &message) {
+            // An earlier release does not say whether it is synced.
             if let Some(peer) = readable {
-                self.catch_up.on_match(peer, ranges);
-                self.on_handover_match(cx, peer, ranges);
-                self.note_probe_reply(cx, peer, ranges);
-                if self.protection.on_reply(cx.now) {
-                    self.saver.on_compared(cx.wall);
-                }
+                self.on_probe_reply(cx, peer, ranges, Freshness::Synced);
             }
+            return;
+        }
+        // A node that has just started may not know this one's revision yet.
+        if compare::is_probe(&message)
+            && self.state() != SyncState::Synced
+            && let Some(peer) = peer.filter(|peer| cx.peers.supports(*peer, PROBE_REVISION))
+        {
+            self.answer_probe(cx, peer);
             return;
         }
         if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {

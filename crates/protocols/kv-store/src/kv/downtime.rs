@@ -17,8 +17,8 @@
 //! Once a replica has caught up while no member was missing, nobody can have collected a tombstone
 //! that it needed. From then on a greater age affects none of its values.
 
-use super::discovery::WITNESSES;
 use super::{Cx, Kv};
+use crate::replicas::WITNESSES;
 use crate::sync::SyncState;
 use bruit_proto::{Duration, PeerId, Time};
 

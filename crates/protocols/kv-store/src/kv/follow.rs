@@ -331,8 +331,7 @@ impl Kv {
             known.join = None;
         }
         if has_copied && !is_partial {
-            self.comparisons.on_success(cx.now);
-            self.apply(cx, Input::TransferVerified);
+            self.accept_copy(cx);
         }
         self.restart_handover();
         self.saver.save_generation();

@@ -64,7 +64,8 @@ impl Kv {
     }
 
     /// Returns `true` if the node should receive traffic: it is readable, has its cluster's
-    /// database and, after a restart, has caught up with up to three other replicas.
+    /// database and, after a restart, has caught up with a synced replica, or with all that it
+    /// reaches.
     pub fn is_ready(&self) -> bool {
         match self.state() {
             _ if self.admission_obstacle().is_some() => false,

@@ -83,7 +83,18 @@ impl Kv {
         if self.is_following() {
             self.on_copied(cx);
         } else if !self.copier.has_overflowed() {
-            self.comparisons.on_success(cx.now);
+            // The donor has sent the message of this turn.
+            if let Some(donor) = self.table().sender() {
+                self.catch_up.on_copied(donor);
+            }
+            self.accept_copy(cx);
+        }
+    }
+
+    /// Ends the wait for a full copy. After a restart, its donor may have been just as stale.
+    pub(super) fn accept_copy(&mut self, cx: Cx<'_, '_>) {
+        self.comparisons.on_success(cx.now);
+        if self.state() != SyncState::CatchingUp || !self.catch_up.needs_voucher() {
             self.apply(cx, Input::TransferVerified);
         }
     }

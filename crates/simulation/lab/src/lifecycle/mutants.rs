@@ -84,6 +84,7 @@ pub const ALL: &[Mutant] = &[
     mutant(N2, "manual node founds a cluster", fleet::NAME),
     mutant(N2, "seed agrees to every init", fleet::NAME),
     mutant(N2, "input of another cluster is accepted", fleet::NAME),
+    mutant(N4, "restarted replicas vouch for each other", fleet::NAME),
     mutant(N1, PURGE_MUTANTS[0], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[1], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[2], fleet::NAME),

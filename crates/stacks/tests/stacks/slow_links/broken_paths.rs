@@ -1,13 +1,13 @@
 //! One host of a site has a broken path to the other site.
 
-use super::{SEEDS, Setup, Sites, has_all_keys, kv, site_in_mid_copy};
+use super::{DEVICE, SEEDS, Setup, Sites, has_all_keys, kv, site_in_mid_copy};
 use crate::cluster::SECOND;
 use crate::cluster::world::until;
 use crate::effort;
 use crate::service_world::start;
 use bruit_sim::{PathFault, PathMtu, id};
 
-const SMALL_SITES: Setup = Setup { near: 3, far: 4, has_zones: true, instances: 0 };
+const SMALL_SITES: Setup = Setup { near: 3, far: 4, has_zones: true, ..DEVICE };
 
 fn faults() -> [PathFault; 2] {
     [PathFault::Tcp, PathFault::LargePackets(PathMtu::new(1_400))]

@@ -1,10 +1,11 @@
 //! Creates the first database of a cluster, or adopts an empty one.
 
-use super::{ANNOUNCEMENT_GRACE, Announcement, WITNESSES, replica};
+use super::{ANNOUNCEMENT_GRACE, Announcement, replica};
 use crate::admission::{Admission, Standing};
 use crate::kv::{Cx, Kv, TICK};
 use crate::origin::{self, Origin};
 use crate::replicas::Role;
+use crate::replicas::WITNESSES;
 use crate::sync::{Awaiting, Input};
 use bruit_proto::{Duration, PeerId, Time, mutant};
 

@@ -1,0 +1,294 @@
+//! Decides when a readable replica has received the writes that it missed.
+//!
+//! Anti-entropy moves the data. The replica probes a few readable peers, its *witnesses*, until
+//! every key range has matched each of them.
+//!
+//! Replicas that restart together lack the same writes, so their matches prove nothing. One that is
+//! still catching up therefore says so in its reply to a probe. Announced apart from the checksums,
+//! its readiness would make an old match count. A restarted replica then also needs one of these:
+//!
+//! 1. A synced peer *vouches* for it: it has matched such peers' replies, or has copied one. The
+//!    replica searches for such a peer at random.
+//! 2. It has matched all the replicas that it reaches. Only the coordinators ask them all, and
+//!    then vouch for the others.
+//! 3. It has asked them all, and for [`PROBE_TIMEOUT`] none has been synced or has received bulk
+//!    data. Without this escape, one mute member would block a restart of the whole cluster.
+
+#[cfg(test)]
+mod tests;
+
+use crate::compare::{PROBE_INTERVAL, Ranges};
+use crate::replicas::{Replicas, WITNESSES, choose};
+use bruit_proto::{Duration, PeerId, Rng, Time, mutant};
+use std::collections::BTreeMap;
+
+/// The time after which a replica settles for fewer matches, or falls back to a full transfer. A key
+/// that is rewritten faster than it replicates keeps its range from ever matching.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the other replicas leave it to the coordinators to ask everyone. It includes their
+/// escape.
+const COORDINATOR_TIME: Duration = PROBE_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The longest interval between the rounds of a search. They slow down, because a whole site may be
+/// probing over the link that brings its data.
+const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of replicas that one round asks. Their replies fit in a socket buffer.
+const MAX_SURVEYED: usize = 256;
+
+/// What a replica reports about itself in the reply to a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    Synced = 0,
+    /// It may lack the same writes as the asker.
+    Stale = 1,
+    /// It is stale, and bulk data is arriving, which the asker may lack too.
+    Repairing = 2,
+}
+
+/// What a replica knows in a turn.
+#[derive(Clone, Copy)]
+pub(crate) struct Evidence<'a> {
+    pub(crate) now: Time,
+    pub(crate) replicas: &'a Replicas,
+    pub(crate) is_coordinator: bool,
+    /// Whether more witnesses may still announce themselves.
+    pub(crate) expects_members: bool,
+    /// Whether this node or its zone is waiting for bulk data, which may never come.
+    pub(crate) awaits_data: bool,
+    /// Whether a long repair is making progress.
+    pub(crate) is_repairing: bool,
+}
+
+/// The replies of one peer.
+#[derive(Debug, Default)]
+struct Replies {
+    matched: Ranges,
+    /// Since when its replies have shown it as synced.
+    synced_since: Option<Time>,
+}
+
+/// The progress of a replica that is catching up.
+#[derive(Debug, Default)]
+pub(crate) struct CatchUp {
+    witnesses: Vec<PeerId>,
+    replies: BTreeMap<PeerId, Replies>,
+    /// When probing began; `None` while there is no witness.
+    probing_since: Option<Time>,
+    /// The last time at which there was a reason to keep waiting.
+    waited_at: Time,
+    /// When probing began, or a search last saw bulk data arrive, here or at a peer.
+    repaired_at: Time,
+    next_probe: Time,
+    /// When the running full transfer began.
+    copying_since: Option<Time>,
+    /// Whether the node is unready until it has caught up. Set at startup only, so that a serving
+    /// node stays in service.
+    gates_readiness: bool,
+    /// The ranges that have matched a synced peer.
+    vouched: Ranges,
+    /// Whether a peer has replied that it is catching up too.
+    has_met_stale_peer: bool,
+}
+
+impl CatchUp {
+    pub(crate) fn gate_readiness(&mut self) {
+        self.gates_readiness = true;
+    }
+
+    pub(crate) fn gates_readiness(&self) -> bool {
+        self.gates_readiness
+    }
+
+    pub(crate) fn needs_voucher(&self) -> bool {
+        self.gates_readiness
+            && !self.vouched.is_all()
+            && !mutant("restarted replicas vouch for each other")
+    }
+
+    /// Returns `true` if the witnesses may not suffice, so that further peers are probed.
+    pub(crate) fn is_searching(&self) -> bool {
+        self.needs_voucher() && self.has_met_stale_peer
+    }
+
+    pub(crate) fn witnesses(&self) -> &[PeerId] {
+        &self.witnesses
+    }
+
+    /// Replaces the witnesses that are gone. Returns the first, if there was none before.
+    pub(crate) fn choose_witnesses(
+        &mut self,
+        now: Time,
+        replicas: &Replicas,
+        rng: &mut Rng,
+    ) -> Option<PeerId> {
+        self.witnesses.retain(|peer| replicas.is_readable(*peer));
+        let skip = |peer| !replicas.is_readable(peer) || self.witnesses.contains(&peer);
+        let new = choose(rng, replicas.active(), WITNESSES - self.witnesses.len(), skip);
+        let had_none = self.witnesses.is_empty();
+        if !new.is_empty() {
+            self.next_probe = now;
+        } else if had_none {
+            self.probing_since = None;
+        }
+        self.witnesses.extend(new);
+        if had_none { self.witnesses.first().copied() } else { None }
+    }
+
+    /// Handles the reply to a probe. Returns `true` if the search has just found the peer to fetch
+    /// from.
+    pub(crate) fn on_reply(
+        &mut self,
+        now: Time,
+        peer: PeerId,
+        matching: Ranges,
+        freshness: Freshness,
+    ) -> bool {
+        let is_synced = freshness == Freshness::Synced;
+        let is_first_synced = is_synced && self.is_searching() && self.synced_peers().is_empty();
+        let replies = self.replies.entry(peer).or_default();
+        replies.matched.add(matching);
+        if is_synced {
+            replies.synced_since.get_or_insert(now);
+            self.vouched.add(matching);
+        } else {
+            replies.synced_since = None;
+            self.has_met_stale_peer = true;
+        }
+        if freshness != Freshness::Stale && self.needs_voucher() {
+            self.waited_at = now;
+        }
+        if freshness == Freshness::Repairing && self.is_searching() {
+            self.repaired_at = now;
+        }
+        is_first_synced && self.needs_voucher()
+    }
+
+    pub(crate) fn set_copying(&mut self, now: Time, is_copying: bool) {
+        self.copying_since = is_copying.then(|| self.copying_since.unwrap_or(now));
+    }
+
+    /// Handles the end of a full transfer.
+    pub(crate) fn on_copied(&mut self, donor: PeerId) {
+        let replies = self.replies.entry(donor).or_default();
+        replies.matched = Ranges::ALL;
+        if replies.synced_since.is_some_and(|since| Some(since) <= self.copying_since) {
+            self.vouched = Ranges::ALL;
+        }
+    }
+
+    /// Returns `true` once the replica has caught up. Call this in every turn with a witness.
+    pub(crate) fn is_complete(&mut self, evidence: &Evidence<'_>) -> bool {
+        let Evidence { now, replicas, .. } = *evidence;
+        let is_first_turn = self.probing_since.is_none();
+        self.probing_since.get_or_insert(now);
+        // A node that has not found its cluster does not know whom it reaches.
+        let is_joining = self.needs_voucher() && replicas.outlook().joining;
+        if is_first_turn || evidence.is_repairing || is_joining {
+            self.waited_at = now;
+        }
+        if is_first_turn || (evidence.is_repairing && self.is_searching()) {
+            self.repaired_at = now;
+        }
+        let has_enough = self.witnesses.len() == WITNESSES || !evidence.expects_members;
+        let has_matched = if self.needs_voucher() {
+            replicas.knows_all_members() && replicas.readable().all(|peer| self.has_matched(peer))
+        } else {
+            has_enough && self.witnesses.iter().all(|peer| self.has_matched(*peer))
+        };
+        // A peer that never matches may be behind itself, or unreachable from here.
+        let is_overdue = now.since(self.waited_at) >= self.survey_delay(evidence) + PROBE_TIMEOUT;
+        has_matched || (is_overdue && !evidence.awaits_data && self.has_any_match())
+    }
+
+    /// Returns how long the replica has been probing.
+    pub(crate) fn age(&self, now: Time) -> Duration {
+        self.probing_since.map_or(Duration::ZERO, |since| now.since(since))
+    }
+
+    /// Returns `true` if the replica has to ask all others, and so needs their handshakes.
+    pub(crate) fn asks_all(&self, evidence: &Evidence<'_>) -> bool {
+        let has_waited = evidence.now.since(self.waited_at) >= self.survey_delay(evidence);
+        self.is_searching()
+            && (has_waited || evidence.replicas.knows_all_members())
+            && self.synced_peers().is_empty()
+    }
+
+    pub(crate) fn next_probe(&self) -> Time {
+        self.next_probe
+    }
+
+    /// Returns the peers to probe now. The next round follows after the witnesses' `round_trip`.
+    pub(crate) fn begin_round(
+        &mut self,
+        evidence: &Evidence<'_>,
+        round_trip: Duration,
+        rng: &mut Rng,
+    ) -> Vec<PeerId> {
+        let Evidence { now, replicas, .. } = *evidence;
+        let backoff = if self.is_searching() { self.age(now) / 4 } else { Duration::ZERO };
+        self.next_probe = now + backoff.clamp(PROBE_INTERVAL, MAX_SEARCH_INTERVAL).max(round_trip);
+        self.replies.retain(|peer, _| replicas.is_readable(*peer));
+        let mut peers = self.witnesses.clone();
+        peers.retain(|peer| !self.has_matched(*peer));
+        let synced = self.synced_peers();
+        if self.needs_voucher() {
+            peers.extend(choose(rng, &synced, 1, |_| false));
+        }
+        if self.is_searching() {
+            // Any of these may have caught up since its last reply.
+            let skip = |peer| !replicas.is_readable(peer) || synced.contains(&peer);
+            peers.extend(choose(rng, replicas.active(), WITNESSES, skip));
+        }
+        if self.asks_all(evidence) {
+            peers.extend(self.survey(replicas, rng));
+        }
+        peers.sort_unstable();
+        peers.dedup();
+        peers
+    }
+
+    /// Returns the peers whose full copy would help, if probing takes too long.
+    pub(crate) fn fallback_donors(&self, evidence: &Evidence<'_>) -> Vec<PeerId> {
+        if evidence.now.since(self.repaired_at) < PROBE_TIMEOUT || evidence.awaits_data {
+            return Vec::new();
+        }
+        let synced = self.synced_peers();
+        if self.needs_voucher() && !synced.is_empty() {
+            synced
+        } else if self.has_any_match() {
+            Vec::new()
+        } else {
+            self.witnesses.clone()
+        }
+    }
+
+    /// Chooses the replicas that one round asks, those that have not matched first.
+    fn survey(&self, replicas: &Replicas, rng: &mut Rng) -> Vec<PeerId> {
+        let mut peers = Vec::new();
+        for has_matched in [false, true] {
+            let skip = |peer| !replicas.is_readable(peer) || self.has_matched(peer) != has_matched;
+            peers.extend(choose(rng, replicas.active(), MAX_SURVEYED - peers.len(), skip));
+        }
+        peers
+    }
+
+    fn survey_delay(&self, evidence: &Evidence<'_>) -> Duration {
+        if self.needs_voucher() && !evidence.is_coordinator {
+            COORDINATOR_TIME
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    fn has_matched(&self, peer: PeerId) -> bool {
+        self.replies.get(&peer).is_some_and(|replies| replies.matched.is_all())
+    }
+
+    fn has_any_match(&self) -> bool {
+        self.replies.values().any(|replies| replies.matched.is_all())
+    }
+
+    fn synced_peers(&self) -> Vec<PeerId> {
+        let synced = self.replies.iter().filter(|(_, replies)| replies.synced_since.is_some());
+        synced.map(|(peer, _)| *peer).collect()
+    }
+}
