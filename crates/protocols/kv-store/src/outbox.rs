@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 const MAX_QUEUED_BYTES: usize = 4 << 20;
 /// The bytes sent in one turn to all recipients together, sized to fit socket buffers.
 const MAX_BURST_BYTES: usize = 128 << 10;
-/// Under load, updates are batched for this long.
+/// New updates wait for a child to confirm the last ones, but no longer than this.
 const BATCH_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The queue of updates to send down the broadcast tree. Each node derives its children from the
@@ -20,6 +20,9 @@ pub(crate) struct Outbox {
     queue: VecDeque<Update>,
     bytes: usize,
     not_before: Time,
+    /// When the last burst was sent, if it emptied the queue. A longer queue is sent at the pace of
+    /// the timer.
+    drained_at: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -51,6 +54,14 @@ impl Outbox {
         (!self.queue.is_empty()).then_some(self.not_before)
     }
 
+    /// Handles the receipt for an update that was sent at `sent_at`. If that was in the last burst,
+    /// the fastest link is idle again.
+    pub(crate) fn on_confirmed(&mut self, sent_at: Time) {
+        if self.drained_at.is_some_and(|at| at <= sent_at) {
+            self.not_before = sent_at;
+        }
+    }
+
     /// Dequeues one burst of updates, packed into messages of at most `packet` bytes.
     pub(crate) fn take(
         &mut self,
@@ -59,6 +70,7 @@ impl Outbox {
         packet: usize,
     ) -> Vec<(PeerId, Message)> {
         self.not_before = now + BATCH_INTERVAL;
+        self.drained_at = Some(now);
         let mut out = Vec::new();
         let mut budget = MAX_BURST_BYTES;
         while let Some(Update { root, segment, .. }) = self.queue.front() {
@@ -90,6 +102,7 @@ impl Outbox {
                     ));
                 }
                 if size > budget || out.len() > MAX_ITEMS {
+                    self.drained_at = None;
                     return out;
                 }
                 budget -= size;

@@ -79,6 +79,7 @@ pub(crate) struct Retry {
 #[derive(Debug)]
 struct Awaited {
     update: Sent,
+    sent_at: Time,
     attempts: u32,
     retry_at: Time,
 }
@@ -122,22 +123,20 @@ impl Unconfirmed {
     pub(crate) fn add(&mut self, now: Time, update: Sent, peers: &dyn Peers) -> u16 {
         let id = self.next_id;
         self.next_id = id.wrapping_add(1);
-        self.awaited.insert(
-            id,
-            Awaited { retry_at: now + self.timeout(update.child, peers), attempts: 1, update },
-        );
+        let retry_at = now + self.timeout(update.child, peers);
+        self.awaited.insert(id, Awaited { update, sent_at: now, attempts: 1, retry_at });
         id
     }
 
-    pub(crate) fn on_receipt(&mut self, now: Time, peer: PeerId, header: Header) {
-        if self.awaited.get(&header.id).is_some_and(|awaited| awaited.update.child == peer) {
-            self.awaited.remove(&header.id);
-        }
+    /// Handles a receipt. Returns when its update was first sent, unless it is confirmed already.
+    pub(crate) fn on_receipt(&mut self, now: Time, peer: PeerId, header: Header) -> Option<Time> {
         let sample = Duration::from_millis(millis(now).wrapping_sub(header.sent).into());
         if sample <= MAX_ROUND_TRIP {
             let estimate = self.round_trips.entry(peer).or_default();
             *estimate = sample.max((*estimate + sample) / 2);
         }
+        self.awaited.get(&header.id).filter(|awaited| awaited.update.child == peer)?;
+        self.awaited.remove(&header.id).map(|awaited| awaited.sent_at)
     }
 
     /// Returns the updates to send again now. The interval doubles with each attempt.

@@ -16,6 +16,7 @@ mod event_phases;
 mod full;
 mod join_traffic;
 mod known_failures;
+mod kv_batching;
 mod kv_identity;
 mod kv_traffic;
 mod own_keys;

@@ -299,6 +299,10 @@ impl Acks {
         });
     }
 
+    pub(super) fn pending_writes(&self) -> usize {
+        self.writes.len()
+    }
+
     /// Marks the pending writes up to log position `position` as stored locally.
     pub(super) fn on_persisted(&mut self, position: u64, disk: bool) {
         for write in

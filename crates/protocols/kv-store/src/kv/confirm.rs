@@ -14,6 +14,9 @@ use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
 /// The maximum number of messages that may wait for a child's handshake when an update of several
 /// pieces is added.
 const MAX_DEFERRED: usize = 8;
+/// While more local writes are in flight, updates wait for a full batch despite a receipt. With 64
+/// clients, smaller batches cost 7 % more CPU time.
+const MAX_UNBATCHED_WRITES: usize = 4;
 
 impl Kv {
     /// Sets the round-trip time that is assumed for a replica until it has confirmed an update.
@@ -111,8 +114,11 @@ impl Kv {
     }
 
     pub(super) fn on_receipt(&mut self, now: Time, peer: PeerId, header: Header) {
-        if self.replicas.is_active(peer) {
-            self.dissemination.unconfirmed.on_receipt(now, peer, header);
+        if self.replicas.is_active(peer)
+            && let Some(sent_at) = self.dissemination.unconfirmed.on_receipt(now, peer, header)
+            && self.acks.pending_writes() <= MAX_UNBATCHED_WRITES
+        {
+            self.dissemination.outbox.on_confirmed(sent_at);
         }
     }
 

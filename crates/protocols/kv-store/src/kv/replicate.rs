@@ -39,7 +39,7 @@ const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The updates that have yet to be passed on to other replicas.
 #[derive(Debug, Default)]
 pub(super) struct Dissemination {
-    outbox: Outbox,
+    pub(super) outbox: Outbox,
     pub(super) streams: PushStreams,
     pub(super) reassembly: Reassembly,
     early_sync: EarlySync,
