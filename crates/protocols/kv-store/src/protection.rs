@@ -4,7 +4,7 @@
 //! deletes up to that horizon. If a purged copy lacks one of its older keys, that copy must have
 //! been cut off. Such a replica is *protected*: it drops nothing, and [diverges](crate::divergence).
 //!
-//! Only the answer to a recent probe counts as a comparison. The checksums of a busy store are
+//! Only the probed replica's prompt answer counts as a comparison. The checksums of a busy store are
 //! never equal, and any other message may have waited in a buffer through a suspend.
 
 use crate::purge::PurgeOptions;
@@ -25,8 +25,8 @@ pub(crate) struct Protection {
     probation_end: Time,
     /// Since when no readable replica has been live.
     alone_since: Option<Time>,
-    /// The last probe, and when it was sent.
-    probe: Option<(PeerId, Time)>,
+    /// The last probe, and the others that a reply may still answer. There is one per tick.
+    probes: Vec<(PeerId, Time)>,
     compared_at: Option<Time>,
 }
 
@@ -78,16 +78,18 @@ impl Protection {
             return None;
         }
         let counts = |it: &Candidate| now >= self.probation_end || it.protected_until == ALWAYS;
-        let last = self.probe.map_or(evidence.me, |(peer, _)| peer);
+        let last = self.probes.last().map_or(evidence.me, |(peer, _)| *peer);
         let next = evidence.candidates.filter(counts).min_by_key(|it| it.peer <= last)?;
-        self.probe = Some((next.peer, now));
+        self.probes.retain(|(_, at)| now < *at + REPLY_TIMEOUT);
+        self.probes.push((next.peer, now));
         Some(next.peer)
     }
 
     /// Handles the answer to a probe, which only a replica of the same generation gives. Returns
     /// `true` if it counts as a comparison, whose time must then be stored.
-    pub(crate) fn on_reply(&mut self, now: Time) -> bool {
-        let is_recent = self.probe.is_some_and(|(_, at)| now < at + REPLY_TIMEOUT);
+    pub(crate) fn on_reply(&mut self, now: Time, from: PeerId) -> bool {
+        let is_recent =
+            self.probes.iter().any(|(peer, at)| *peer == from && now < *at + REPLY_TIMEOUT);
         if is_recent {
             self.compared_at = Some(now);
         }
@@ -114,8 +116,8 @@ mod tests {
         for step in story.split_whitespace() {
             let (event, seconds) = step.split_once('@').unwrap();
             let now = at(seconds.parse().unwrap());
-            if event == "reply" {
-                protection.on_reply(now);
+            if ["reply", "1-replies"].contains(&event) {
+                protection.on_reply(now, PeerId(if event == "reply" { 3 } else { 1 }));
                 continue;
             }
             assert!(["tick", "alone", "behind", "1-protected"].contains(&event), "{event}");
@@ -160,6 +162,9 @@ mod tests {
             ("tick@600 reply@604", 1203, ALWAYS),
             ("tick@600 reply@604", 1204, STORED),
             ("tick@600 reply@605", 605, STORED),
+            ("tick@600 1-replies@601", 601, STORED),
+            ("1-protected@1 reply@2", 2, STORED),
+            ("tick@600 tick@601 reply@602", 602, ALWAYS),
         ] {
             assert_eq!(after(story).0.until(at(seconds), STORED), expected, "{story}");
         }

@@ -114,7 +114,7 @@ impl Kv {
         }
         self.on_handover_match(cx, peer, matching);
         self.note_probe_reply(cx, peer, matching);
-        if self.protection.on_reply(cx.now) {
+        if self.protection.on_reply(cx.now, peer) {
             self.saver.on_compared(cx.wall);
         }
     }
