@@ -1,5 +1,6 @@
 use crate::replay_window::ReplayWindow;
 use bruit_proto::{Malformed, PeerId};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -139,8 +140,9 @@ impl Peer {
     fn set_from_record(&mut self, recorded: PeerSession) -> Vec<PeerSession> {
         let mut before = [self.recorded.replace(recorded), self.same_address.take().map(|k| *k)];
         // With duplicate names, the displaced process may be alive and using its latest session.
-        // Accept both until a third appears.
-        before.sort_by_key(|known| std::cmp::Reverse(known.map(|k| k.last_active)));
+        // Accept both until a third appears. A session that only a record has named goes first,
+        // since that record can revive it.
+        before.sort_by_key(|known| Reverse(known.map(|k| (k.at.is_some(), k.last_active))));
         let old =
             [before[0], before[1], self.other_address.take().map(|k| *k)].into_iter().flatten();
         let mut evicted = Vec::new();
@@ -441,6 +443,19 @@ mod tests {
             );
             assert!(table.peers[&PEER].all().count() <= 3 && table.owners.len() <= 3);
         }
+    }
+
+    #[test]
+    fn record_of_a_duplicate_does_not_retire_the_session_in_use() {
+        let mut table = Sessions::default();
+        table.set_peer_session(PEER, Some(1), Some(at(1)));
+        table.accept(PEER, 10, 0, at(1), true).unwrap();
+        table.set_peer_session(PEER, Some(2), Some(at(2)));
+        table.renewed();
+        for (session, port) in [(1, 1), (2, 2), (1, 1)] {
+            table.set_peer_session(PEER, Some(session), Some(at(port)));
+        }
+        assert!(table.accept(PEER, 10, 1, at(1), true).is_ok());
     }
 
     #[test]
