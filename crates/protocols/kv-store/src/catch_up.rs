@@ -1,7 +1,7 @@
 //! Decides when a readable replica has received the writes that it missed.
 //!
 //! Anti-entropy moves the data. The replica probes a few readable peers, its *witnesses*, until
-//! every key range has matched each of them.
+//! every key range has matched each of them, or as many other peers.
 //!
 //! Replicas that restart together lack the same writes, so their matches prove nothing. One that is
 //! still catching up therefore says so in its reply to a probe. Announced apart from the checksums,
@@ -25,6 +25,8 @@ use std::collections::BTreeMap;
 /// The time after which a replica settles for fewer matches, or falls back to a full transfer. A key
 /// that is rewritten faster than it replicates keeps its range from ever matching.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
+/// After this time, other peers may stand in for a witness that has not matched.
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the other replicas leave it to the coordinators to ask everyone. It includes their
 /// escape.
 const COORDINATOR_TIME: Duration = PROBE_TIMEOUT.saturating_add(Duration::from_secs(5));
@@ -192,11 +194,12 @@ impl CatchUp {
         let has_matched = if self.needs_voucher() {
             replicas.knows_all_members() && replicas.readable().all(|peer| self.has_matched(peer))
         } else {
-            has_enough && self.witnesses.iter().all(|peer| self.has_matched(*peer))
+            (has_enough && self.witnesses.iter().all(|peer| self.has_matched(*peer)))
+                || (self.matches() >= WITNESSES && !evidence.is_repairing)
         };
         // A peer that never matches may be behind itself, or unreachable from here.
         let is_overdue = now.since(self.waited_at) >= self.survey_delay(evidence) + PROBE_TIMEOUT;
-        has_matched || (is_overdue && !evidence.awaits_data && self.has_any_match())
+        has_matched || (is_overdue && !evidence.awaits_data && self.matches() > 0)
     }
 
     /// Returns how long the replica has been probing.
@@ -233,9 +236,12 @@ impl CatchUp {
         if self.needs_voucher() {
             peers.extend(choose(rng, &synced, 1, |_| false));
         }
-        if self.is_searching() {
+        let replaces_witness = self.vouched.is_all() && self.age(now) >= WITNESS_TIMEOUT;
+        if self.is_searching() || replaces_witness {
             // Any of these may have caught up since its last reply.
-            let skip = |peer| !replicas.is_readable(peer) || synced.contains(&peer);
+            let skip = |peer| {
+                !replicas.is_readable(peer) || (self.needs_voucher() && synced.contains(&peer))
+            };
             peers.extend(choose(rng, replicas.active(), WITNESSES, skip));
         }
         if self.asks_all(evidence) {
@@ -254,7 +260,7 @@ impl CatchUp {
         let synced = self.synced_peers();
         if self.needs_voucher() && !synced.is_empty() {
             synced
-        } else if self.has_any_match() {
+        } else if self.matches() > 0 {
             Vec::new()
         } else {
             self.witnesses.clone()
@@ -283,8 +289,8 @@ impl CatchUp {
         self.replies.get(&peer).is_some_and(|replies| replies.matched.is_all())
     }
 
-    fn has_any_match(&self) -> bool {
-        self.replies.values().any(|replies| replies.matched.is_all())
+    fn matches(&self) -> usize {
+        self.replies.values().filter(|replies| replies.matched.is_all()).count()
     }
 
     fn synced_peers(&self) -> Vec<PeerId> {

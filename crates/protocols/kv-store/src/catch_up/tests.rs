@@ -90,6 +90,7 @@ fn when_a_restarted_replica_has_caught_up() {
         ("stale:1234@0 repairs:2@10 tick@24", false),
         ("stale:1234@0 stuck@15 tick@16", true),
         // Witness 3 never matches.
+        ("synced:12@0 synced:5@1", true),
         ("synced:12@0 tick@15", true),
         ("synced:12@0 repairing@15 tick@29", false),
     ] {
@@ -98,9 +99,10 @@ fn when_a_restarted_replica_has_caught_up() {
 }
 
 #[test]
-fn further_peers_are_probed_only_after_a_stale_reply() {
+fn further_peers_are_probed_only_after_a_stale_reply_or_for_a_late_witness() {
     assert_eq!(after("synced:1@0").1, [2, 3]);
     assert_eq!(after("synced-differs:123@5").1, [1, 2, 3]);
+    assert!(after("synced:12@1").1.len() >= WITNESSES);
     assert!(after("stale:123@1").1.ends_with(&[4, 5]));
     assert!(after("stale:1234@1 synced-differs:2@2").1.contains(&2));
 }

@@ -85,3 +85,19 @@ fn restart_of_the_other_site_does_not_stop_a_site_with_a_stuck_gateway() {
         }
     }
 }
+
+#[test]
+fn stale_host_does_not_delay_the_restarts_of_others() {
+    for seed in effort::sample(SEEDS) {
+        let mut sites = Setup { near: 5, far: 1, ..SMALL_SITES }.start(seed, 0);
+        sites.break_paths(5, faults()[1]);
+        sites.write(30, 12_000);
+        for i in 1..5 {
+            sites.world.run(3 * SECOND);
+            sites.world.kill(i);
+            start(&mut sites.world, i);
+            sites.world.run(3 * SECOND);
+            assert!(has_all_keys(&sites.world, i), "seed {seed}, host {i}");
+        }
+    }
+}
