@@ -194,6 +194,11 @@ impl Copier {
         self.hold.is_active(now)
     }
 
+    /// Returns `true` while another replica of the zone announces that it is fetching.
+    pub(crate) fn has_fetcher(&self, now: Time) -> bool {
+        self.hold.has_notice(now)
+    }
+
     /// Returns `true` if this node has asked for bulk data, or leaves that to its zone.
     pub(crate) fn awaits_data(&self, evidence: &Evidence<'_>) -> bool {
         evidence.is_fetching || evidence.source.is_some() || self.holds_back(evidence.now)
@@ -270,6 +275,23 @@ impl Copier {
         }
     }
 
+    /// Turns to the local zone if the `earlier` source, in another zone, has ended without progress.
+    /// Otherwise the next offer from there would occupy this node until that stream times out too.
+    pub(crate) fn on_stream_event(
+        &self,
+        evidence: &Evidence<'_>,
+        earlier: Option<(PeerId, Time)>,
+        rng: &mut Rng,
+    ) -> Option<Action> {
+        let (peer, started) = earlier?;
+        let was_stuck = ![evidence.source, self.advancing].contains(&earlier)
+            && evidence.now.since(started) >= BULK_AGE;
+        if !was_stuck || !evidence.is_remote(peer) || !evidence.state.is_readable() {
+            return None;
+        }
+        evidence.pick_local(rng).map(Action::Repair)
+    }
+
     /// Chooses one of the `donors` for a catch-up that is overdue. It does so only now and then,
     /// because a node that is fetching cannot donate, and replicas that restart together time out
     /// together.
@@ -343,9 +365,8 @@ impl Copier {
         if !evidence.state.is_readable() {
             return Vec::new();
         }
-        let skip_remote = |peer| evidence.is_remote(peer);
         let skip_local = |peer| !evidence.is_remote(peer);
-        let near = evidence.peers.one(rng, &skip_remote);
+        let near = evidence.pick_local(rng);
         let far = evidence.peers.one(rng, &skip_local).and_then(|peer| evidence.gateway_of(peer));
         let mut actions = Vec::from_iter(near.map(Action::Compare));
         if self.hold.fetcher(evidence).is_none() {

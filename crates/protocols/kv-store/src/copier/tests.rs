@@ -68,7 +68,10 @@ fn answer(me: u64, state: SyncState, story: &str) -> String {
             "up" => copier.on_peer_up(&evidence, peer),
             "notice" => copier.on_fetch_notice(now, peer),
             "opens" => evidence.source = Some((peer, now)),
-            "closes" => evidence.source = None,
+            "closes" => {
+                let earlier = evidence.source.take();
+                actions.extend(copier.on_stream_event(&evidence, earlier, rng));
+            }
             "fetches" => evidence.is_fetching = true,
             "piece" => copier.on_message(&evidence, on_stream(4), &piece(number as u32)),
             "tick" => actions = copier.on_tick(&evidence, rng),
@@ -90,6 +93,7 @@ fn describe(action: Action) -> String {
         Action::AbortTransfer => "abort".into(),
         Action::RequestHandshake(peer) => format!("ask {}", peer.0),
         Action::NotifyZone => "notify".into(),
+        Action::Repair(PeerId(..=3)) => "repair locally".into(),
         Action::Repair(peer) => format!("repair {}", peer.0),
         Action::Compare(PeerId(..=3)) => "compare locally".into(),
         Action::Compare(peer) => format!("compare {}", peer.0),
@@ -118,12 +122,15 @@ fn whom_a_new_replica_copies() {
 fn whom_a_stale_replica_compares_with() {
     for (me, story, expected) in [
         (2, "lags:5@0", "repair 5"),
-        (2, "up:4@0 lags:3@0", "repair 3"),
+        (2, "up:4@0 lags:3@0", "repair locally"),
         (2, "up:4@0 lags:4@0", "compare locally"),
         (1, "up:4@0 lags:4@0", "repair 4"),
         (1, "up:4@0 lags:5@0", "compare locally, compare 4"),
         (1, "up:4@0 notice:2@1 tick@2", "compare locally"),
         (1, "up:4@0 tick@10", ""),
+        (1, "opens:5@0 closes@10", "repair locally"),
+        (1, "opens:2@0 closes@10", ""),
+        (1, "opens:4@0 piece:0@1 closes@10", ""),
     ] {
         assert_eq!(answer(me, SyncState::CatchingUp, story), expected, "{me}: {story}");
     }

@@ -13,7 +13,7 @@
 //! serve again.
 
 use super::Evidence;
-use bruit_proto::{Duration, PeerId, Time};
+use bruit_proto::{Duration, PeerId, Rng, Time};
 
 /// How long a replica holds back. It suffices to spread the data within a zone of hundreds.
 const HOLD: Duration = Duration::from_secs(10);
@@ -49,6 +49,10 @@ impl Hold {
 
     pub(super) fn is_active(&self, now: Time) -> bool {
         now < self.until
+    }
+
+    pub(super) fn has_notice(&self, now: Time) -> bool {
+        self.fetcher.is_some() && self.is_active(now)
     }
 
     /// Returns the replica of the local zone whose notices show that it is fetching.
@@ -96,6 +100,12 @@ impl Evidence<'_> {
 
     pub(crate) fn local_peers(&self) -> impl Iterator<Item = PeerId> {
         (0..self.peers.len()).map(|i| self.peers.get(i)).filter(|peer| !self.is_remote(*peer))
+    }
+
+    pub(super) fn pick_local(&self, rng: &mut Rng) -> Option<PeerId> {
+        // A few draws from all peers would miss a small zone.
+        let mut local = Vec::from_iter(self.local_peers());
+        (!local.is_empty()).then(|| local.swap_remove(rng.below(local.len() as u32) as usize))
     }
 
     /// Keeps only the `donors` of the local zone, and returns `true`, if there are any.

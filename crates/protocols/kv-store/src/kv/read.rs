@@ -90,7 +90,7 @@ impl Kv {
             _ if self.sides.is_waiting() => Some(Awaiting::EndOfDivergence),
             SyncState::Discovering => self.obstacle().or(Some(Awaiting::Members)),
             _ if self.is_over_capacity() => Some(Awaiting::Room),
-            _ if is_transferring => Some(Awaiting::Transfer),
+            _ if is_transferring || self.copier.has_fetcher(now) => Some(Awaiting::Transfer),
             SyncState::CatchingUp if has_donor => Some(Awaiting::Comparison),
             _ if has_donor && self.lacks_purged_donor() => Some(Awaiting::PurgedDonor),
             // The zone's gateway brings the data, so this node has not looked for a donor yet.

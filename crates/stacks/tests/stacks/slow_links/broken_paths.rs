@@ -101,3 +101,18 @@ fn stale_host_does_not_delay_the_restarts_of_others() {
         }
     }
 }
+
+#[test]
+fn host_with_a_broken_path_catches_up_from_its_neighbours() {
+    for seed in effort::sample(SEEDS) {
+        let mut sites = Setup { near: 10, far: 3, ..SMALL_SITES }.start(seed, 0);
+        let gateway = sites.far_gateway();
+        sites.break_paths(gateway, faults()[1]);
+        sites.far.push(gateway);
+        for size in 100_000..100_004 {
+            sites.write(4, size);
+            sites.world.run(SECOND);
+            sites.assert_neighbours_catch_up(20, seed);
+        }
+    }
+}

@@ -319,6 +319,9 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
             None if is_rejected => format!("{MEMBERS}; {}", remedy("")),
             None => MEMBERS.into(),
         },
+        Awaiting::Transfer if status.progress.is_none() && !full.kv()?.is_following() => {
+            "waiting for another agent of its zone to fetch the data".into()
+        }
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
         Awaiting::EndOfDivergence => awaited_sides(full),
         Awaiting::PurgedDonor => PURGED_DONOR.into(),
