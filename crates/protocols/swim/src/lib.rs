@@ -352,6 +352,7 @@ impl Swim {
         let me = &self.me().record;
         let record = Record::new(me.name(), me.session(), addresses, me.tags().clone())
             .map_err(Refused::Record)?;
+        self.observe(reachability::Reachability::trust_address);
         self.announce(cx, record)
     }
 

@@ -13,7 +13,6 @@
 //!    connections (`port_watch.rs`).
 
 use crate::port_watch::Visit;
-use crate::reachability::Reachability;
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::{Event, Message, Order, Swim, Timer};
 use bruit_kit::Permutation;
@@ -452,7 +451,7 @@ impl Swim {
                 cx.close(stream);
             }
             None => {
-                self.observe(Reachability::on_datagram_ping);
+                self.check_address(cx, from);
                 if let Some(peer) = from.peer {
                     self.note_ping_after_pause(cx.now, peer);
                     if self.is_input_stale(cx.now)
@@ -480,7 +479,7 @@ impl Swim {
         digest: u32,
     ) {
         if from.path.stream().is_none() {
-            self.observe(Reachability::on_datagram_ack);
+            self.observe(|evidence| evidence.on_datagram_ack(seq));
             self.note_ack_after_pause(cx.now, seq);
             if let Some(peer) = from.peer {
                 self.unwatch(peer);

@@ -1,7 +1,12 @@
 //! Detects network faults under which probes still succeed, so that the member list looks healthy.
+//!
+//! A ping does not prove that the advertised address works, because members also ping the addresses
+//! of their seeds. The two look the same, and behind a forwarded port neither arrives at the
+//! advertised IP address. A node that members keep accusing therefore answers a ping with a ping
+//! request for itself. The sender pings the address in the node's record, and relays the ack.
 
-use crate::Swim;
-use bruit_proto::{PeerId, Peers};
+use crate::{Message, Swim};
+use bruit_proto::{Context, Origin, PeerId, Peers};
 
 /// Consecutive probes that establish a fault. With 30 % packet loss, five TCP-only answers in a row
 /// have a chance of about 1e-3 between two nodes, and 2e-5 with helpers.
@@ -9,6 +14,9 @@ const MIN_PROBES: u32 = 5;
 /// Accusations without any incoming ping that establish an unreachable address. A single one may
 /// concern an earlier process.
 const MIN_ACCUSATIONS: u32 = 2;
+/// The maximum number of address checks between two acks. A check causes another ping, so without a
+/// limit a helper whose relays time out would be asked forever.
+const MAX_CHECKS: u8 = 3;
 /// The maximum number of peers listed in a fault.
 const MAX_LISTED_PEERS: usize = 3;
 
@@ -36,10 +44,14 @@ pub(crate) struct Reachability {
     tcp_only_peers: Vec<PeerId>,
     /// How many of those probes ended since any datagram arrived.
     without_datagram: u32,
-    /// Accusations refuted since the last incoming ping.
+    /// Accusations refuted since the advertised address last appeared to work.
     accusations: u32,
     /// Acks that arrived by datagram since the first of those accusations.
     acks: u32,
+    /// The sequence number of all address checks since then.
+    check_seq: Option<u32>,
+    /// The address checks since the last ack.
+    checks: u8,
     /// Whether the last failed probe got a nack, or a response to its TCP connection.
     pub(crate) got_response: bool,
 }
@@ -50,6 +62,8 @@ bruit_kit::idle!(Reachability {
     without_datagram: 0,
     accusations: 0,
     acks: 0,
+    check_seq: None,
+    checks: 0,
     got_response: false
 });
 
@@ -58,12 +72,18 @@ impl Reachability {
         self.without_datagram = 0;
     }
 
-    pub(crate) fn on_datagram_ping(&mut self) {
+    /// Discards the evidence against the advertised address.
+    pub(crate) fn trust_address(&mut self) {
         self.accusations = 0;
         self.acks = 0;
+        self.check_seq = None;
     }
 
-    pub(crate) fn on_datagram_ack(&mut self) {
+    pub(crate) fn on_datagram_ack(&mut self, seq: u32) {
+        if self.check_seq == Some(seq) {
+            self.trust_address();
+        }
+        self.checks = 0;
         self.tcp_only = 0;
         self.tcp_only_peers.clear();
         self.acks = self.acks.saturating_add(u32::from(self.accusations > 0));
@@ -115,9 +135,23 @@ impl Swim {
         self.active.reachability.got_response
     }
 
+    /// Handles a ping in a datagram. If the advertised address is in doubt, asks the sender to ping
+    /// that.
+    pub(crate) fn check_address(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        let Reachability { accusations, check_seq, checks, .. } = self.active.reachability;
+        if accusations < MIN_ACCUSATIONS {
+            self.observe(Reachability::trust_address);
+        } else if checks < MAX_CHECKS {
+            let seq = check_seq.unwrap_or_else(|| self.next_seq());
+            self.active.reachability.check_seq = Some(seq);
+            self.active.reachability.checks += 1;
+            cx.reply(from.path, Message::PingReq { seq, target: self.id() });
+        }
+    }
+
     /// Records evidence. Does nothing if the active state is not allocated, since there is then no
     /// evidence to update.
-    pub(crate) fn observe(&mut self, record: fn(&mut Reachability)) {
+    pub(crate) fn observe(&mut self, record: impl FnOnce(&mut Reachability)) {
         if let Some(active) = self.active.get_mut() {
             record(&mut active.reachability);
         }

@@ -14,6 +14,7 @@ mod missing;
 mod papers;
 mod persistence;
 mod pings;
+mod reachability;
 mod refusals;
 mod round_trips;
 mod simulated;
