@@ -237,15 +237,8 @@ impl Builder {
 /// Keeps the advertised address current, if the node is bound to all interfaces.
 fn follow_address(node: &Node, seeds: &[String]) {
     let bound = node.local_addr();
-    let current = node.advertised()[0];
     if bound.ip().is_unspecified() {
-        node.spawn(address::follow(
-            node.handle().commands().clone(),
-            bound,
-            seeds.to_vec(),
-            Arc::clone(node.names()),
-            current,
-        ));
+        node.spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec()));
     }
 }
 

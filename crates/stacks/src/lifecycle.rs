@@ -226,6 +226,11 @@ impl Lifecycle {
         self.link.lost()
     }
 
+    /// Returns the addresses of all seeds, including this node's own and those of requested joins.
+    pub fn seed_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.seeds.addresses()
+    }
+
     /// Returns the addresses of the seeds that are not live members.
     pub fn missing_seeds(&self) -> impl Iterator<Item = SocketAddr> {
         self.seeds.missing().map(|seed| seed.address)

@@ -1,14 +1,20 @@
-//! Chooses the address that a node advertises when it is bound to all interfaces, and keeps that
-//! address current.
+//! Keeps the advertised address of a node that is bound to all interfaces current: reads the
+//! machine's routes, and applies what [`choose`] makes of them.
+
+mod choice;
 
 use crate::runtime::handle::CommandSender;
-use crate::runtime::interfaces::{DISCARD_PORT, Interfaces, routes_to_itself, source_for};
-use crate::runtime::resolve::{SeedNames, resolve_all};
+use crate::runtime::interfaces::{
+    DISCARD_PORT, Interfaces, can_bind, routes_to_itself, source_for,
+};
+use crate::runtime::resolve::resolve_all;
 use crate::runtime::sockets::Sockets;
 use crate::types::error::StartError;
 use bruit_stacks::Full;
+use bruit_stacks::swim::Unreachable;
+use choice::{Current, Routes, choose};
+use std::cell::LazyCell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -24,21 +30,44 @@ const DEFAULT_ROUTES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), DISCARD_PORT),
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xDB8, 0, 0, 0, 0, 0, 1)), DISCARD_PORT),
 ];
+/// The number of seeds and of members whose routes are read in a check, at four system calls each.
+const MAX_CONSULTED: usize = 64;
 
-/// The inputs to the choice of an address.
-struct Routes {
-    bound: SocketAddr,
-    /// The seeds that were given as addresses.
+/// The addresses whose routes decide.
+struct Destinations {
+    /// The seeds that were configured as addresses.
     literal: Vec<SocketAddr>,
-    /// The resolved addresses of the seeds that were given as names.
-    resolved: Vec<SocketAddr>,
-    interfaces: Interfaces,
+    /// Any seeds, including those of names and of requested joins.
+    seeds: Vec<SocketAddr>,
+    members: Vec<SocketAddr>,
 }
 
-impl Routes {
-    fn read(bound: SocketAddr, seeds: &[String], resolved: Vec<SocketAddr>) -> Routes {
-        let literal = seeds.iter().filter_map(|seed| seed.parse().ok()).collect();
-        Routes { bound, literal, resolved, interfaces: Interfaces::read() }
+impl Destinations {
+    fn of(configured: &[String]) -> Destinations {
+        let literal: Vec<_> = configured.iter().filter_map(|seed| seed.parse().ok()).collect();
+        Destinations { seeds: literal.clone(), literal, members: Vec::new() }
+    }
+
+    /// Takes the seeds and the live members that a running node has now.
+    fn update(mut self, full: &Full) -> Destinations {
+        let live = full.swim().members().skip(1).filter(|member| member.is_live());
+        let members = live.flat_map(|member| member.record.addresses()).copied();
+        self.members = members.take(MAX_CONSULTED).collect();
+        self.seeds = full.lifecycle().seed_addresses().take(MAX_CONSULTED).collect();
+        self
+    }
+}
+
+/// The machine, as a socket that is bound to all its interfaces sees it.
+struct Host {
+    bound: SocketAddr,
+    /// Read on demand, because that takes milliseconds on a host with many containers.
+    interfaces: LazyCell<Interfaces>,
+}
+
+impl Host {
+    fn new(bound: SocketAddr) -> Host {
+        Host { bound, interfaces: LazyCell::new(Interfaces::read) }
     }
 
     /// A socket bound to `0.0.0.0` receives IPv4 only; one bound to `[::]` receives both families.
@@ -46,38 +75,19 @@ impl Routes {
         self.bound.is_ipv6() || ip.is_ipv4()
     }
 
+    fn has(&self, ip: IpAddr) -> bool {
+        // The cheap tests come first, and settle nearly all cases.
+        ip.is_loopback() || routes_to_itself(ip) || (can_bind(ip) && self.interfaces.contains(ip))
+    }
+
     fn source(&self, destination: &SocketAddr) -> Option<IpAddr> {
         source_for(*destination).map(|ip| ip.to_canonical()).filter(|ip| self.receives(*ip))
     }
 
-    fn seeds(&self) -> impl Iterator<Item = &SocketAddr> {
-        self.literal.iter().chain(&self.resolved)
-    }
-
-    /// The source addresses of the routes to seeds on other machines.
-    fn sources_for_seeds(&self) -> impl Iterator<Item = IpAddr> {
-        self.seeds()
-            .filter(|seed| !self.interfaces.contains(seed.ip()))
-            .filter_map(|seed| self.source(seed))
-    }
-
-    /// The address at which the cluster most likely reaches this node.
-    fn choose(&self) -> Option<SocketAddr> {
-        // A seed on this machine is an address that other nodes join through.
-        let is_own =
-            |ip: &IpAddr| self.receives(*ip) && !ip.is_loopback() && self.interfaces.contains(*ip);
-        let ip = (self.sources_for_seeds().next())
-            .or_else(|| self.seeds().map(|seed| seed.ip().to_canonical()).find(is_own))
-            .or_else(|| {
-                self.literal
-                    .iter()
-                    .chain(&DEFAULT_ROUTES)
-                    .find_map(|destination| self.source(destination))
-            })
-            .or_else(|| self.sole_address())
-            // Last, because many systems resolve their own host name to a loopback address.
-            .or_else(|| self.resolved.iter().find_map(|seed| self.source(seed)))?;
-        Some(SocketAddr::new(ip, self.bound.port()))
+    /// The sources of the routes to those destinations that are on other machines.
+    fn sources(&self, destinations: &[SocketAddr]) -> Vec<IpAddr> {
+        let remote = destinations.iter().filter(|at| !self.has(at.ip().to_canonical()));
+        remote.filter_map(|destination| self.source(destination)).collect()
     }
 
     fn sole_address(&self) -> Option<IpAddr> {
@@ -86,18 +96,29 @@ impl Routes {
         if all.next().is_none() { Some(first) } else { None }
     }
 
-    /// The address to advertise after `current`, and whether a route to a seed confirms it. A
-    /// confirmed address stays for as long as the machine has it, whatever routes are added.
-    fn revise(&self, current: SocketAddr, is_confirmed: bool) -> (SocketAddr, bool) {
-        let is_local = self.interfaces.contains(current.ip());
-        if is_local && (is_confirmed || self.sources_for_seeds().any(|ip| ip == current.ip())) {
-            return (current, true);
+    /// The address to advertise if no route to the cluster suggests one.
+    fn guess(&self, to: &Destinations) -> Option<IpAddr> {
+        (to.literal.iter().chain(&DEFAULT_ROUTES).find_map(|at| self.source(at)))
+            .or_else(|| self.sole_address())
+            // Last, because many systems resolve their own host name to a loopback address.
+            .or_else(|| to.seeds.iter().find_map(|seed| self.source(seed)))
+    }
+
+    /// Reads the routes that the choice after `current` depends on.
+    fn routes(&self, to: &Destinations, current: Current) -> Routes {
+        let is_own = |ip: &IpAddr| self.receives(*ip) && !ip.is_loopback() && self.has(*ip);
+        Routes {
+            to_seeds: self.sources(&to.seeds),
+            own_seeds: to.seeds.iter().map(|at| at.ip().to_canonical()).filter(is_own).collect(),
+            to_members: if current.works() { Vec::new() } else { self.sources(&to.members) },
+            default: DEFAULT_ROUTES.iter().filter_map(|at| self.source(at)).collect(),
+            guess: if current == Current::Lost { self.guess(to) } else { None },
         }
-        match self.sources_for_seeds().next() {
-            Some(ip) => (SocketAddr::new(ip, self.bound.port()), true),
-            None if is_local => (current, false),
-            None => (self.choose().unwrap_or(current), false),
-        }
+    }
+
+    fn first_address(&self, to: &Destinations) -> Option<SocketAddr> {
+        let choice = choose(Current::Lost, &self.routes(to, Current::Lost));
+        Some(SocketAddr::new(choice.ip()?, self.bound.port()))
     }
 }
 
@@ -106,47 +127,49 @@ pub(crate) async fn initial(bound: SocketAddr, seeds: &[String]) -> Result<Socke
     if !bound.ip().is_unspecified() {
         return Ok(Sockets::inward(bound));
     }
-    let mut routes = Routes::read(bound, seeds, Vec::new());
-    if routes.sources_for_seeds().next().is_none() {
+    let mut to = Destinations::of(seeds);
+    if Host::new(bound).sources(&to.seeds).is_empty() {
         let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
-        routes.resolved = lookups.into_iter().flat_map(|lookup| lookup.addresses).collect();
+        to.seeds.extend(lookups.into_iter().flat_map(|lookup| lookup.addresses));
     }
-    routes.choose().ok_or(StartError::NoAddress { bound })
+    Host::new(bound).first_address(&to).ok_or(StartError::NoAddress { bound })
 }
 
-/// Advertises another address when the machine loses the `current` one, or when the first route to
-/// a seed has another source.
-pub(crate) async fn follow(
-    node: CommandSender<Full>,
-    bound: SocketAddr,
-    seeds: Vec<String>,
-    names: Arc<SeedNames>,
-    mut current: SocketAddr,
-) {
-    let mut is_confirmed = seeds.is_empty();
+/// Repeats the choice of the advertised address for as long as the node runs.
+pub(crate) async fn follow(node: CommandSender<Full>, bound: SocketAddr, seeds: Vec<String>) {
+    let mut last_choice = Current::Lost;
     loop {
-        sleep(CHECK_INTERVAL).await;
-        // Reading the interface list takes milliseconds on a host with many containers.
-        if is_confirmed && routes_to_itself(current.ip()) {
-            continue;
-        }
-        let (next, confirms) =
-            Routes::read(bound, &seeds, names.addresses()).revise(current, is_confirmed);
-        is_confirmed = confirms || seeds.is_empty();
-        if next != current {
+        let to = Destinations::of(&seeds);
+        let read = node.call(move |node, _| {
+            let swim = node.protocol().swim();
+            let is_unreachable = swim.unreachable() == Some(Unreachable::Address);
+            (swim.me().record.addresses()[0], is_unreachable, to.update(node.protocol()))
+        });
+        let Ok((old, is_unreachable, to)) = read.await else { return };
+        last_choice = {
+            let host = Host::new(bound);
+            let current = match last_choice {
+                _ if !host.has(old.ip()) => Current::Lost,
+                _ if is_unreachable => Current::Unreachable(old.ip()),
+                Current::Routed(_) => Current::Routed(old.ip()),
+                _ => Current::Guessed(old.ip()),
+            };
+            choose(current, &host.routes(&to, current))
+        };
+        if let Some(ip) = last_choice.ip().filter(|ip| *ip != old.ip()) {
+            let new = SocketAddr::new(ip, bound.port());
             tracing::info!(
                 target: "bruit::address",
-                old = %current,
-                new = %next,
+                %old,
+                %new,
                 "the advertised address has changed"
             );
-            current = next;
-            let _ = node
-                .call(move |node, now| {
-                    node.command(now, |full, cx| full.set_addresses(cx, vec![next]))
-                })
-                .await;
+            let set = node.call(move |node, now| {
+                node.command(now, |full, cx| full.set_addresses(cx, vec![new]))
+            });
+            let Ok(Ok(())) = set.await else { return };
         }
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -162,11 +185,6 @@ mod tests {
 
     fn at(text: &str) -> SocketAddr {
         text.parse().unwrap()
-    }
-
-    fn routes(bound: &str, literal: &[&str], resolved: &[&str]) -> Routes {
-        let literal: Vec<String> = literal.iter().map(ToString::to_string).collect();
-        Routes::read(at(bound), &literal, resolved.iter().map(|seed| at(seed)).collect())
     }
 
     #[tokio::test]
@@ -185,8 +203,13 @@ mod tests {
                 ("0.0.0.0:1", &["127.0.0.1:7"], &[], "127.0.0.1:1"),
             ];
             for (bound, literal, resolved, expected) in cases {
+                let to = Destinations {
+                    literal: literal.iter().map(|seed| at(seed)).collect(),
+                    seeds: literal.iter().chain(resolved).map(|seed| at(seed)).collect(),
+                    members: Vec::new(),
+                };
                 assert_eq!(
-                    routes(bound, literal, resolved).choose(),
+                    Host::new(at(bound)).first_address(&to),
                     Some(at(expected)),
                     "{bound} {literal:?} {resolved:?}"
                 );
@@ -197,17 +220,15 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs root"]
-    async fn an_address_changes_when_it_is_lost_or_a_seed_first_resolves() {
-        let setup = format!("{TWO_NETWORKS} && echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind");
+    async fn a_host_has_its_secondary_addresses_and_not_all_that_it_can_bind() {
+        let setup = format!(
+            "{TWO_NETWORKS} && ip addr add 10.0.0.4/24 dev eth0 && echo 1 \
+             >/proc/sys/net/ipv4/ip_nonlocal_bind"
+        );
         isolated(&setup, async {
-            let (unresolved, resolved) =
-                (routes("0.0.0.0:1", &[], &[]), routes("0.0.0.0:1", &[], &["10.0.0.1:7"]));
-            let [cluster, outside, lost] = ["10.0.0.2:1", "10.9.0.15:1", "10.0.0.3:1"].map(at);
-            assert_eq!(unresolved.revise(cluster, false), (cluster, false));
-            assert_eq!(resolved.revise(outside, false), (cluster, true));
-            assert_eq!(resolved.revise(outside, true), (outside, true));
-            assert_eq!(resolved.revise(lost, true), (cluster, true));
-            assert_eq!(unresolved.revise(lost, true), (outside, false));
+            let host = Host::new(at("0.0.0.0:1"));
+            let found = [2, 3, 4].map(|last| host.has([10, 0, 0, last].into()));
+            assert_eq!(found, [true, false, true]);
         })
         .await;
     }

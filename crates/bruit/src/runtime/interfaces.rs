@@ -1,6 +1,7 @@
 //! This machine's addresses and routes.
 
 use if_addrs::Interface;
+use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// The discard port (RFC 863), for sockets that are connected only to select a route.
@@ -72,10 +73,24 @@ pub(crate) fn source_for(destination: SocketAddr) -> Option<IpAddr> {
     Some(probe.local_addr().ok()?.ip())
 }
 
+/// Whether this machine has a route to a member's address. A link-local address counts as having
+/// one, since it is on the link of the bound address.
+pub(crate) fn has_route(to: SocketAddr) -> bool {
+    let is_link_local = |ip| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    // A router may announce a default route to a host that has no IPv6 address of wider scope.
+    is_link_local(to.ip()) || source_for(to).is_some_and(|source| !is_link_local(source))
+}
+
 /// Whether packets to this address would also be sent from it, which proves that it is local.
 /// Secondary addresses can fail this.
 pub(crate) fn routes_to_itself(ip: IpAddr) -> bool {
     source_for(SocketAddr::new(ip, DISCARD_PORT)) == Some(ip)
+}
+
+/// Whether a socket can be bound to this address, which it can to every local one.
+pub(crate) fn can_bind(ip: IpAddr) -> bool {
+    // Another error, such as a lack of file descriptors, must not make an address look lost.
+    !UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
 #[cfg(all(test, target_os = "linux"))]

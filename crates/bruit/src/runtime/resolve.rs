@@ -71,10 +71,6 @@ impl SeedNames {
         self.has_unresolved.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
-        self.all().iter().map(|(address, _)| *address).collect()
-    }
-
     pub(crate) fn contact(&self, address: SocketAddr) -> Contact {
         let seed = self.all().iter().find(|x| x.0 == address).map(|x| Arc::clone(&x.1));
         Contact { address, seed }

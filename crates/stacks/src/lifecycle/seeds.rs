@@ -206,6 +206,11 @@ impl Seeds {
         self.indices_without(has_answered).iter().map(|at| self.tracked[*at].address).collect()
     }
 
+    pub(super) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        let own = self.configured.iter().flat_map(|seed| &seed.own).copied();
+        own.chain(self.tracked.iter().map(|seed| seed.address))
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &Tracked> {
         self.tracked.iter()
     }
