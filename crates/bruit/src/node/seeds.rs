@@ -4,8 +4,9 @@ use crate::node::Node;
 use crate::node::events::SETUP_LOG_TARGET;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::interfaces::Interfaces;
-use crate::runtime::resolve::{LOOKUP_TIMEOUT, Lookup, SeedNames, resolve_all};
+use crate::runtime::resolve::{LOOKUP_TIMEOUT, SeedNames, resolve_all};
 use crate::runtime::subscribers::Subscribers;
+use crate::types::address::{HostPort, parse};
 use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_node::MAX_CONTACTS;
@@ -13,7 +14,7 @@ use bruit_proto::PeerId;
 use bruit_stacks::Full;
 use bruit_stacks::lifecycle::{Seed, SeedAddress};
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -50,11 +51,22 @@ impl OwnAddresses {
         self.interfaces = self.bound.ip().is_unspecified().then(Interfaces::read);
     }
 
-    /// Whether the lookups are complete and found only these addresses.
-    fn are_all_of(&self, lookups: &[Lookup]) -> bool {
-        lookups.iter().all(|lookup| {
-            lookup.is_complete() && lookup.addresses.iter().all(|address| self.contains(*address))
-        })
+    /// Whether this address of `seed` stands for the node itself.
+    ///
+    /// Many systems resolve their own host name to a loopback address, while other hosts resolve it
+    /// to the address that the node is bound to. A loopback address that is given as such, or as
+    /// `localhost`, means another node on this machine.
+    fn is_meant_by(&self, seed: &str, address: SocketAddr) -> bool {
+        let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+        let is_host_name = |(host, _): HostPort| {
+            let is_literal = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+            !is_literal && !host.to_ascii_lowercase().contains("localhost")
+        };
+        self.contains(address)
+            || (is_loopback(address)
+                && !is_loopback(self.bound)
+                && address.port() == self.bound.port()
+                && parse(seed).is_ok_and(is_host_name))
     }
 
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
@@ -75,7 +87,10 @@ impl Node {
     /// This method is cancel safe.
     pub async fn is_only_seed(&self, seeds: &[String]) -> bool {
         let lookups = resolve_all(seeds, Instant::now() + LOOKUP_TIMEOUT).await;
-        OwnAddresses::of(self).are_all_of(&lookups)
+        let own = OwnAddresses::of(self);
+        seeds.iter().zip(lookups).all(|(seed, lookup)| {
+            lookup.is_complete() && lookup.addresses.iter().all(|at| own.is_meant_by(seed, *at))
+        })
     }
 }
 
@@ -184,8 +199,10 @@ impl SeedResolver {
     /// Returns the interval until the next lookup.
     async fn report(&self) -> Result<Duration, Stopped> {
         let split = |resolved: &Resolved| {
-            let (own, others): (_, Vec<SocketAddr>) =
-                resolved.addresses.iter().partition(|address| self.own.contains(**address));
+            let (own, others): (_, Vec<SocketAddr>) = resolved
+                .addresses
+                .iter()
+                .partition(|at| self.own.is_meant_by(&resolved.seed, **at));
             (
                 Seed {
                     others: Vec::new(),
@@ -228,6 +245,24 @@ pub(crate) async fn join(
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_name_that_resolves_to_loopback_on_the_bound_port_is_the_node_itself() {
+        for (bound, seed, address, is_own) in [
+            ("10.0.0.1:7946", "n1:7946", "127.0.1.1:7946", true),
+            ("10.0.0.1:7946", "n1.example.org", "[::1]:7946", true),
+            ("10.0.0.1:7946", "n1:7947", "127.0.1.1:7947", false),
+            ("10.0.0.1:7946", "n2:7946", "10.0.0.2:7946", false),
+            ("10.0.0.1:7946", "localhost:7946", "127.0.0.1:7946", false),
+            ("10.0.0.1:7946", "127.0.1.1:7946", "127.0.1.1:7946", false),
+            ("10.0.0.1:7946", "[::1]:7946", "[::1]:7946", false),
+            ("127.0.0.2:7946", "n3:7946", "127.0.0.3:7946", false),
+        ] {
+            let bound = bound.parse().unwrap();
+            let own = OwnAddresses { bound, advertised: vec![bound], interfaces: None };
+            assert_eq!(own.is_meant_by(seed, address.parse().unwrap()), is_own, "{seed}");
+        }
+    }
 
     /// No name server can be reached in the namespace.
     #[tokio::test]
