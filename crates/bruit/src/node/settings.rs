@@ -171,7 +171,7 @@ impl Builder {
     }
 
     /// Adds an address at which other nodes can reach this one, in order of preference, up to
-    /// eight. Port 0 stands for the bound port.
+    /// eight. Each node uses the first to which it has a route. Port 0 stands for the bound port.
     ///
     /// The default is the bound address. A node bound to all interfaces uses the source address of
     /// the route to a seed, or else that of the default route.

@@ -137,7 +137,7 @@ impl Driver {
     }
 
     /// Adds an address at which other nodes can reach this one, in order of preference, up to
-    /// eight. Port 0 stands for the bound port.
+    /// eight. Each node uses the first to which it has a route. Port 0 stands for the bound port.
     ///
     /// The default is the bound address. A node bound to all interfaces uses the source address of
     /// the route to a seed, or else that of the default route.
@@ -485,6 +485,9 @@ impl Bound {
         let mut node = Node::new(settings, make(&mut local), Box::new(NoPeers));
         // A socket that is bound to `[::]` serves both families.
         node.set_address_families(at.is_ipv4() || at.ip().is_unspecified(), at.is_ipv6());
+        if let Some(has_route) = sockets.route_check() {
+            node.set_route_check(has_route);
+        }
         let (commands, control) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let subscribers =
             Arc::new(Subscribers::before_start(driver.event_capacity, hooks.is_user_event));

@@ -2,11 +2,12 @@
 
 mod overflow;
 
-use crate::runtime::interfaces::source_for;
+use crate::runtime::interfaces::{has_route, source_for};
 use crate::runtime::ip_multicast;
 use crate::runtime::platform::BoxFuture;
 use crate::runtime::transport::{SocketKind, Stream, StreamWriter, Transport};
 use crate::types::error::StartError;
+use bruit_node::RouteCheck;
 use overflow::Overflow;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use std::io::{Error, ErrorKind, Result};
@@ -108,6 +109,10 @@ impl Transport for Sockets {
         let (listener, at) = ip_multicast::join(group, &self.udp, self.local)?;
         self.group = Some(listener);
         Ok(at)
+    }
+
+    fn route_check(&self) -> Option<RouteCheck> {
+        Some(has_route)
     }
 
     /// Until tokio has seen its first readiness event, a socket reports `WouldBlock` on send.

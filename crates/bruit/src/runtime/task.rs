@@ -49,6 +49,9 @@ const SOURCES: u8 = 6;
 const RECEIVE_BUFFER_SIZE: usize = 65_536;
 /// The pause after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The errors of a send for which the machine has no route, or no source address.
+const NO_ROUTE: [ErrorKind; 3] =
+    [ErrorKind::NetworkUnreachable, ErrorKind::HostUnreachable, ErrorKind::AddrNotAvailable];
 
 thread_local! {
     /// The receive buffer. It is per thread rather than per node, because a process may run many
@@ -489,7 +492,12 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 meter.packets_too_large.add(1);
                 self.node.packet_too_large(to, bytes.len());
             }
-            Err(_) => meter.packets_refused.add(1),
+            Err(e) => {
+                meter.packets_refused.add(1);
+                if NO_ROUTE.contains(&e.kind()) {
+                    self.node.packet_unroutable(to);
+                }
+            }
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::runtime::platform::BoxFuture;
 use crate::types::error::StartError;
+use bruit_node::RouteCheck;
 use std::io::Result;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
@@ -33,6 +34,11 @@ pub(crate) trait Transport: Send + Sync {
 
     /// Joins a multicast group on the link of the bound address. Returns the address to send to.
     fn join(&mut self, group: SocketAddr) -> std::result::Result<SocketAddr, StartError>;
+
+    /// Returns the test for a route, unless every address has one.
+    fn route_check(&self) -> Option<RouteCheck> {
+        None
+    }
 
     /// Ready once [`send`](Transport::send) can succeed.
     fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()>;

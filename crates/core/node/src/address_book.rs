@@ -35,6 +35,9 @@ pub trait Directory: Send + Sync {
     fn address(&self, peer: PeerId) -> Option<SocketAddr>;
 }
 
+/// Returns whether the machine has a route to an address.
+pub type RouteCheck = fn(SocketAddr) -> bool;
+
 /// Maps peers to addresses. A member's address always comes from its record, never from the source
 /// of its packets.
 #[derive(Default)]
@@ -56,6 +59,9 @@ struct ExtraEntries {
     /// retained.
     evicted: u64,
     packet_limits: VecDeque<(SocketAddr, usize)>,
+    has_route: Option<RouteCheck>,
+    /// The members whose first usable address has no route, each with a later one that has.
+    detours: BTreeMap<PeerId, SocketAddr>,
 }
 
 impl AddressBook {
@@ -74,6 +80,45 @@ impl AddressBook {
             Some(record) => self.members.insert(peer, record.clone()),
             None => self.members.remove(&peer),
         };
+        self.choose_address(peer);
+    }
+
+    pub(crate) fn set_route_check(&mut self, has_route: RouteCheck) {
+        self.extra.get_or_insert_default().has_route = Some(has_route);
+    }
+
+    /// Returns the addresses of a member in the families that the node can send to.
+    fn usable<'a>(&'a self, record: &'a Record) -> impl Iterator<Item = SocketAddr> {
+        let is_usable =
+            |a: &SocketAddr| if a.is_ipv4() { !self.unbound.0 } else { !self.unbound.1 };
+        record.addresses().iter().copied().filter(is_usable)
+    }
+
+    /// Selects the first address of a member to which there is a route. The result is kept, because
+    /// the check takes system calls.
+    fn choose_address(&mut self, peer: PeerId) {
+        let Some(has_route) = self.extra.as_ref().and_then(|extra| extra.has_route) else { return };
+        let detour = self.members.get(&peer).and_then(|record| {
+            let first = self.usable(record).next()?;
+            self.usable(record).nth(1)?;
+            self.usable(record).find(|at| has_route(*at)).filter(|at| *at != first)
+        });
+        let detours = &mut self.extra.get_or_insert_default().detours;
+        match detour {
+            Some(address) => detours.insert(peer, address),
+            None => detours.remove(&peer),
+        };
+    }
+
+    /// Chooses again for the members that have `address` among several, and returns them.
+    pub(crate) fn reroute(&mut self, address: SocketAddr) -> Vec<PeerId> {
+        let is_affected = |all: &[SocketAddr]| all.len() > 1 && all.contains(&address);
+        let affected = self.records().filter(|(_, record)| is_affected(record.addresses()));
+        let peers: Vec<PeerId> = affected.map(|(peer, _)| peer).collect();
+        for peer in &peers {
+            self.choose_address(*peer);
+        }
+        peers
     }
 
     pub(crate) fn record(&self, peer: PeerId) -> Option<&Arc<Record>> {
@@ -104,15 +149,15 @@ impl AddressBook {
         (peer, full)
     }
 
-    /// Returns the address of a contact, or the first address of a member in a family that the node
-    /// can send to.
+    /// Returns the address of a contact, or the first address of a member that the node can send
+    /// to.
     pub(crate) fn find(&self, peer: PeerId) -> Option<SocketAddr> {
         if peer.is_contact() {
             return self.extra.as_ref()?.contacts.iter().find(|x| x.0 == peer).map(|x| x.1);
         }
-        let usable = |a: &&SocketAddr| if a.is_ipv4() { !self.unbound.0 } else { !self.unbound.1 };
+        let detour = self.extra.as_ref().and_then(|extra| extra.detours.get(&peer)).copied();
         match (self.members.get(&peer), &self.directory) {
-            (Some(record), _) => record.addresses().iter().find(usable).copied(),
+            (Some(record), _) => detour.or_else(|| self.usable(record).next()),
             (None, directory) => directory.as_ref()?.address(peer),
         }
     }
@@ -228,6 +273,22 @@ mod tests {
         assert_eq!(book.find(PeerId(7)), Some(at(1)));
         book.set_record(PeerId(7), None);
         assert_eq!(book.find(PeerId(7)), None);
+    }
+
+    #[test]
+    fn first_address_with_a_route_is_used() {
+        let [v6, v4] = ["[fd00::1]:1", "10.0.0.1:1"];
+        let mut book = AddressBook::default();
+        book.set_route_check(|address| address.is_ipv4());
+        book.set_record(PeerId(7), Some(&record(&[v6, v4])));
+        assert_eq!(book.find(PeerId(7)), v4.parse().ok());
+        let changes: [(RouteCheck, &str); 3] =
+            [(|_| true, v6), (|address| address.is_ipv4(), v4), (|_| false, v6)];
+        for (has_route, expected) in changes {
+            book.set_route_check(has_route);
+            assert_eq!(book.reroute(book.find(PeerId(7)).unwrap()), [PeerId(7)]);
+            assert_eq!(book.find(PeerId(7)), expected.parse().ok());
+        }
     }
 
     #[test]

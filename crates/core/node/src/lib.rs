@@ -45,7 +45,9 @@ mod stream;
 mod streams;
 mod tap;
 
-pub use address_book::{Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADDRESSES};
+pub use address_book::{
+    Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADDRESSES, RouteCheck,
+};
 #[doc(hidden)]
 pub use bruit_kit::text;
 /// The reason why two nodes cannot communicate.

@@ -3,7 +3,7 @@
 mod delivery;
 mod stream_input;
 
-use crate::address_book::{Destination, Directory};
+use crate::address_book::{Destination, Directory, RouteCheck};
 use crate::counters::{Counters, Group};
 use crate::effect_sink::EffectSink;
 use crate::failures::Failure;
@@ -190,6 +190,22 @@ impl<P: Protocol> Node<P> {
     /// contacted at its first address in one of these families.
     pub fn set_address_families(&mut self, v4: bool, v6: bool) {
         self.effects.book.set_address_families(v4, v6);
+    }
+
+    /// Makes the node pass over those of a member's addresses to which it has no route. Call it
+    /// before [`start`](Node::start).
+    pub fn set_route_check(&mut self, has_route: RouteCheck) {
+        self.effects.book.set_route_check(has_route);
+    }
+
+    /// Reports that a datagram to `to` found no route. Later packets go to another address of that
+    /// member, if one passes the [route check](Node::set_route_check).
+    pub fn packet_unroutable(&mut self, to: SocketAddr) {
+        let EffectSink { envelope, book, .. } = &mut self.effects;
+        for peer in book.reroute(to) {
+            let session = book.record(peer).map(|record| record.session());
+            envelope.set_peer_session(peer, session, book.find(peer));
+        }
     }
 
     /// Sets the fallback source of addresses for peers whose record the protocol has not supplied.
