@@ -91,6 +91,19 @@ fn a_loopback_bind_is_blamed_and_not_the_seed() {
 
 #[test]
 #[ignore = "needs root"]
+fn a_seed_without_a_route_is_not_blamed_on_keys() {
+    let hosts = two_hosts(48);
+    let machine = Machine::new();
+    hosts.exec(1, "ip route del 10.77.0.0/24");
+    let b = hosts.agent_at(&machine, 1, "b", "10.77.0.1:7946", &[]);
+    let error = text(&machine.bruit(&["join", "10.77.0.2", "--agent", "b"]).stderr);
+    assert!(error.contains("(no route)"), "{error}");
+    let log = b.terminate();
+    assert!(log.contains("no route to the seed") && !log.contains("keys or labels"), "{log}");
+}
+
+#[test]
+#[ignore = "needs root"]
 fn an_agent_that_is_cut_off_from_several_members_is_not_ready() {
     let hosts = two_hosts(43);
     let machine = Machine::new();

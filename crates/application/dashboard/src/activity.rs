@@ -152,7 +152,11 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
     let contact = node.contact(contact).await.ok().flatten();
     let address = contact.as_ref().map(|contact| contact.address);
     let problem = match address {
-        Some(address) if reason != CloseReason::Refused => node.loopback_problem(address),
+        Some(address) if reason != CloseReason::Refused => {
+            let lacks_route = node.lacks_route(address).await == Ok(true);
+            node.loopback_problem(address)
+                .or_else(|| lacks_route.then(|| "there is no route to the seed".into()))
+        }
         _ => None,
     };
     Activity {
@@ -212,8 +216,7 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
                 "late" => "timed out",
                 "refused" => "the TCP connection was refused",
                 "reset" => {
-                    "the seed hung up, as it does if the keys or labels differ, or it cannot be \
-                     reached; `bruit health` tells which"
+                    "the seed hung up, as it does if the keys or labels differ; see `bruit health`"
                 }
                 _ => why,
             });

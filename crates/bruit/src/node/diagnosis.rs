@@ -76,6 +76,7 @@ impl Node {
                         is_apart.then_some(Obstacle::NameTaken { by: Some(seed) })
                     }
                     (Some(why), _) => Some(Obstacle::Incompatible { seed, why }),
+                    (None, Some(Refusal::NoRoute)) => loopback_obstacle(bound, seed, false),
                     (None, refusal) => loopback_obstacle(bound, seed, refusal.is_some()),
                 }
             });

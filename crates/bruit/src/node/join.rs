@@ -98,7 +98,7 @@ impl Node {
                         }
                         _ => None,
                     };
-                    let over = pending.extract_if(.., |x| x.0 == contact);
+                    let over: Vec<_> = pending.extract_if(.., |x| x.0 == contact).collect();
                     let was_reached = mismatch.is_some() || why == CloseReason::Refused;
                     for (_, at) in over {
                         if let Some(problem) = &outside {
@@ -107,6 +107,9 @@ impl Node {
                             loopback_obstacle(self.local_addr(), at, was_reached)
                         {
                             failed.unroutable(self.names.contact(at), &obstacle.to_string());
+                        } else if self.lacks_route(at).await? {
+                            failed.unroutable(self.names.contact(at), "no route");
+                            failed.any_unreachable = true;
                         } else {
                             failed.add(self.names.contact(at), why, mismatch);
                         }

@@ -4,7 +4,7 @@ use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
 use crate::types::error::Stopped;
 use crate::types::reason::OTHER_CLUSTER;
-use bruit_node::Mismatch;
+use bruit_node::{Mismatch, Refusal};
 use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
 use std::fmt;
@@ -195,6 +195,18 @@ impl Node {
     /// This method is cancel safe.
     pub async fn merged_with(&self) -> Result<Option<Member>, Stopped> {
         self.handle().inspect(|full| full.swim().member(full.swim().merged_with()?).cloned()).await
+    }
+
+    /// Returns whether the last connection to `address` failed for lack of a route. An
+    /// [`Event::JoinFailed`](crate::Event::JoinFailed) reports that like a broken connection.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn lacks_route(&self, address: SocketAddr) -> Result<bool, Stopped> {
+        self.handle().call(move |node, _| node.refusal(address) == Some(Refusal::NoRoute)).await
     }
 
     /// Explains why this node cannot reach `address`, if the cause is that it is bound to loopback

@@ -19,6 +19,8 @@ pub enum Refusal {
     HungUp,
     /// The peer has done so at least twice in a row.
     HungUpRepeatedly,
+    /// This machine or a router has no route to the host.
+    NoRoute,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +47,8 @@ impl Refusals {
         };
         if self.0.len() == MAX_TRACKED {
             let is_dispensable = |entry: &Entry| {
-                entry.refusal == Refusal::PortClosed || now.since(entry.at) >= RETENTION
+                matches!(entry.refusal, Refusal::PortClosed | Refusal::NoRoute)
+                    || now.since(entry.at) >= RETENTION
             };
             let Some(oldest) = self.0.iter().position(is_dispensable) else { return };
             self.0.remove(oldest);

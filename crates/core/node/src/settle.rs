@@ -82,6 +82,7 @@ where
             (Some(Reaction::HungUp), _) if stream.is_request() => return,
             (Some(Reaction::HungUp), _) => Some(Refusal::HungUp),
             (None, CloseReason::Refused) => Some(Refusal::PortClosed),
+            (None, CloseReason::Reset) if !stream.open => Some(Refusal::NoRoute),
             // This node has cancelled the attempt.
             (None, CloseReason::Done) => return,
             _ => None,
