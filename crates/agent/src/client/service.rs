@@ -128,6 +128,12 @@ fn millis(time: Option<Duration>) -> Option<u64> {
 
 fn registration(options: &AddOptions) -> Result<Registration, Failure> {
     check_name(&options.name, options.verbatim)?;
+    if options.name.contains('.') {
+        eprintln!(
+            "bruit: warning: the service {:?} will not be in DNS, because its name has a dot",
+            options.name
+        );
+    }
     let mut registration = Registration {
         port: options.port.unwrap_or(0),
         verbatim: options.verbatim,

@@ -237,3 +237,11 @@ fn an_agent_that_has_not_synced_answers_503_and_accepts_registrations() {
     let _b = machine.start_at("b", &seed, &[]);
     run(&machine, "wait --service web --agent a --timeout 2m", 0);
 }
+
+#[test]
+fn a_dotted_name_and_a_removal_on_the_wrong_agent_are_explained() {
+    let (machine, _agents) = crate::machine::start_three(&[]);
+    assert_contains(&run(&machine, "service add web.v2 --port 80 --agent b", 0), "not be in DNS");
+    wait_for(&machine, "web.v2", "passing");
+    assert_contains(&run(&machine, "service rm web.v2 --agent a", 6), "the instance on b,");
+}

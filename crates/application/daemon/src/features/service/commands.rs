@@ -6,9 +6,11 @@ use super::{Local, Removable};
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
+use axum::http::StatusCode;
+use bruit::text::name_some;
 use bruit_api::check::{Check, CheckReport, CheckStatus, LocalCheck, LocalChecks, OwnerQuery};
 use bruit_api::service::{FailureReport, LocalService, NodeDrain, ReportQuery};
-use bruit_http::{Body, JsonResult, Path, Query, body_bytes, body_json};
+use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, Query, body_bytes, body_json};
 use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
@@ -23,7 +25,27 @@ pub(super) async fn add(
 
 pub(super) async fn remove(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> Answer {
     let local = Local::of(&agent);
-    local.remove(&local.resolve(id)).await.map(Json)
+    let id = local.resolve(id);
+    local.remove(&id).await.map(Json).map_err(|problem| name_owners(&agent, &id, problem))
+}
+
+/// Adds the other agents that have the instance to the answer that this one does not.
+fn name_owners(agent: &Agent, id: &str, problem: Problem) -> Problem {
+    const MAX_NAMED: usize = 5;
+    let is_unknown = *problem.code() == ProblemCode::UnknownService;
+    let (true, Ok(catalog)) = (is_unknown, agent.node.services().catalog()) else { return problem };
+    let found = catalog.iter().filter(|one| one.id().eq_ignore_ascii_case(id));
+    let owners: Vec<_> =
+        found.map(|one| one.node()).filter(|node| *node != agent.node.name()).collect();
+    if owners.is_empty() {
+        return problem;
+    }
+    let detail = format!(
+        "{}; to remove the instance on {}, send the command to that agent",
+        problem.detail(),
+        name_some(&owners, MAX_NAMED)
+    );
+    Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownService, detail)
 }
 
 pub(super) async fn drain(State(agent): State<Arc<Agent>>, Path(id): Path<String>) -> Answer {

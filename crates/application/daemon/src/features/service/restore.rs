@@ -36,10 +36,13 @@ const FIRST_CHECK_WAIT: Duration = Duration::from_millis(750);
 /// registrations and end drains.
 fn restore_error(path: &Path, cause: &io::Error) -> anyhow::Error {
     let path = path.display();
-    let message = format!(
-        "cannot restore the services from {path}: {cause}; repair the file, or delete it and \
-         register them again"
-    );
+    let remedy = match cause.kind() {
+        ErrorKind::PermissionDenied => {
+            "give the data directory and its files to the agent's user with `chown -R`"
+        }
+        _ => "repair the file, or delete it and register them again",
+    };
+    let message = format!("cannot restore the services from {path}: {cause}; {remedy}");
     match cause.kind() {
         ErrorKind::InvalidData | ErrorKind::PermissionDenied | ErrorKind::IsADirectory => {
             anyhow!(Permanent(message))
@@ -201,4 +204,15 @@ fn separate_checks(
         }
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_another_user_is_not_to_be_deleted() {
+        let error = restore_error(Path::new(FILE), &ErrorKind::PermissionDenied.into()).to_string();
+        assert!(error.contains("chown") && !error.contains("delete"), "{error}");
+    }
 }
