@@ -43,6 +43,7 @@ mod kv_import;
 mod kv_purge;
 mod kv_sync;
 mod lab_memory;
+mod layouts;
 mod lifecycle;
 mod logs;
 mod machine;
