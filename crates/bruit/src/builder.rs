@@ -11,6 +11,7 @@ use crate::node::events::{
     is_user_event, log_member_change, map_manual_mismatch, map_mismatch, report_missed,
 };
 use crate::node::extension::Extensions;
+use crate::node::join::DetectsAddress;
 use crate::node::member_watch::LocalRecord;
 use crate::node::metrics::{StartTime, Transitions};
 use crate::node::progress::log_stalls;
@@ -214,6 +215,10 @@ impl Builder {
             };
             let (handle, gate) = bound.spawn(loaded, make, hooks)?;
             extensions.add(StartTime(handle.platform().wall_clock()));
+            let detects_address = detects_address && handle.local_addr().ip().is_unspecified();
+            if detects_address {
+                extensions.add(DetectsAddress);
+            }
             let node = Node::new(handle, status, extensions);
             features.attach(&node);
             let run = move |node: &Node| {
@@ -221,7 +226,8 @@ impl Builder {
                 node.spawn(log_stalls(node.handle().commands().clone()));
                 node.spawn(log_splits(node.handle().commands().clone()));
                 if detects_address {
-                    follow_address(node, &seeds);
+                    let commands = node.handle().commands().clone();
+                    node.spawn(address::follow(commands, node.local_addr(), seeds.clone()));
                 }
                 if !seeds.is_empty() {
                     node.spawn(keep_joining(node, seeds));
@@ -231,14 +237,6 @@ impl Builder {
             Ok(Built { node, run: Box::new(run) })
         };
         Ok(Starting { bound, load: Box::new(load), finish: Box::new(finish) })
-    }
-}
-
-/// Keeps the advertised address current, if the node is bound to all interfaces.
-fn follow_address(node: &Node, seeds: &[String]) {
-    let bound = node.local_addr();
-    if bound.ip().is_unspecified() {
-        node.spawn(address::follow(node.handle().commands().clone(), bound, seeds.to_vec()));
     }
 }
 

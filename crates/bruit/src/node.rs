@@ -3,7 +3,7 @@
 
 // Rustdoc lists the methods of `Node` in the order of these modules.
 mod basics;
-mod join;
+pub(crate) mod join;
 pub(crate) mod lifecycle;
 
 pub(crate) mod diagnosis;

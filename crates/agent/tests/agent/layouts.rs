@@ -198,6 +198,8 @@ impl Site {
         for n in HOSTS {
             if !has_seeds && n > 1 {
                 self.until_success(n, "join 10.0.0.1");
+                let joiner = self.machine.json(&["members", &format!("n{n}"), "--agent", "n1"]);
+                assert_eq!(joiner["addresses"][0], format!("10.0.0.{n}:7946"));
             }
             self.until_success(n, &format!("service add web{n} --port 9946"));
         }

@@ -9,7 +9,7 @@ use crate::runtime::interfaces::{
 };
 use crate::runtime::resolve::resolve_all;
 use crate::runtime::sockets::Sockets;
-use crate::types::error::StartError;
+use crate::types::error::{StartError, Stopped};
 use bruit_stacks::Full;
 use bruit_stacks::swim::Unreachable;
 use choice::{Current, Routes, choose};
@@ -17,6 +17,7 @@ use std::cell::LazyCell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use tracing::info;
 
 /// The interval between checks of the advertised address. A suspicion in a large cluster lasts
 /// longer.
@@ -48,12 +49,12 @@ impl Destinations {
         Destinations { seeds: literal.clone(), literal, members: Vec::new() }
     }
 
-    /// Takes the seeds and the live members that a running node has now.
-    fn update(mut self, full: &Full) -> Destinations {
+    /// Adds the seeds and the live members that a running node has now.
+    fn extend(mut self, full: &Full) -> Destinations {
         let live = full.swim().members().skip(1).filter(|member| member.is_live());
         let members = live.flat_map(|member| member.record.addresses()).copied();
         self.members = members.take(MAX_CONSULTED).collect();
-        self.seeds = full.lifecycle().seed_addresses().take(MAX_CONSULTED).collect();
+        self.seeds.extend(full.lifecycle().seed_addresses().take(MAX_CONSULTED));
         self
     }
 }
@@ -137,40 +138,60 @@ pub(crate) async fn initial(bound: SocketAddr, seeds: &[String]) -> Result<Socke
 
 /// Repeats the choice of the advertised address for as long as the node runs.
 pub(crate) async fn follow(node: CommandSender<Full>, bound: SocketAddr, seeds: Vec<String>) {
-    let mut last_choice = Current::Lost;
-    loop {
-        let to = Destinations::of(&seeds);
-        let read = node.call(move |node, _| {
-            let swim = node.protocol().swim();
-            let is_unreachable = swim.unreachable() == Some(Unreachable::Address);
-            (swim.me().record.addresses()[0], is_unreachable, to.update(node.protocol()))
-        });
-        let Ok((old, is_unreachable, to)) = read.await else { return };
-        last_choice = {
-            let host = Host::new(bound);
-            let current = match last_choice {
-                _ if !host.has(old.ip()) => Current::Lost,
-                _ if is_unreachable => Current::Unreachable(old.ip()),
-                Current::Routed(_) => Current::Routed(old.ip()),
-                _ => Current::Guessed(old.ip()),
-            };
-            choose(current, &host.routes(&to, current))
-        };
-        if let Some(ip) = last_choice.ip().filter(|ip| *ip != old.ip()) {
-            let new = SocketAddr::new(ip, bound.port());
-            tracing::info!(
-                target: "bruit::address",
-                %old,
-                %new,
-                "the advertised address has changed"
-            );
-            let set = node.call(move |node, now| {
-                node.command(now, |full, cx| full.set_addresses(cx, vec![new]))
-            });
-            let Ok(Ok(())) = set.await else { return };
-        }
+    let mut last = Current::Lost;
+    while let Ok(choice) = revise(&node, bound, Destinations::of(&seeds), last).await {
+        last = choice;
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Chooses the address for a join through `contacts`, as a start with these seeds would. A later
+/// correction may not reach them, since it goes to the addresses that they advertise.
+pub(crate) async fn prepare_join(
+    node: &CommandSender<Full>,
+    bound: SocketAddr,
+    contacts: &[SocketAddr],
+) -> Result<(), Stopped> {
+    // A node with peers has an address to lose, so for it only a completed join counts.
+    if !node.call(|node, _| node.protocol().has_live_peers()).await? {
+        let to = Destinations { seeds: contacts.to_vec(), ..Destinations::of(&[]) };
+        revise(node, bound, to, Current::Lost).await?;
+    }
+    Ok(())
+}
+
+/// Makes the choice that follows the `last` one, and advertises its result.
+async fn revise(
+    node: &CommandSender<Full>,
+    bound: SocketAddr,
+    to: Destinations,
+    last: Current,
+) -> Result<Current, Stopped> {
+    let read = node.call(move |node, _| {
+        let swim = node.protocol().swim();
+        let is_unreachable = swim.unreachable() == Some(Unreachable::Address);
+        (swim.me().record.addresses()[0], is_unreachable, to.extend(node.protocol()))
+    });
+    let (old, is_unreachable, to) = read.await?;
+    let choice = {
+        let host = Host::new(bound);
+        let current = match last {
+            _ if !host.has(old.ip()) => Current::Lost,
+            _ if is_unreachable => Current::Unreachable(old.ip()),
+            Current::Routed(_) => Current::Routed(old.ip()),
+            _ => Current::Guessed(old.ip()),
+        };
+        choose(current, &host.routes(&to, current))
+    };
+    if let Some(ip) = choice.ip().filter(|ip| *ip != old.ip()) {
+        let new = SocketAddr::new(ip, bound.port());
+        let set = node
+            .call(move |node, now| node.command(now, |full, cx| full.set_addresses(cx, vec![new])));
+        if set.await?.is_ok() {
+            info!(target: "bruit::address", %old, %new, "the advertised address has changed");
+        }
+    }
+    Ok(choice)
 }
 
 #[cfg(all(test, target_os = "linux"))]
