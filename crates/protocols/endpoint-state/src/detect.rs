@@ -65,6 +65,11 @@ impl<S: Spread> State<S> {
         }
     }
 
+    /// Returns whether a pause of the local node has ended so recently that it explains a silence.
+    pub(crate) fn has_just_resumed(&self, now: Time) -> bool {
+        now < self.detection.phi_suspended_until
+    }
+
     /// Returns the suspicion level of `node`, or `None` if it is the local node or none of its
     /// heartbeats has arrived.
     pub fn phi(&self, node: PeerId, now: Time) -> Option<f64> {
@@ -114,7 +119,7 @@ impl<S: Spread> State<S> {
     /// recorded liveness.
     fn evaluate_phi(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
-        if now < self.detection.phi_suspended_until {
+        if self.has_just_resumed(now) {
             return;
         }
         let me = self.me;

@@ -69,6 +69,10 @@ impl<S: Spread> State<S> {
             }
             events += self.endpoint(node).map_or(0, |endpoint| 1 + endpoint.values().len());
             self.drop_node(cx, node);
+            if self.has_just_resumed(now) {
+                // The silence may have been this node's own. Old copies are rejected by their age.
+                self.expiry.end_quarantine(node);
+            }
         }
         if self.dead_nodes().next().is_some() || !self.expiry.quarantine.is_empty() {
             self.sweep_within(cx, next);
