@@ -65,7 +65,7 @@ pub(crate) struct Difference {
 
 #[derive(Debug, Default)]
 pub(crate) struct Exchanges {
-    /// The time of the last local or received change, or of one that the tree is about to bring.
+    /// The time of the last local or received change.
     last_change: Option<Time>,
     /// The earliest time at which a checksum mismatch may start another exchange.
     next_exchange: Time,
@@ -86,7 +86,7 @@ pub(crate) struct Exchanges {
 
 impl Exchanges {
     pub(crate) fn record_change(&mut self, now: Time) {
-        self.last_change = self.last_change.max(Some(now));
+        self.last_change = Some(now);
     }
 }
 

@@ -33,11 +33,10 @@ const ATTACH_DELAY: Duration = Duration::from_millis(3);
 /// The first interval between requests to link. A parent ignores them until it has joined and has
 /// the sender in its member list.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of requests to the preferred parent. Later ones go to random candidates.
 const PREFERRED_ATTEMPTS: u32 = 3;
-/// The number of requests, half a second's worth in a small cluster, after which a node pushes its
-/// state instead and retries only once per round.
+/// The number of requests, half a second's worth, after which a node pushes its state instead and
+/// retries only once per round.
 const MAX_FAST_ATTEMPTS: u32 = 8;
 /// The number of requests after which a node stays without a parent until a member with a lower id
 /// joins.
@@ -138,7 +137,6 @@ impl<S: Spread> State<S> {
                 if peer < self.me {
                     self.tree.attempts = 0;
                 }
-                self.expect_batches(cx.now);
                 self.attach_soon(cx);
             }
             Change::Down | Change::Left => self.unlink(cx, peer),
@@ -182,20 +180,6 @@ impl<S: Spread> State<S> {
         }
     }
 
-    /// Adapts an interval of the tree to the size of the cluster.
-    fn spaced(&self, interval: Duration) -> Duration {
-        bruit_kit::spaced(interval, self.detection.partners().len() as u32)
-    }
-
-    /// Puts off comparisons for the additional time that the tree of a large cluster takes.
-    fn expect_batches(&mut self, now: Time) {
-        let usual = self.config.every / 10;
-        let additional = self.spaced(usual) - usual;
-        if self.tree.is_enabled && !additional.is_zero() {
-            self.exchanges.record_change(now + additional);
-        }
-    }
-
     /// Returns the number of live peers with lower ids.
     fn rank_by_id(&self) -> usize {
         self.detection.partners().partition_point(|peer| *peer < self.me)
@@ -235,8 +219,7 @@ impl<S: Spread> State<S> {
             cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
         }
         self.tree.attempts += 1;
-        let retry = self.spaced(retry_interval(self.tree.attempts));
-        let interval = if is_late { self.config.every } else { retry.min(MAX_RETRY_INTERVAL) };
+        let interval = if is_late { self.config.every } else { retry_interval(self.tree.attempts) };
         self.tree.attach_at = Some(cx.now + interval.max(cx.peers.round_trip(peer)));
     }
 
@@ -278,7 +261,6 @@ impl<S: Spread> State<S> {
         if message != TreeMessage::NotLinked {
             // The checksum that follows in the packet is expected to differ.
             self.exchanges.record_change(cx.now);
-            self.expect_batches(cx.now);
         }
         match message {
             TreeMessage::LinkRequest => self.on_link_request(cx, from, peer),

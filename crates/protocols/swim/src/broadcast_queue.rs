@@ -1,12 +1,11 @@
 use crate::{Message, Swim, Timer, Update};
 use bruit_kit::{Offered, RetransmitQueue, spaced};
-use bruit_proto::{Context, Duration, PeerId, Peers, Room, Time, mutant};
+use bruit_proto::{Context, Duration, PeerId, Room, Time, mutant};
 
 /// The maximum number of queued updates. The queue holds at most one update per member.
 pub(crate) const MAX_BROADCASTS: usize = 4096;
-/// A backlog that concerns more than a quarter of the members is left mainly to delta sync. The
-/// threshold is at least the number of updates that fit in one packet, and at most that of five.
-const BULK_THRESHOLD: (usize, usize) = (24, 120);
+/// The number of updates that fit in one packet. A longer backlog is left mainly to delta sync.
+const BULK_THRESHOLD: usize = 24;
 /// Gossip rounds are at least the gossip interval divided by this apart, so that updates in quick
 /// succession are batched.
 const ROUND_INTERVAL_DIVISOR: u32 = 10;
@@ -25,9 +24,7 @@ pub(crate) struct BroadcastQueue {
     /// For each target of the last gossip round, the subject of the update that starts its packet.
     /// Piggybacking skips that update, so that it is not in the packet twice.
     leading_updates: Vec<(PeerId, PeerId)>,
-    timer_armed: bool,
-    /// Whether the next round has been put off to collect a burst of joins and suspicions.
-    is_collecting: bool,
+    next_round: Option<Time>,
     /// When a member's state last changed locally. Views are expected to differ shortly after a
     /// change.
     pub(crate) last_change: Time,
@@ -37,8 +34,7 @@ bruit_kit::idle!(BroadcastQueue {
     backlog: RetransmitQueue::new(MAX_BROADCASTS),
     last_round: None,
     leading_updates: Vec::new(),
-    timer_armed: false,
-    is_collecting: false,
+    next_round: None,
     last_change: Time::ZERO
 });
 
@@ -66,9 +62,6 @@ impl Swim {
     /// Queues an update and schedules a gossip round: immediately, or after a short delay if the
     /// last round was recent.
     ///
-    /// In a large cluster, that delay is longer for joins and suspicions. They come in bursts, and
-    /// no member is declared dead because they are late.
-    ///
     /// With [`Config::gossip`](crate::Config::gossip) off, the update is only piggybacked on other
     /// packets.
     pub(crate) fn broadcast(
@@ -77,8 +70,7 @@ impl Swim {
         update: Update,
         from: Option<PeerId>,
     ) {
-        let may_wait = self.native()
-            && matches!(update, Update::Alive { incarnation: 0, .. } | Update::Suspect { .. });
+        let interval = self.batch_interval(&update);
         self.active.broadcasts.last_change = cx.now;
         self.active.broadcasts.put(update, from);
         let dropped = self.active.broadcasts.backlog.dropped();
@@ -86,20 +78,31 @@ impl Swim {
             self.active.counters.news_dropped = dropped;
         }
         if self.config.gossip {
-            self.schedule_round(cx, may_wait);
+            self.schedule_round(cx, interval);
         }
     }
 
-    fn schedule_round(&mut self, cx: &mut Context<'_, Self>, may_wait: bool) {
-        let shortest = self.round_interval();
-        let longest =
-            spaced(self.config.gossip_every / ROUND_INTERVAL_DIVISOR, self.members.count());
-        let interval = if may_wait { shortest.max(longest) } else { shortest };
+    /// Returns how long after the last round `update` may wait for the next.
+    ///
+    /// In a large cluster, joins and suspicions wait longer. They come in bursts, and no member is
+    /// declared dead because they are late. Joins are the least urgent.
+    fn batch_interval(&self, update: &Update) -> Duration {
+        let usual = self.config.gossip_every / ROUND_INTERVAL_DIVISOR;
+        let extension = spaced(usual, self.members.count()) - usual;
+        let longest = match update {
+            Update::Alive { incarnation: 0, .. } if self.native() => usual + extension * 2,
+            Update::Suspect { .. } if self.native() => usual + extension,
+            _ => usual,
+        };
+        longest.max(self.round_interval())
+    }
+
+    /// Makes sure that a round runs no later than `interval` after the last one.
+    fn schedule_round(&mut self, cx: &mut Context<'_, Self>, interval: Duration) {
         let queue = &mut self.active.broadcasts;
         let due = queue.last_round.map_or(cx.now, |last_round| cx.now.max(last_round + interval));
-        if !queue.timer_armed || (queue.is_collecting && !may_wait) {
-            queue.is_collecting = interval > shortest && due > cx.now;
-            queue.timer_armed = true;
+        if queue.next_round.is_none_or(|next_round| due < next_round) {
+            queue.next_round = Some(due);
             cx.set(Timer::News, due.since(cx.now));
         }
     }
@@ -118,7 +121,7 @@ impl Swim {
     /// Runs a gossip round: sends the least-transmitted update to each target. `fill` then adds as
     /// many more as fit.
     pub(crate) fn send_broadcasts(&mut self, cx: &mut Context<'_, Self>) {
-        self.active.broadcasts.timer_armed = false;
+        self.active.broadcasts.next_round = None;
         self.active.broadcasts.last_round = Some(cx.now);
         self.active.broadcasts.leading_updates.clear();
         // If the only peer is the source of every queued update, nothing can be sent. The updates
@@ -137,8 +140,7 @@ impl Swim {
             !self.active.broadcasts.backlog.is_empty()
         };
         if has_more && has_recipient {
-            self.active.broadcasts.timer_armed = true;
-            cx.set(Timer::News, self.round_interval());
+            self.schedule_round(cx, self.round_interval());
         }
     }
 
@@ -148,21 +150,13 @@ impl Swim {
             + self.excess(self.config.gossip_every)
     }
 
-    fn targets(&mut self, cx: &mut Context<'_, Self>) -> Vec<PeerId> {
+    fn targets(&self, cx: &mut Context<'_, Self>) -> Vec<PeerId> {
         let me = self.id();
-        let was_collecting = std::mem::take(&mut self.active.broadcasts.is_collecting);
         if self.has_bulk_backlog() {
             crate::pick_live(&self.members, cx.rng, 1, |_| false)
-        } else if was_collecting {
-            // The successor alone reaches all members, and later rounds repeat these updates.
-            let successor = Peers::next(self, me);
-            let mut out =
-                crate::pick_live(&self.members, cx.rng, 1, |peer| Some(peer) == successor);
-            out.extend(successor);
-            out
         } else if self.native() {
             let mut out = Vec::new();
-            bruit_kit::targets(&*self, cx.rng, me, self.config.relay, None, &mut out);
+            bruit_kit::targets(self, cx.rng, me, self.config.relay, None, &mut out);
             out
         } else {
             crate::pick_live(&self.members, cx.rng, 3, |_| false)
@@ -172,9 +166,7 @@ impl Swim {
     /// Returns whether so many updates are queued that gossiping each to every member would cost
     /// more than delta syncs.
     fn has_bulk_backlog(&self) -> bool {
-        let (least, most) = BULK_THRESHOLD;
-        let threshold = (self.members.count() as usize / 4).clamp(least, most);
-        self.native() && self.active.broadcasts.backlog.len() > threshold
+        self.native() && self.active.broadcasts.backlog.len() > BULK_THRESHOLD
     }
 
     /// Returns how many times one update is transmitted (SWIM section 4.1: lambda log n).

@@ -134,7 +134,7 @@ impl<S: Spread> State<S> {
                 cx.send(*peer, TreeMessage::Batch { deltas }.encode());
             }
         }
-        self.tree.next_flush = cx.now + self.spaced(FLUSH_INTERVAL);
+        self.tree.next_flush = cx.now + FLUSH_INTERVAL;
         self.tree.flush_at =
             links.values().any(|link| !link.queue.is_empty()).then_some(self.tree.next_flush);
         self.tree.links = links;
@@ -164,7 +164,7 @@ impl<S: Spread> State<S> {
 
     /// Schedules the check for no earlier than [`CHECK_DELAY`] after `activity`.
     pub(super) fn postpone_check(&mut self, activity: Time) {
-        self.tree.check_at = self.tree.check_at.max(Some(activity + self.spaced(CHECK_DELAY)));
+        self.tree.check_at = self.tree.check_at.max(Some(activity + CHECK_DELAY));
     }
 
     /// Cancels the check of the link to a peer that has just shown an equal table.

@@ -21,7 +21,7 @@ use crate::message::{Message, REVISION};
 use crate::push::Push;
 use crate::replicas::{Role, WITNESSES};
 use crate::sync::SyncState;
-use bruit_kit::{Segment, spaced};
+use bruit_kit::Segment;
 use bruit_proto::{Duration, Origin, PeerId, Protocol, Time};
 use std::collections::BTreeSet;
 
@@ -43,8 +43,6 @@ const ESCALATION_DELAY: Duration = Duration::from_secs(1);
 /// How long a node that is not readable relies on the contacts and coordinators before it gradually
 /// turns to all peers.
 const SWEEP_DELAY: Duration = Duration::from_secs(5);
-/// The same in a large cluster, where a sweep costs more and a join takes longer.
-const MAX_SWEEP_DELAY: Duration = Duration::from_secs(20);
 /// The maximum number of new contacts per review. Their replies fit in a socket buffer.
 const MAX_NEW_CONTACTS: usize = 256;
 
@@ -118,8 +116,7 @@ impl Kv {
 
     /// Removes the optional peers with which an inconclusive handshake need not be repeated.
     pub(super) fn retain_wanted(&self, cx: Cx<'_, '_>, peers: &mut Vec<PeerId>) {
-        let delay = spaced(SWEEP_DELAY, cx.peers.cluster_size()).min(MAX_SWEEP_DELAY);
-        let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= delay;
+        let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= SWEEP_DELAY;
         // New nodes that wait for the coordinators have nothing to learn from each other.
         let skips_new = self.state() == SyncState::Discovering && !self.is_coordinator(cx);
         let is_wanted = |peer| {
