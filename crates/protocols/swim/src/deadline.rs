@@ -55,7 +55,7 @@ impl Evidence {
     pub(crate) fn floor(&self) -> Duration {
         let guess = match self.round_trip {
             _ if self.suggests_full_queue() => self.allowance_for(MAX_DELAY),
-            None => self.outage_tolerance,
+            None => self.outage_tolerance.min(MAX_DELAY),
             Some(_) => Duration::ZERO,
         };
         self.outage_tolerance + self.delay_allowance().max(guess)
@@ -139,6 +139,11 @@ mod tests {
             ("new and sending", Evidence { is_sending: true, ..unmeasured }, 16_000),
             ("another link is full", Evidence { is_any_link_full: true, ..near }, 4_003),
             ("never measured", unmeasured, 8_000),
+            (
+                "never measured, patient",
+                Evidence { outage_tolerance: ms(60_000), ..unmeasured },
+                64_000,
+            ),
             ("paused", Evidence { paused_until, ..near }, 10_000),
             ("verdict", Evidence { verdict, ..near }, 300),
             ("late verdict", Evidence { verdict: Some(ms(9_000)), ..near }, 4_003),
