@@ -8,7 +8,7 @@ use super::outlook::SMALL_CLUSTER;
 use crate::lifecycle::{Answer, Probe};
 use bruit_proto::reserved::QUERY_PROBE_SEQ;
 use bruit_proto::{Context, Origin, PeerId, Peers, Protocol};
-use bruit_swim::{Member, Message, Update};
+use bruit_swim::{Message, Update};
 
 /// The meaning of a received message of membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,13 +93,20 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    /// Returns whether `message` adds a member to a large cluster, or repeats one. Those come by
-    /// the dozen in a packet and by the hundred in a sync, so the hooks run once for all of them.
+    /// Returns whether `message` adds, repeats or accuses a member of a large cluster. Those come
+    /// by the dozen in a packet and by the hundred in a sync, so the hooks run once for all of
+    /// them, and the catalog copies a service's list once.
     fn is_bulk_update(&self, message: &Message) -> bool {
         let swim = self.core.swim();
-        let Message::Update(Update::Alive { incarnation, record }) = message else { return false };
-        let is_known = |held: &Member| held.incarnation == *incarnation && held.record == *record;
-        swim.len() > SMALL_CLUSTER && swim.member(record.id()).is_none_or(is_known)
+        let Message::Update(update) = message else { return false };
+        swim.len() > SMALL_CLUSTER
+            && match update {
+                Update::Alive { incarnation, record } => swim
+                    .member(record.id())
+                    .is_none_or(|held| held.incarnation == *incarnation && held.record == *record),
+                Update::Suspect { peer, .. } | Update::Dead { peer, .. } => *peer != swim.me().id(),
+                Update::Left { .. } => false,
+            }
     }
 }
 

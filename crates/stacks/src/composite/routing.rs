@@ -45,7 +45,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Returns whether the turn needs another pass.
     fn run_pass(&mut self, cx: &mut Context<'_, Self>) -> bool {
         // Hooks send and persist, which `fill` must not. They react in a turn of their own, as they
-        // do to a series of joins.
+        // do to a series of joins or deaths.
         if std::mem::take(&mut self.defers_pass) || cx.is_filling() {
             if !self.wiring.is_drained() {
                 self.dispatch(cx);

@@ -19,6 +19,7 @@ mod known_failures;
 mod kv_batching;
 mod kv_identity;
 mod kv_traffic;
+mod mass_failure;
 mod own_keys;
 mod partial_aggregation;
 mod partial_membership;
