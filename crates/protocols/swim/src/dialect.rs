@@ -6,7 +6,7 @@
 //! | confirmations counted | 3, or as many as the cluster allows | multiplier - 2; none if the cluster is too small |
 //! | effect of a helper's nack | confirms the suspicion | only spares the prober's local health |
 //! | nack is sent after | 80 % of the probe timeout | the full timeout |
-//! | member reported dead in a sync | suspected, with the reporter as accuser | suspected, with the local node as accuser |
+//! | member reported dead in a sync | suspected with the reporter as accuser, and dead after three unanswered pings | suspected, with the local node as accuser |
 //! | member reported dead in gossip | suspected, unless it has already failed to refute a local suspicion | dead |
 //! | direct ping timeout | 300 ms | 500 ms |
 //! | probe order | shared by all nodes | independent on each node |
@@ -16,7 +16,7 @@
 //! | most helpers are silent too | starts a survey of all members | only raises the local health score |
 //! | slow round trips | lengthen all timeouts and intervals | have no effect |
 //! | last call before a suspicion expires | two pings that carry the suspicion; at most 8 per period | none |
-//! | a port that was open refuses connections | ends the suspicion early if no member reaches the suspect | has no effect |
+//! | a port that was open refuses connections | ends the suspicion early if other members do not reach the suspect | has no effect |
 //! | a suspect's host accepts connections | extends the suspicion to 10 s | has no effect |
 //! | a refutation goes to | the accuser directly, and into gossip | gossip only |
 //! | updates are sent | at once to ring neighbours and random peers, then piggybacked | every 200 ms to 3 random peers |

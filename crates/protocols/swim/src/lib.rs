@@ -14,7 +14,7 @@
 //!   accusers. Just before a suspicion expires, the suspect is pinged directly: the *last call*
 //!   (`suspicion`).
 //! * **Early detection of killed processes.** A suspicion ends early if a port that was open
-//!   refuses connections and no member reaches the suspect (`port_watch`).
+//!   refuses connections and other members do not reach the suspect (`port_watch`).
 //! * **Tolerance of pauses.** A member whose host accepts connections stays suspect for longer
 //!   (`pause_check`).
 //! * **Detection of mass failures.** A node whose helpers are silent too searches for other

@@ -36,7 +36,7 @@ const AGE_OFFSET: Duration = Duration::from_secs(10);
 const FIRST_TIER: usize = 8;
 const SECOND_TIER: usize = 64;
 /// The nodes of a small cluster together make up to this many calls in one interval. In a larger
-/// one, each node makes one.
+/// one, each node makes one at most, and a dead member receives about this many at most.
 const CALLS_PER_CLUSTER: usize = 16;
 /// The maximum number of calls by one node in one interval. It then calls its first tier within
 /// four intervals.
@@ -89,12 +89,17 @@ bruit_kit::idle!(AbsentMembers { by_id: BTreeMap::new(), calls: 0, last_reunited
 /// `turn`. Every member has its turn, but the first ones have theirs soon however many follow.
 /// `len` must not be zero.
 pub fn call_index(turn: u64, len: usize) -> usize {
-    let index = |turn: u64, tier: usize| (turn % len.min(tier) as u64) as usize;
+    let (turn, tier) = call_tier(turn, len);
+    (turn % tier as u64) as usize
+}
+
+/// Returns the number of a call within its tier, and the number of members in that tier.
+fn call_tier(turn: u64, len: usize) -> (u64, usize) {
     match turn % 4 {
-        _ if len <= 2 * FIRST_TIER => index(turn, len),
-        1 => index(turn / 4, SECOND_TIER),
-        3 => index(turn / 4, len),
-        _ => index(turn / 2, FIRST_TIER),
+        _ if len <= 2 * FIRST_TIER => (turn, len),
+        1 => (turn / 4, len.min(SECOND_TIER)),
+        3 => (turn / 4, len),
+        _ => (turn / 2, FIRST_TIER),
     }
 }
 
@@ -419,13 +424,24 @@ impl Swim {
         } else {
             1
         };
-        let count =
-            (CALLS_PER_CLUSTER / (self.members.live_count() as usize + 1)).clamp(1, limit) as u64;
+        let callers = self.members.live_count() as usize + 1;
+        let count = (CALLS_PER_CLUSTER / callers).clamp(1, limit) as u64;
         let first = mix(self.id().0).wrapping_add(self.active.absent.calls);
-        let due =
-            (0..count).map(|call| members[call_index(first.wrapping_add(call), members.len())]);
-        let peers: Vec<PeerId> =
-            due.filter(|member| !self.is_address_reused(member)).map(Member::id).collect();
+        // The smaller side of a partition makes all its calls.
+        let may_share = !lacks_datagrams && callers > members.len();
+        let mut peers = Vec::new();
+        for turn in (0..count).map(|call| first.wrapping_add(call)) {
+            let member = members[call_index(turn, members.len())];
+            // Every member calls a dead one, but only this node calls one that it has removed.
+            let wanted = CALLS_PER_CLUSTER * call_tier(turn, members.len()).1;
+            let is_left_to_others = may_share
+                && member.status == Status::Dead
+                && callers > wanted
+                && cx.rng.below(callers as u32) as usize >= wanted;
+            if !is_left_to_others && !self.is_address_reused(member) {
+                peers.push(member.id());
+            }
+        }
         self.active.absent.calls += count;
         for peer in peers {
             if lacks_datagrams {

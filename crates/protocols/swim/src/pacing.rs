@@ -38,7 +38,7 @@ const SAMPLE_LIFETIME: u32 = 60;
 /// For this many periods, a late ack stands in for the round trips that have not been measured.
 const LATE_LIFETIME: u32 = 15;
 /// The maximum number per period of each [`Limited`] check.
-const MAX_CHECKS: [u32; 3] = [8, 32, 32];
+const MAX_CHECKS: [u32; 4] = [8, 32, 32, 256];
 
 /// A check that is limited to so many per period.
 #[derive(Clone, Copy)]
@@ -50,6 +50,9 @@ pub(crate) enum Limited {
     VerdictCheck,
     /// A connection that checks whether a suspect is paused.
     PauseCheck,
+    /// The pings for a death that a sync has reported. A node can miss hundreds in a mass failure.
+    /// If the members are alive, their answers fit in Linux's default socket buffer.
+    SyncedDeath,
 }
 
 /// The round-trip estimate and the limits that follow from it.
@@ -67,7 +70,7 @@ pub(crate) struct Pacing {
     /// The last sample that exceeded the probe timeout, or zero, and its time.
     late: (Duration, Time),
     /// For each [`Limited`] check, when the current period ends and how many were made in it.
-    checks: [(Time, u32); 3],
+    checks: [(Time, u32); 4],
     /// No delta sync begins before this time.
     next_delta: Time,
 }
@@ -79,7 +82,7 @@ bruit_kit::idle!(Pacing {
     slowdown: UNIT,
     far: (Duration::ZERO, Time::ZERO),
     late: (Duration::ZERO, Time::ZERO),
-    checks: [(Time::ZERO, 0); 3],
+    checks: [(Time::ZERO, 0); 4],
     next_delta: Time::ZERO,
 });
 

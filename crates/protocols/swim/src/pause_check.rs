@@ -99,10 +99,13 @@ impl Swim {
         let is_useful = suspicion.host == Host::Unknown && left > self.probe_timeout();
         let has_room =
             checks.connections.len() < MAX_CONNECTIONS && self.members.count() <= MAX_CLUSTER_SIZE;
-        let is_affordable = suspicion.pause_checks <= 1
-            || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS
-            || self.active.suspicions.are_mostly_paused();
-        if is_useful && has_room && is_affordable && self.admit_check(Limited::PauseCheck, cx.now) {
+        let is_affordable = || {
+            suspicion.pause_checks <= 1
+                || self.active.suspicions.count() <= MAX_SUSPECTS_FOR_REPEATS
+                || self.active.suspicions.are_mostly_paused()
+        };
+        if is_useful && has_room && is_affordable() && self.admit_check(Limited::PauseCheck, cx.now)
+        {
             let stream = cx.open(peer, Class::Ask, left);
             cx.label(stream, "check for a paused process");
             self.active.pause_checks.connections.push(Connection {

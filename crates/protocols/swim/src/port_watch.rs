@@ -9,20 +9,26 @@
 //!   process still accepts the connection, and a silent host does not answer. In both cases the
 //!   suspicion does not end early.
 //! * **The local node can connect elsewhere.** After a refusal it connects to its predecessor.
-//! * **No member reaches the suspect.** Every member is asked to ping it twice, and each must nack.
-//!   These pings replace the last calls that all members would send later, so a suspect that is
-//!   reachable on any path still refutes.
+//! * **Other members do not reach the suspect.** They are asked to ping it twice, and each must
+//!   nack. In a small cluster all are asked, so a suspect that is reachable on any path still
+//!   refutes. In a large one, that would fail whenever one nack of hundreds is lost, so a sample
+//!   is asked. It includes members of the suspect's zone, which a firewall between zones spares.
 //!
 //! Only existing messages are used, so members that lack this rule take part as helpers.
 
+use crate::survey::shuffle;
 use crate::sync::IDLE_TIMEOUT;
 use crate::{Message, Status, Swim};
-use bruit_proto::{Class, CloseReason, Context, PeerId, Record, StreamEvent, StreamId, Time};
+use bruit_proto::{
+    Class, CloseReason, Context, PeerId, Peers, Record, Rng, StreamEvent, StreamId, Time,
+};
 use std::sync::Arc;
 
-/// The largest cluster in which ports are watched. The nacks of all members arrive at once, and
-/// Linux's default socket buffer holds about this many small datagrams.
-const MAX_CLUSTER_SIZE: u32 = 256;
+/// The largest cluster in which all members confirm a refusal.
+const MAX_FULLY_ASKED: u32 = 64;
+/// The number of members that confirm it in a larger one, up to half of them from the suspect's
+/// zone. At 5 % loss, all of them nack in six of seven confirmations.
+const SAMPLE_SIZE: usize = 16;
 /// The number of periods after which an open port is verified again. This is how long a new
 /// firewall rule can go unnoticed.
 const VERIFY_PERIODS: u32 = 300;
@@ -30,8 +36,8 @@ const VERIFY_PERIODS: u32 = 300;
 const RETRY_PERIODS: u32 = 60;
 /// The number of periods in which a predecessor makes two attempts to connect.
 const VISIT_PERIODS: u32 = RETRY_PERIODS + 15;
-/// A wire revision whose releases all verify ports.
-const VERIFYING_REVISION: u8 = 5;
+/// A wire revision whose releases all verify ports, and the largest cluster in which they do.
+const VERIFYING_REVISIONS: [(u8, u32); 2] = [(5, 256), (7, u32::MAX)];
 
 /// Whether any member has connected to the local process.
 #[derive(Clone, Copy)]
@@ -117,7 +123,9 @@ impl Swim {
         let verifies = |peer: &PeerId| {
             self.uses_refusals()
                 && self.has_watchable_size()
-                && self.revision(*peer) >= VERIFYING_REVISION
+                && VERIFYING_REVISIONS.iter().any(|(revision, members)| {
+                    self.revision(*peer) >= *revision && self.members.count() <= *members
+                })
         };
         self.active.visit =
             match (self.members.previous(self.id()).filter(verifies), self.active.visit) {
@@ -147,7 +155,7 @@ impl Swim {
 
     /// A cluster of two has no third member to confirm a refusal.
     fn has_watchable_size(&self) -> bool {
-        (3..=MAX_CLUSTER_SIZE).contains(&self.members.count())
+        self.members.count() >= 3
     }
 
     /// Returns whether `record` describes the watched process, at the watched addresses.
@@ -183,7 +191,7 @@ impl Swim {
     }
 
     /// Returns whether the suspicion of `peer` at `incarnation` is the only one. Another suspect
-    /// would not nack, and the limit keeps a mass failure from causing n^2 ping requests.
+    /// might not nack, and the limit keeps a mass failure from causing a flood of ping requests.
     fn may_confirm(&self, peer: PeerId, incarnation: u64) -> bool {
         let is_suspect = self
             .members
@@ -240,10 +248,7 @@ impl Swim {
     fn begin_confirmation(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, incarnation: u64) {
         let Some(predecessor) = self.members.previous(self.id()) else { return };
         let control = Some(self.connect_to_port(cx, predecessor));
-        let pending = (0..self.members.live_count())
-            .map(|i| self.members.live_at(i))
-            .filter(|p| *p != peer)
-            .collect();
+        let pending = self.pick_confirmers(cx.rng, peer);
         let seq = self.next_seq();
         self.active.port_watch.state = State::Refused(Confirmation {
             peer,
@@ -256,6 +261,24 @@ impl Swim {
         });
         self.ping_on_all_paths(cx);
         self.schedule_suspicion_timer(cx);
+    }
+
+    /// Returns the members that must all fail to reach `suspect`.
+    fn pick_confirmers(&self, rng: &mut Rng, suspect: PeerId) -> Vec<PeerId> {
+        let mut others: Vec<PeerId> = (0..self.members.live_count())
+            .map(|i| self.members.live_at(i))
+            .filter(|peer| *peer != suspect)
+            .collect();
+        if self.members.count() <= MAX_FULLY_ASKED {
+            return others;
+        }
+        shuffle(&mut others, rng);
+        let zone = self.zone(suspect);
+        let mut sample: Vec<PeerId> =
+            others.extract_if(.., |peer| self.zone(*peer) == zone).take(SAMPLE_SIZE / 2).collect();
+        sample.extend(others);
+        sample.truncate(SAMPLE_SIZE);
+        sample
     }
 
     fn ping_on_all_paths(&mut self, cx: &mut Context<'_, Self>) {

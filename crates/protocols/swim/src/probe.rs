@@ -9,7 +9,7 @@
 //! 4. A suspect that is running refutes the suspicion with a higher incarnation number
 //!    (`on_update_about_self` in `updates.rs`).
 //! 5. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
-//!    `suspicion.rs`). `deadline.rs` decides when. It happens sooner if the host refuses
+//!    `suspicion/timer.rs`). `deadline.rs` decides when. It happens sooner if the host refuses
 //!    connections (`port_watch.rs`).
 
 use crate::port_watch::Visit;

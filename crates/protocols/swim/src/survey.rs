@@ -165,7 +165,7 @@ impl Survey {
     }
 }
 
-fn shuffle(peers: &mut [PeerId], rng: &mut Rng) {
+pub(crate) fn shuffle(peers: &mut [PeerId], rng: &mut Rng) {
     for last in (1..peers.len()).rev() {
         peers.swap(last, rng.below(last as u32 + 1) as usize);
     }

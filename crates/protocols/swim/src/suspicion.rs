@@ -1,21 +1,30 @@
+//! Starts suspicions, counts their accusers, and declares members dead.
+
+mod timer;
+
 use crate::deadline::Evidence;
 use crate::member::{Member, Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
-use crate::pacing::Limited;
 use crate::pause_check::Host;
 use crate::suspicion_log::SuspicionLog;
 use crate::verdict::PendingVerdict;
-use crate::{Config, Event, Swim, Timer, Update, earlier};
+use crate::{Config, Event, Swim, Update};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Time, mutant};
 use std::collections::BTreeMap;
 
 /// The active suspicions, and the log of past ones.
 pub(crate) struct Suspicions {
     by_peer: BTreeMap<PeerId, Suspicion>,
+    /// When the deadlines were last compared with the time.
+    last_scan: Time,
     pub(crate) log: SuspicionLog,
 }
 
-bruit_kit::idle!(Suspicions { by_peer: BTreeMap::new(), log: SuspicionLog::NONE });
+bruit_kit::idle!(Suspicions {
+    by_peer: BTreeMap::new(),
+    last_scan: Time::ZERO,
+    log: SuspicionLog::NONE
+});
 
 pub(crate) struct Suspicion {
     pub(crate) peer: PeerId,
@@ -36,14 +45,11 @@ pub(crate) struct Suspicion {
     pub(crate) is_surveyed: bool,
     /// Whether a sync has reported the member as dead.
     pub(crate) is_dead_elsewhere: bool,
+    /// Whether the last calls check that report. The limit on such checks then covers them.
+    is_checking_report: bool,
+    /// Among many suspects, scans skip this one until then. New evidence about it resets the time.
+    review_at: Time,
 }
-
-/// The number of last calls: direct pings sent one probe timeout for the suspect, and half of one,
-/// before a suspicion expires.
-const LAST_CALLS: u32 = 2;
-/// The maximum number of suspicions that expire in one turn; the rest follow immediately in the
-/// next. Each produces three of the 10,000 effects that a turn allows.
-const MAX_EXPIRED_PER_TURN: usize = 1_000;
 
 impl Suspicions {
     pub(crate) fn count(&self) -> usize {
@@ -54,10 +60,17 @@ impl Suspicions {
         self.by_peer.get(&peer)
     }
 
-    pub(crate) fn note_synced_death(&mut self, peer: PeerId, incarnation: u64) {
-        if let Some(suspicion) = self.by_peer.get_mut(&peer) {
-            suspicion.is_dead_elsewhere |= suspicion.incarnation == incarnation;
-        }
+    fn expect_mut(&mut self, peer: PeerId) -> &mut Suspicion {
+        self.by_peer.get_mut(&peer).expect("the member is suspect")
+    }
+
+    /// Notes that a sync has reported the death of a suspect. Returns whether its suspicion has no
+    /// verdict yet.
+    pub(crate) fn note_synced_death(&mut self, peer: PeerId, incarnation: u64) -> bool {
+        let suspicion = self.by_peer.get_mut(&peer).filter(|it| it.incarnation == incarnation);
+        let Some(suspicion) = suspicion else { return false };
+        suspicion.is_dead_elsewhere = true;
+        suspicion.verdict.is_none()
     }
 
     /// Returns whether the hosts of at least half of the suspects have accepted a connection.
@@ -83,6 +96,7 @@ impl Suspicions {
     pub(crate) fn set_host(&mut self, peer: PeerId, host: Host) {
         if let Some(suspicion) = self.by_peer.get_mut(&peer) {
             suspicion.host = host;
+            suspicion.review_at = Time::ZERO;
         }
     }
 
@@ -92,7 +106,16 @@ impl Suspicions {
         if let Some(suspicion) = self.by_peer.get_mut(&peer) {
             suspicion.verdict.get_or_insert(verdict);
             suspicion.last_calls = suspicion.last_calls.max(1);
+            suspicion.review_at = Time::ZERO;
         }
+    }
+
+    /// Like [`shorten`](Suspicions::shorten), but both last calls are still made.
+    pub(crate) fn shorten_after_last_calls(&mut self, peer: PeerId, verdict: PendingVerdict) {
+        self.shorten(peer, verdict);
+        let suspicion = self.expect_mut(peer);
+        suspicion.last_calls = 0;
+        suspicion.is_checking_report = true;
     }
 
     pub(crate) fn accusers(&self, peer: PeerId) -> &[PeerId] {
@@ -261,6 +284,8 @@ impl Swim {
                 pause_checks: 0,
                 is_surveyed: false,
                 is_dead_elsewhere: false,
+                is_checking_report: false,
+                review_at: Time::ZERO,
             };
             self.active.suspicions.by_peer.insert(peer, suspicion);
             self.active.suspicions.log.open(peer, incarnation, cx.now, from, self.health.score());
@@ -273,7 +298,7 @@ impl Swim {
 
     /// Adds the new accusers, ignoring the suspect itself. Returns whether any was added.
     fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
-        let Suspicions { by_peer, log } = &mut self.active.suspicions;
+        let Suspicions { by_peer, log, .. } = &mut self.active.suspicions;
         let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
         let before = suspicion.accusers.len();
         for accuser in accusers {
@@ -281,6 +306,7 @@ impl Swim {
                 && !mutant("counter of confirmations counts one accuser twice");
             if suspicion.accusers.len() < MAX_ACCUSERS && *accuser != peer && !known {
                 suspicion.accusers.push(*accuser);
+                suspicion.review_at = Time::ZERO;
                 log.accused(peer, *accuser, now);
             }
         }
@@ -306,93 +332,6 @@ impl Swim {
                 _ => Duration::ZERO,
             },
         }
-    }
-
-    fn ends_at(&self, suspicion: &Suspicion) -> Time {
-        suspicion.since + self.evidence(suspicion.peer).deadline()
-    }
-
-    /// Returns the time of the suspicion's next last call, or else of its expiry.
-    fn next_deadline(&self, suspicion: &Suspicion) -> Time {
-        let end = self.ends_at(suspicion);
-        if !self.has_last_call() || suspicion.last_calls >= LAST_CALLS {
-            return end;
-        }
-        end - self.probe_timeout_for(suspicion.peer) / (suspicion.last_calls + 1)
-    }
-
-    pub(crate) fn schedule_suspicion_timer(&mut self, cx: &mut Context<'_, Self>) {
-        self.end_pause_checks(cx);
-        if mutant("suspicion timer never set") {
-            return;
-        }
-        let suspicions = self.active.suspicions.by_peer.values();
-        let next = suspicions
-            .filter_map(|s| earlier(self.next_pause_check(s), Some(self.next_deadline(s))))
-            .min();
-        match earlier(next, self.confirmation_deadline()) {
-            Some(at) => cx.set(Timer::Suspicion, at.since(cx.now)),
-            None => cx.cancel(Timer::Suspicion),
-        }
-    }
-
-    fn run_pause_checks(&mut self, cx: &mut Context<'_, Self>) {
-        let is_due = |suspicion| self.next_pause_check(suspicion).is_some_and(|at| at <= cx.now);
-        let due: Vec<PeerId> = self
-            .active
-            .suspicions
-            .by_peer
-            .iter()
-            .filter(|(_, s)| is_due(s))
-            .map(|(p, _)| *p)
-            .collect();
-        for peer in due {
-            self.active
-                .suspicions
-                .by_peer
-                .get_mut(&peer)
-                .expect("a due suspicion exists")
-                .pause_checks += 1;
-            self.check_pause(cx, peer);
-        }
-    }
-
-    /// Sends the last calls that are due and declares the members of expired suspicions dead (SWIM
-    /// section 4.2).
-    pub(crate) fn end_suspicions(&mut self, cx: &mut Context<'_, Self>) {
-        self.advance_confirmation(cx);
-        self.run_pause_checks(cx);
-        let due = self
-            .active
-            .suspicions
-            .by_peer
-            .iter()
-            .filter(|(_, s)| self.next_deadline(s) <= cx.now)
-            .map(|(p, _)| *p);
-        let due: Vec<PeerId> = due.take(MAX_EXPIRED_PER_TURN).collect();
-        for peer in due {
-            let suspicion = &self.active.suspicions.by_peer[&peer];
-            if self.has_last_call()
-                && suspicion.last_calls < LAST_CALLS
-                && self.ends_at(suspicion) > cx.now
-            {
-                let suspicion =
-                    self.active.suspicions.by_peer.get_mut(&peer).expect("a due suspicion exists");
-                suspicion.last_calls += 1;
-                if suspicion.is_surveyed || self.admit_check(Limited::LastCall, cx.now) {
-                    self.last_call(cx, peer);
-                }
-            } else {
-                let Suspicion { incarnation, verdict, .. } = *suspicion;
-                let has_witness = suspicion.accusers.iter().any(|by| *by != self.id());
-                self.active.suspicions.by_peer.remove(&peer);
-                match verdict {
-                    Some(verdict) => self.accept_verdict(cx, peer, incarnation, verdict),
-                    None => self.declare_dead(cx, peer, incarnation, has_witness),
-                }
-            }
-        }
-        self.schedule_suspicion_timer(cx);
     }
 
     pub(crate) fn last_call(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {

@@ -24,12 +24,8 @@ impl Swim {
             Update::Suspect { peer, incarnation, accusers } => {
                 self.on_suspect(cx, from, peer, incarnation, &accusers)
             }
-            // After a partition heals, a sync may report live members as dead. Only suspect them,
-            // so that they can refute.
             Update::Dead { peer, incarnation, by } if by_stream => {
-                let by = self.accuser_for_synced_death(by, from.peer);
-                self.on_suspect(cx, from, peer, incarnation, &[by]);
-                self.active.suspicions.note_synced_death(peer, incarnation);
+                self.on_synced_death(cx, from, peer, incarnation, by)
             }
             Update::Dead { peer, incarnation, by } => self.on_dead(cx, from, peer, incarnation, by),
             Update::Left { peer, incarnation, clock, prune } => {

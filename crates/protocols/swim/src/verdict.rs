@@ -5,6 +5,10 @@
 //! had the chance to refute that. After a real crash that is already so when the verdict arrives,
 //! because every node makes its own last calls. Otherwise the verdict counts as an accusation, and
 //! the member is pinged at once.
+//!
+//! A node that missed a verdict learns of the death in a sync. After a partition, a sync also
+//! reports every member of the node's own side. So such a report shortens a suspicion only if this
+//! node then pings the member three times without an answer.
 
 use crate::pacing::Limited;
 use crate::{Status, Swim, Update};
@@ -42,10 +46,7 @@ impl Swim {
         by: PeerId,
     ) {
         let timeout = self.probe_timeout_for(peer);
-        let is_credible = [Some(by), from.peer]
-            .into_iter()
-            .flatten()
-            .all(|member| self.was_in_contact(member, cx.now));
+        let is_credible = self.is_credible(by, from, cx.now);
         let mut verdict = PendingVerdict { by, from: from.peer, at: cx.now };
         let suspicion = self
             .active
@@ -78,6 +79,32 @@ impl Swim {
         self.schedule_suspicion_timer(cx);
     }
 
+    /// Handles a sync's report that `by` lists `peer` as dead.
+    pub(crate) fn on_synced_death(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        peer: PeerId,
+        incarnation: u64,
+        by: PeerId,
+    ) {
+        let by = self.accuser_for_synced_death(by, from.peer);
+        self.on_suspect(cx, from, peer, incarnation, &[by]);
+        let lacks_verdict = self.active.suspicions.note_synced_death(peer, incarnation);
+        if lacks_verdict
+            && self.checks_verdicts()
+            && self.is_credible(by, from, cx.now)
+            && self.admit_check(Limited::SyncedDeath, cx.now)
+        {
+            self.last_call(cx, peer);
+            self.check_pause(cx, peer);
+            let at = cx.now + self.probe_timeout_for(peer) * 3 / 2;
+            let verdict = PendingVerdict { by, from: from.peer, at };
+            self.active.suspicions.shorten_after_last_calls(peer, verdict);
+            self.schedule_suspicion_timer(cx);
+        }
+    }
+
     pub(crate) fn accept_verdict(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -92,6 +119,11 @@ impl Swim {
         } else {
             self.broadcast(cx, Update::Dead { peer, incarnation, by: verdict.by }, verdict.from);
         }
+    }
+
+    /// Returns whether neither the author of a verdict nor its sender can have been cut off.
+    fn is_credible(&self, by: PeerId, from: Origin, now: Time) -> bool {
+        [Some(by), from.peer].into_iter().flatten().all(|member| self.was_in_contact(member, now))
     }
 
     /// Returns whether `member` is alive, and has not been suspect or dead recently.

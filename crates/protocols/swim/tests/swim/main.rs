@@ -19,3 +19,4 @@ mod refusals;
 mod round_trips;
 mod simulated;
 mod suspicion_log;
+mod synced_deaths;

@@ -3,7 +3,7 @@
 
 use crate::common::secs;
 use crate::effort;
-use crate::simulated::{deaths, idle};
+use crate::simulated::{deaths, idle, tolerate_outages};
 use bruit_proto::{Change, Duration, Peers, plant};
 use bruit_sim::{Direction, Links, World, id};
 use bruit_swim::{Event, Swim};
@@ -73,6 +73,15 @@ fn a_hundred_survivors_detect_900_silent_hosts() {
     let mut world = idle(1000, 1, Links::default());
     assert!(lose(&mut world, 100, World::unplug, secs(30)).is_some());
     assert_stayed_together(&mut world, 100);
+}
+
+#[test]
+#[ignore = "a long campaign"]
+fn no_node_is_late_when_a_third_of_1000_hosts_fall_silent() {
+    let mut world = idle(1000, 1, Links::default());
+    tolerate_outages(&mut world);
+    assert!(lose(&mut world, 667, World::unplug, secs(12)).is_some());
+    assert_stayed_together(&mut world, 667);
 }
 
 #[test]

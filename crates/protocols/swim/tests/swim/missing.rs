@@ -1,7 +1,9 @@
 //! Members that are gone without having left are remembered and called, within bounds.
 
 use crate::common::{Cluster, secs};
+use crate::simulated::{datagrams_to, detection_time, idle};
 use bruit_proto::{Peers, Record, Tags};
+use bruit_sim::{Links, name};
 use bruit_swim::{Config, MAX_MISSING_LIST, MissingMember, Profile, Status};
 use std::sync::Arc;
 
@@ -90,4 +92,17 @@ fn missing_members_are_bounded_and_the_likeliest_are_kept() {
     c.h.run(secs(2 * TOMBSTONE));
     assert_eq!(c.h.site(2).missing_members().count(), 64);
     assert!(c.h.site(2).is_missing(server));
+}
+
+#[test]
+fn large_cluster_shares_the_calls_to_a_dead_member_but_not_to_a_removed_one() {
+    let mut world = idle(150, 1, Links::default());
+    world.unplug(7);
+    detection_time(&mut world, 7);
+    let calls = datagrams_to(&mut world, 7, secs(60));
+    assert!((6 * 60..=10 * 60).contains(&calls), "{calls}");
+
+    world.command(0, |swim, cx| swim.force_leave(cx, &name(7), false)).unwrap();
+    world.run(secs(5));
+    assert_eq!(datagrams_to(&mut world, 7, secs(60)), 30);
 }

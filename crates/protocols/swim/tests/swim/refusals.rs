@@ -4,7 +4,7 @@
 use crate::common::secs;
 use crate::effort;
 use crate::simulated::{deaths, detection_time, idle, join, settle, started};
-use bruit_proto::{Duration, Peers};
+use bruit_proto::{Duration, Peers, Tags};
 use bruit_sim::{Links, World, id};
 use bruit_swim::{Profile, Swim};
 
@@ -44,13 +44,21 @@ fn others(of: u32) -> impl Iterator<Item = u32> {
 
 /// Returns the node that watches the victim's port.
 fn watcher(world: &World<Swim>) -> u32 {
-    others(VICTIM).find(|i| world.protocol(*i).next(id(*i)) == Some(id(VICTIM))).unwrap()
+    (0..world.len()).find(|i| world.protocol(*i).next(id(*i)) == Some(id(VICTIM))).unwrap()
 }
 
 #[test]
 fn killed_process_is_detected_early() {
     let took = mean_detection_time(World::kill);
     assert!(took <= Duration::from_millis(1_500), "{took:?}");
+}
+
+#[test]
+fn killed_process_is_detected_early_in_a_large_cluster() {
+    let mut world = idle(300, 1, Links::default());
+    world.kill(VICTIM);
+    let took = detection_time(&mut world, VICTIM);
+    assert!(took <= secs(2), "{took:?}");
 }
 
 #[test]
@@ -111,6 +119,48 @@ fn member_that_is_reachable_on_one_path_survives() {
             others(VICTIM).all(|i| world.protocol(i).counters().declared_dead == 0),
             "seed {seed}"
         );
+    }
+}
+
+/// The firewall rejects all connections, and passes only the datagrams of the victim's zone.
+#[test]
+fn member_of_a_large_cluster_survives_if_its_zone_reaches_it() {
+    const LARGE: u32 = 100;
+    for seed in effort::sample(0..8) {
+        let mut world = idle(LARGE, seed, Links::default());
+        let watcher = watcher(&world);
+        let zone = [VICTIM, if watcher == 0 { 1 } else { 0 }];
+        for i in zone {
+            let tags = Tags::from_iter([("zone", "edge")]);
+            world.command(i, |swim, cx| swim.set_tags(cx, tags)).unwrap();
+        }
+        world.run(secs(2));
+        for i in 0..LARGE {
+            world.reject(i, VICTIM);
+            if !zone.contains(&i) {
+                world.cut(i, VICTIM);
+                world.cut(VICTIM, i);
+            }
+        }
+        world.run(secs(5));
+        assert!(world.protocol(VICTIM).counters().refutations > 0, "seed {seed}");
+        assert_eq!(world.protocol(watcher).counters().declared_dead, 0, "seed {seed}");
+    }
+}
+
+/// Releases before wire revision 7 verify no ports among more than 256 members.
+#[test]
+fn missing_visit_of_an_older_predecessor_is_no_sign_of_nat() {
+    let mut world = started(260, 8, Links::default(), Profile::Lan);
+    for i in 0..world.len() {
+        world.reject(i, VICTIM);
+    }
+    settle(&mut world);
+    let watcher = id(watcher(&world));
+    for (revision, visitor) in [(6, None), (7, Some(watcher))] {
+        world.command(VICTIM, |swim, _| swim.set_revision(watcher, revision));
+        world.run(secs(80));
+        assert_eq!(world.protocol(VICTIM).failed_visitor(), visitor);
     }
 }
 

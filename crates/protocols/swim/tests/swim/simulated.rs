@@ -6,7 +6,9 @@ use bruit_node::{Node, Settings};
 use bruit_proto::{Change, Duration, NoPeers, Peers, Record, Tags};
 use bruit_sim::{Links, ProcessStart, World, id, name};
 use bruit_swim::{Config, Event, Profile, Swim};
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// Starts `n` nodes that have not joined each other.
@@ -53,6 +55,24 @@ pub(crate) fn idle(n: u32, seed: u64, links: Links) -> World<Swim> {
     let mut world = started(n, seed, links, Profile::Lan);
     settle(&mut world);
     world
+}
+
+/// Gives all running nodes the outage tolerance of an agent.
+pub(crate) fn tolerate_outages(world: &mut World<Swim>) {
+    for i in 0..world.len() {
+        if world.is_up(i) {
+            world.command(i, |swim, _| swim.set_outage_tolerance(swim.default_outage_tolerance()));
+        }
+    }
+}
+
+/// Counts the datagrams that are sent to host `to` within `span`.
+pub(crate) fn datagrams_to(world: &mut World<Swim>, to: u32, span: Duration) -> u32 {
+    let count = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&count);
+    world.tap_sends(move |_, _, _, host| counter.set(counter.get() + u32::from(host == to)));
+    world.run(span);
+    count.get()
 }
 
 /// Returns the time until all running nodes have declared `victim` dead.
