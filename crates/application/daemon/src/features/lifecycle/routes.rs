@@ -41,17 +41,21 @@ async fn init(
 }
 
 fn problem(refusal: &InitRefusal, obstacle: Option<Obstacle>) -> Problem {
-    const FORCE: &str = "or use --force if you are sure that no cluster exists";
     let remedy = match (refusal, obstacle) {
         (InitRefusal::HasCluster | InitRefusal::SeedHasCluster(_), _) => {
             "a cluster is created only once, so run `bruit wait`, and see `bruit members`; a \
              separate cluster needs empty data directories, and its own seeds and `label`"
                 .into()
         }
-        (InitRefusal::UnresolvedSeed, _) => format!("check `join` and DNS, {FORCE}"),
+        (InitRefusal::UnresolvedSeed, _) => {
+            "if the seeds have just started, try again in 30 s, because DNS may have cached their \
+             absence; otherwise check `join` and DNS"
+                .into()
+        }
         (InitRefusal::SilentSeeds(_), Some(obstacle)) => obstacle.to_string(),
         (InitRefusal::SilentSeeds(_), None) => {
-            format!("start every seed and try again, {FORCE}")
+            "start every seed and try again, or use --force if you are sure that no cluster exists"
+                .into()
         }
         (InitRefusal::Concurrent, _) => {
             "try again in a few seconds, on one agent, unless `bruit info` shows a cluster".into()
@@ -65,4 +69,16 @@ fn problem(refusal: &InitRefusal, obstacle: Option<Obstacle>) -> Problem {
         _ => (StatusCode::CONFLICT, ProblemCode::InitRefused),
     };
     Problem::new(status, code, format!("{refusal}; {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_for_an_unresolved_seed_is_to_try_again_without_force() {
+        let problem = problem(&InitRefusal::UnresolvedSeed, Some(Obstacle::UnknownSeed));
+        let detail = problem.detail();
+        assert!(detail.contains("try again") && !detail.contains("force"), "{detail}");
+    }
 }
