@@ -101,7 +101,7 @@ fn the_status_429_can_be_a_warning_and_the_output_is_local_and_without_credentia
     let agent = start(&machine, &settings);
     wait_for(&machine, "a", "warning: HTTP 429");
     wait_for(&machine, "b", "failing: HTTP 429");
-    let output = "429 Too Many Requests Output: overloaded: ******** ******** ********";
+    let output = "429 Too Many Requests Output: overloaded: *** *** ***";
     assert_eq!(
         local_checks(&machine)[0]["output"],
         format!("HTTP GET http://{}/: {output}", server.at)
@@ -309,7 +309,7 @@ fn the_target_of_a_redirect_is_shown_without_credentials() {
     );
     wait_for(&machine, "web", "failing: more than 9 redirects");
     let output = local_checks(&machine)[0]["output"].to_string();
-    assert!(output.contains("/a/********)"), "{output}");
+    assert!(output.contains("/a/***)"), "{output}");
 }
 
 #[test]

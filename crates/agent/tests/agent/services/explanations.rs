@@ -119,7 +119,7 @@ fn credentials_appear_in_no_output_listing_error_or_log() {
     wait_for(&machine, "job", "passing");
     wait_for(&machine, "web", "failing: HTTP 500");
     let mut shown = run(&machine, "service ls --checks", 0);
-    assert!(shown.contains("--key ****") && shown.contains("Output: *****"), "{shown}");
+    assert!(shown.contains("--key ***") && shown.contains("Output: *** ***"), "{shown}");
     // The settings hide only the parameters that are named like credentials.
     shown += &get(&machine, "/v1/config").1.replace("?token=<hidden>&a=hush&b=hush-3", "");
     shown.extend(["/v1/state", "/v1/checks"].map(|path| get(&machine, path).1));

@@ -1,6 +1,7 @@
 //! Decides which parts of a check may be credentials, because a server or a script may echo them.
 
 use super::mask::{MIN_UNAMBIGUOUS_BYTES, mask};
+use axum::http::HeaderName;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use bruit_api::check::Secret;
 use percent_encoding::percent_decode_str;
@@ -91,9 +92,11 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
     if (is_label && is_secret(previous, word) && !word.starts_with('-')) || previous == "Bearer" {
         return with_parts(word);
     }
-    if let Some((_, rest)) = word.split_once("://") {
+    if let Some((start, rest)) = word.split_once("://") {
         let user = rest.rsplit_once('@').map(|(user, _)| with_parts(user));
-        return [user.unwrap_or_default(), of_query(rest)].concat();
+        let option = start.split_once('=').filter(|(name, _)| is_secret_name(name));
+        let value = Vec::from_iter(option.map(|(name, _)| &word[name.len() + 1..]));
+        return [user.unwrap_or_default(), of_query(rest), value].concat();
     }
     let options = word.strip_prefix('-').unwrap_or_default();
     let options = options.trim_start_matches(|c| CURL_SWITCHES.contains(c));
@@ -104,6 +107,18 @@ fn of_word<'a>(previous: &str, word: &'a str) -> Vec<&'a str> {
         .chain(attached)
         .find(|(name, value)| is_secret(name, value));
     pair.map(|(_, value)| with_parts(value)).unwrap_or_default()
+}
+
+/// Returns the credentials in a word that is a header with the name of a secret: `Name: value`, or
+/// `--option=Name: value`. A URL and a `host:port` are not headers.
+fn of_header_word(word: &str) -> Vec<&str> {
+    let Some((start, value)) = word.split_once(':') else { return Vec::new() };
+    let name = start.rsplit_once('=').map_or(start, |(_, name)| name);
+    let is_address = value.starts_with("//") || value.parse::<u16>().is_ok();
+    if is_address || !is_secret_name(name) || name.parse::<HeaderName>().is_err() {
+        return Vec::new();
+    }
+    of_header(name, value.trim())
 }
 
 /// Returns the tokens of basic authentication for `user:password`, as it is and as part of a URL.
@@ -171,7 +186,7 @@ fn word_lists(arguments: &[String]) -> Vec<Vec<String>> {
     lists
 }
 
-/// Returns the output of a script, with `*` for those of its arguments that are credentials.
+/// Returns the output of a script, with `***` for those of its arguments that are credentials.
 pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
     let mut secrets: Vec<_> = output.lines().filter_map(traced_token).collect();
     secrets.extend(basic_logins(output));
@@ -179,7 +194,7 @@ pub fn mask_arguments(output: &str, arguments: &[String]) -> String {
     for list in word_lists(arguments) {
         let mut previous = "";
         for word in &list {
-            for text in of_word(previous, word) {
+            for text in [of_word(previous, word), of_header_word(word)].concat() {
                 let text = text.trim_matches(['"', '\'']);
                 secrets.push(Secret(text.into()));
                 if text.contains(':') {
@@ -205,22 +220,22 @@ mod tests {
     #[test]
     fn the_credentials_among_arguments_are_masked_and_the_others_kept() {
         for (arguments, output, expected) in [
-            ("--password|open up", "bad: open up", "bad: *******"),
-            ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "****** *******"),
-            ("-sNume:sesame|-U|you:hunter2", "sesame hunter2", "****** *******"),
-            ("-ume:password|db1:80", "password db1:80", "******** db1:80"),
-            ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"******"}"#),
-            ("-u|sesame:", "bad key sesame", "bad key ******"),
+            ("--password|open up", "bad: open up", "bad: ***"),
+            ("-fsSu|me:sesame|-uyou:hunter2", "sesame hunter2", "*** ***"),
+            ("-sNume:sesame|-U|you:hunter2", "sesame hunter2", "*** ***"),
+            ("-ume:password|db1:80", "password db1:80", "*** db1:80"),
+            ("--netrc", r#"{"Authorization": "Bearer sesame"}"#, r#"***"}"#),
+            ("-u|sesame:", "bad key sesame", "bad key ***"),
             ("--token=abc", "abc", "***"),
-            ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "******, **"),
-            ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "******"),
-            ("-v|-u|me:hunter2", "got bWU6aHVudGVyMg==", "got ****************"),
-            ("http://me:p%40ss@db", "got bWU6cEBzcw==", "got ************"),
-            ("--netrc", "> Authorization: Basic bWU6cHc=", "Basic ********"),
-            ("--user|admin:sesame|--proxy-user=me:pw", "sesame pw", "****** **"),
-            ("-c|db --password \"open up now\" && true", "bad: open up now", "bad: ***********"),
-            ("-H|Authorization: Basic bWU6cHc=", "me:pw, pw", "*****, **"),
-            ("pg://me:sesame@db/a?b=c", "sesame /a?b=c", "****** /a****"),
+            ("-c|PGPASSWORD='sesame' psql -u me:pw", "sesame, pw", "***, ***"),
+            ("-H|X-Api-Key: sesame", "> X-Api-Key: sesame", "***"),
+            ("-v|-u|me:hunter2", "got bWU6aHVudGVyMg==", "got ***"),
+            ("http://me:p%40ss@db", "got bWU6cEBzcw==", "got ***"),
+            ("--netrc", "> Authorization: Basic bWU6cHc=", "Basic ***"),
+            ("--user|admin:sesame|--proxy-user=me:pw", "sesame pw", "*** ***"),
+            ("-c|db --password \"open up now\" && true", "bad: open up now", "bad: ***"),
+            ("-H|Authorization: Basic bWU6cHc=", "me:pw, pw", "***, ***"),
+            ("pg://me:sesame@db/a?b=c", "sesame /a?b=c", "*** /a***"),
         ] {
             let arguments: Vec<_> = arguments.split('|').map(String::from).collect();
             let masked = mask_arguments(output, &arguments);
@@ -229,6 +244,23 @@ mod tests {
         let public = "-w 10% --path=/var/lib -H db.example.org -p 5432 [::1]:80 CRITICAL: replica";
         let arguments: Vec<_> = public.split(' ').map(String::from).collect();
         assert_eq!(mask_arguments(public, &arguments), public);
+    }
+
+    #[test]
+    fn the_whole_value_of_a_secret_header_or_option_is_masked() {
+        for (arguments, value) in [
+            ("-H|Authorization: Token sesame", "Token sesame"),
+            ("-H|Authorization: ApiKey sesame", "sesame"),
+            ("-H|X-Api-Key:sesame", "sesame"),
+            ("-HX-Api-Key:sesame", "sesame"),
+            ("--header=Authorization: Token sesame", "Token sesame"),
+            ("-c|curl -H 'Authorization: OAuth a=\"b\", c=1' db|cat", "OAuth a=\"b\", c=1"),
+            ("--secret=https://hooks/sesame", "https://hooks/sesame"),
+        ] {
+            let arguments: Vec<_> = arguments.splitn(2, '|').map(String::from).collect();
+            let masked = mask_arguments(&format!("db: {value} is wrong"), &arguments);
+            assert_eq!(masked, "db: *** is wrong", "{arguments:?}");
+        }
     }
 
     #[test]
@@ -251,7 +283,7 @@ mod tests {
             // At the end of the output, a password would be masked as the start of a longer one.
             let output = format!("db: {password} is wrong");
             let masked = mask_arguments(&output, &["-c".into(), script.into()]);
-            assert_eq!(masked, format!("db: {} is wrong", "*".repeat(password.len())), "{script}");
+            assert_eq!(masked, "db: *** is wrong", "{script}");
         }
     }
 
@@ -268,6 +300,8 @@ mod tests {
             "-h postgres1.internal -P 3306",
             "--host db-primary:5432",
             "--hostname=auth-db1",
+            "--host keycloak:8080",
+            "--url=http://keycloak:8080/health",
             "PGHOST=db-primary psql",
         ] {
             let words: Vec<_> = command.split(' ').map(String::from).collect();

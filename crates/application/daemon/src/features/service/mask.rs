@@ -2,9 +2,12 @@
 
 use bruit_api::check::Secret;
 use std::ops::Range;
+use std::slice;
 
 /// A shorter secret occurs in other words by chance, so it counts only as a word of its own.
 pub(super) const MIN_UNAMBIGUOUS_BYTES: usize = 6;
+/// What stands for a secret of any length.
+const MASK: &[u8] = b"***";
 /// The most digits of a numeric character reference in HTML.
 const MAX_DIGITS: usize = 7;
 const NAMED_ESCAPES: [(&str, char); 12] = [
@@ -22,12 +25,12 @@ const NAMED_ESCAPES: [(&str, char); 12] = [
     ("\\t", '\t'),
 ];
 
-/// Returns `text` with `*` for each byte of a secret.
+/// Returns `text` with one [`MASK`] for each secret, or for several that touch.
 pub(super) fn mask(text: &str, secrets: &[Secret]) -> String {
     if secrets.is_empty() {
         return text.into();
     }
-    let mut masked = text.as_bytes().to_vec();
+    let mut bytes: Vec<Option<u8>> = text.bytes().map(Some).collect();
     let readings = Reading::both(text);
     let spellings = secrets.iter().flat_map(|Secret(secret)| Reading::both(secret));
     let mut spellings: Vec<_> = spellings.map(|spelling| spelling.text).collect();
@@ -36,9 +39,15 @@ pub(super) fn mask(text: &str, secrets: &[Secret]) -> String {
     spellings.dedup();
     for secret in &spellings {
         for range in readings.iter().flat_map(|reading| reading.find(secret)) {
-            masked[range].fill(b'*');
+            bytes[range].fill(None);
         }
     }
+    bytes.dedup_by(|a, b| a.is_none() && b.is_none());
+    let masked: Vec<u8> = bytes
+        .iter()
+        .flat_map(|byte| byte.as_ref().map_or(MASK, slice::from_ref))
+        .copied()
+        .collect();
     String::from_utf8_lossy(&masked).into()
 }
 
@@ -134,7 +143,7 @@ mod tests {
         ] {
             for secret in ["a/b&é c=", "a%2Fb%26%C3%A9%20c="] {
                 let masked = mask(&format!("got {echo}"), &[Secret(secret.into())]);
-                assert_eq!(masked, format!("got {}", "*".repeat(echo.len())));
+                assert_eq!(masked, "got ***");
             }
         }
     }
@@ -143,6 +152,6 @@ mod tests {
     fn other_words_and_malformed_escapes_are_kept() {
         let secrets = ["pw", "", "+"].map(|text| Secret(text.into()));
         let kept = r"upward %€ %ff%ff%ff%ff \u€€ \ud800 &#; &#€; &#x110000; %";
-        assert_eq!(mask(&format!("pw: {kept}"), &secrets), format!("**: {kept}"));
+        assert_eq!(mask(&format!("pw: {kept}"), &secrets), format!("***: {kept}"));
     }
 }
