@@ -39,6 +39,9 @@ pub struct Parts {
     /// Service discovery.
     #[cfg(feature = "state")]
     pub services: Option<ServicesPart>,
+    /// The results of the node's own checks, with which its service discovery starts.
+    #[cfg(feature = "state")]
+    pub node_checks: Vec<service::NodeCheck>,
     /// Aggregates.
     pub aggregate: Option<AggregatePart>,
     /// The key-value store.
@@ -157,8 +160,8 @@ impl Full {
                 Some(ring) => full.with_ring(ring.config, ring.status, restored, ring.listener),
                 None => full.without_ring(restored),
             };
-            if let Some(ServicesPart { instances, stale_for, listener }) = parts.services {
-                full = full.with_services(instances, stale_for, listener);
+            if let Some(services) = parts.services {
+                full = full.with_services_part(services, parts.node_checks);
             }
         }
         if let Some(aggregate) = parts.aggregate {

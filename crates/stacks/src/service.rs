@@ -34,6 +34,7 @@ pub use node_checks::NodeCheck;
 pub use selection::Selector;
 
 use crate::composite::{KV_KEY, REVISION_KEY, TurnHook};
+use crate::parts::ServicesPart;
 use crate::{Full, FullEvent};
 use bruit_proto::{Context, Duration, Record};
 use bruit_state::State;
@@ -66,6 +67,8 @@ struct ServiceHook {
     registered: Registrations,
     /// The services to publish in the node's first turn.
     initial: Vec<Service>,
+    /// The checks of the node to publish before them.
+    initial_checks: Vec<NodeCheck>,
     listener: CatalogListener,
 }
 
@@ -89,6 +92,9 @@ impl TurnHook<Full> for ServiceHook {
     }
 
     fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+        if !self.initial_checks.is_empty() {
+            _ = full.publish_node_checks(cx, &std::mem::take(&mut self.initial_checks));
+        }
         if !self.initial.is_empty() {
             let initial = std::mem::take(&mut self.initial);
             self.with_registrar(full, cx, |registrar| {
@@ -150,16 +156,26 @@ impl Full {
     /// see the state of a restarted node without them.
     #[must_use]
     pub fn with_services(
-        mut self,
+        self,
         services: Vec<Service>,
         stale_for: Duration,
         listener: CatalogListener,
     ) -> Full {
+        self.with_services_part(
+            ServicesPart { instances: services, stale_for, listener },
+            Vec::new(),
+        )
+    }
+
+    /// Like [`with_services`](Full::with_services), but also publishes the checks of the node in
+    /// the first turn.
+    pub(crate) fn with_services_part(mut self, part: ServicesPart, checks: Vec<NodeCheck>) -> Full {
         self.add_hook(ServiceHook {
-            tracker: Tracker::new(stale_for),
+            tracker: Tracker::new(part.stale_for),
             registered: Registrations::new(),
-            initial: services,
-            listener,
+            initial: part.instances,
+            initial_checks: checks,
+            listener: part.listener,
         });
         self.add_hook(Publication::default());
         self.track_arrivals();

@@ -56,18 +56,15 @@ fn header(record: &Record) -> String {
     format!("service/3 checks {:x}", record.session())
 }
 
-/// Returns the checks that the process of `record` has published.
-pub(super) fn read(state: &State, record: &Record) -> Vec<NodeCheck> {
-    let value = state.get(record.id(), KEY);
-    let Some(list) = value.and_then(|it| it.value.strip_prefix(&header(record))) else {
-        return Vec::new();
-    };
+/// Returns the checks that the process of `record` has published, or `None` without its value.
+pub(super) fn read(state: &State, record: &Record) -> Option<Vec<NodeCheck>> {
+    let list = state.get(record.id(), KEY)?.value.strip_prefix(&header(record))?;
     let fields: Vec<&str> = list.split('\t').skip(1).collect();
     let decode = |fields: &[&str]| {
         let (status, _) = CODES.iter().find(|(_, code)| *code == fields[0])?;
         Some(NodeCheck::new(fields[1], *status, fields[2]))
     };
-    fields.chunks_exact(3).filter_map(decode).collect()
+    Some(fields.chunks_exact(3).filter_map(decode).collect())
 }
 
 impl Full {

@@ -45,7 +45,6 @@ enum Evidence<'a> {
 
 impl<'a> Sources<'a> {
     fn evidence(self, member: &Member, id: &str) -> Evidence<'a> {
-        let Some(endpoint) = self.state.endpoint(member.id()) else { return Evidence::Absent };
         match encoding::find(self.state, member.id(), id, member.record.session()) {
             Some(published) if published.is_from(member.record.session()) => {
                 match published.content {
@@ -54,12 +53,17 @@ impl<'a> Sources<'a> {
                 }
             }
             Some(_) => Evidence::Pending,
-            None if is_complete(endpoint) || endpoint.status == state::Status::Removed => {
-                Evidence::Absent
-            }
-            None if member.id() == self.swim.me().id() => Evidence::Absent,
-            None => Evidence::Pending,
+            None if self.is_arriving(member.id()) => Evidence::Pending,
+            None => Evidence::Absent,
         }
+    }
+
+    /// Returns whether only some of the values with which a member started have arrived.
+    fn is_arriving(self, peer: PeerId) -> bool {
+        peer != self.swim.me().id()
+            && self.state.endpoint(peer).is_some_and(|endpoint| {
+                !is_complete(endpoint) && endpoint.status != state::Status::Removed
+            })
     }
 
     fn heartbeat(self, peer: PeerId) -> Option<HeartBeat> {
@@ -67,7 +71,7 @@ impl<'a> Sources<'a> {
     }
 }
 
-/// A restarted member whose previous instances stay listed until its new ones are known.
+/// A restarted member whose previous instances and checks stay listed until its new ones are known.
 struct Restart {
     until: Time,
     /// The heartbeat at the last check. It changes when the new state is complete, which no event
@@ -234,12 +238,11 @@ impl Tracker {
         }
         let listed_before = old.or_else(|| self.dead.get(&peer).cloned());
         self.update_dead(sources, peer);
-        self.update_node_checks(sources, peer, listed_before);
+        let mut is_pending = self.update_node_checks(sources, peer, listed_before);
         let published = encoding::all(sources.state, peer)
             .filter_map(|published| Some(Arc::clone(&published.service()?.id)));
         let listed = self.instances.get(&peer).into_iter().flat_map(BTreeMap::keys).cloned();
         let ids: BTreeSet<Arc<str>> = published.chain(listed).collect();
-        let mut is_pending = false;
         for id in ids {
             is_pending |= self.update_instance(sources, peer, &id);
         }
@@ -250,17 +253,29 @@ impl Tracker {
     }
 
     /// Updates the checks of a member, or removes those of one that was only `listed_before`.
+    /// Returns whether those of an earlier process stay listed for now.
     fn update_node_checks(
         &mut self,
         sources: Sources<'_>,
         peer: PeerId,
         listed_before: Option<Arc<Record>>,
-    ) {
-        let listed = self.members.get(&peer).or(self.dead.get(&peer));
-        let checks =
-            listed.map(|record| node_checks::read(sources.state, record)).unwrap_or_default();
-        let Some(name) = listed.or(listed_before.as_ref()).map(|record| record.name()) else {
-            return;
+    ) -> bool {
+        let listed = self.members.get(&peer).or(self.dead.get(&peer)).cloned();
+        let Some(name) = listed.as_ref().or(listed_before.as_ref()).map(|record| record.name())
+        else {
+            return false;
+        };
+        let checks = match listed.as_ref().map(|record| node_checks::read(sources.state, record)) {
+            // The value is that of another process, or may be yet to arrive.
+            Some(None)
+                if !self.catalog.node_checks(name).is_empty()
+                    && (sources.state.get(peer, node_checks::KEY).is_some()
+                        || sources.is_arriving(peer))
+                    && self.await_restart(sources, peer) =>
+            {
+                return true;
+            }
+            checks => checks.flatten().unwrap_or_default(),
         };
         if self.catalog.node_checks(name) != checks {
             self.catalog.set_node_checks(name, checks);
@@ -270,6 +285,7 @@ impl Tracker {
             }
             self.has_changed = true;
         }
+        false
     }
 
     fn update_dead(&mut self, sources: Sources<'_>, peer: PeerId) {

@@ -20,6 +20,7 @@ mod kv_batching;
 mod kv_identity;
 mod kv_traffic;
 mod mass_failure;
+mod node_checks;
 mod own_keys;
 mod partial_aggregation;
 mod partial_membership;

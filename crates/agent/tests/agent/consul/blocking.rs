@@ -117,3 +117,24 @@ fn waiting_requests_are_limited_and_end_with_their_connection() {
     drop(waiting);
     until_waiting(&machine, 0);
 }
+
+#[test]
+fn a_watcher_never_misses_the_checks_of_a_restarting_node() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let (_a, seed) = api.start(&machine, "a", &[]);
+    let settings = machine.write("b.toml", "services.web.port = 80\nchecks.disk.ttl = '1h'");
+    let bind = share::address();
+    let args = ["--config", &settings, "--join", &seed, "--data-dir", &machine.path("b")];
+    let (agent, _) = machine.start_at("b", &bind, &args);
+    let path = "/v1/health/node/b?";
+    until("a lists the check", || api.send(&format!("GET {path}")).body.contains("\"disk\""));
+    let waiting = wait_on(&api, path);
+    until_waiting(&machine, 1);
+    drop(agent);
+    let _agent = machine.start_at("b", &bind, &args);
+    assert_exit(&machine.run("wait --members 2 --ready --agent b"), 0);
+    assert_exit(&machine.run("service pass --check disk --agent b"), 0);
+    let checks = Response::read(waiting).expect("a response").body;
+    assert!(checks.contains("\"disk\""), "{checks}");
+}

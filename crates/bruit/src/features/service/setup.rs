@@ -1,6 +1,6 @@
 //! Enables service discovery on a node.
 
-use super::{Catalog, DEFAULT_STALE_FOR, Service, ServiceError, Services};
+use super::{Catalog, DEFAULT_STALE_FOR, NodeCheck, Service, ServiceError, Services};
 use crate::features::state::setup::{Required, is_in_use};
 use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
@@ -21,6 +21,9 @@ pub(super) type CatalogReceiver = watch::Receiver<Option<Catalog>>;
 
 #[derive(Clone, Debug, Default)]
 struct Initial(Vec<Service>);
+
+#[derive(Clone, Debug, Default)]
+struct InitialChecks(Vec<NodeCheck>);
 
 #[derive(Debug)]
 struct StaleFor(Duration);
@@ -49,6 +52,14 @@ impl Builder {
     /// is not checked.
     pub fn service(mut self, service: Service) -> Builder {
         self.features.add_service(service);
+        self
+    }
+
+    /// Sets the [checks of the node](Services::publish_node_checks) that it publishes from its
+    /// start, so that peers see no gap in them when it restarts. They have no effect on a node
+    /// without service discovery.
+    pub fn node_checks(mut self, checks: Vec<NodeCheck>) -> Builder {
+        self.features.set(InitialChecks(checks));
         self
     }
 
@@ -97,7 +108,8 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
         plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value,
     )?;
     let stale_for = plan.settings.get::<StaleFor>().map_or(DEFAULT_STALE_FOR, |setting| setting.0);
-    Ok(Some(Box::new(Setup { services, stale_for })))
+    let InitialChecks(checks) = plan.settings.get().cloned().unwrap_or_default();
+    Ok(Some(Box::new(Setup { services, checks, stale_for })))
 }
 
 /// A node with partial membership, which refuses all calls.
@@ -111,6 +123,7 @@ impl Feature for Partial {
 
 struct Setup {
     services: Vec<Service>,
+    checks: Vec<NodeCheck>,
     stale_for: Duration,
 }
 
@@ -120,6 +133,7 @@ impl Feature for Setup {
         extensions.add(Source(Ok(receiver)));
         let listener = Box::new(move |catalog| _ = sender.send_replace(catalog));
         let instances = std::mem::take(&mut self.services);
+        parts.node_checks = std::mem::take(&mut self.checks);
         parts.services = Some(ServicesPart { instances, stale_for: self.stale_for, listener });
     }
 }

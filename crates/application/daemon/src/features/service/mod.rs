@@ -125,6 +125,7 @@ impl Feature for ServiceFeature {
         if launch.settings.membership == Membership::Partial {
             return node;
         }
+        let node = node.node_checks(prepared.services.table.node_results());
         prepared.services.services().into_iter().fold(
             node.services_stale_for(launch.settings.get::<ServiceSettings>().stale_for),
             Builder::service,
