@@ -27,7 +27,7 @@ struct Api(String);
 #[derive(Debug)]
 struct Response {
     status: u16,
-    /// By name in lower case.
+    /// By name, as the server has spelled it.
     headers: BTreeMap<String, String>,
     body: String,
 }
@@ -104,7 +104,7 @@ impl Response {
         let headers = head
             .lines()
             .filter_map(|line| line.split_once(": "))
-            .map(|(name, value)| (name.to_lowercase(), value.into()));
+            .map(|(name, value)| (name.into(), value.into()));
         Ok(Response { status, headers: headers.collect(), body: body.into() })
     }
 
@@ -112,10 +112,19 @@ impl Response {
         serde_json::from_str(&self.body).unwrap_or_default()
     }
 
+    /// Returns the names of the headers that lack Go's canonical form, which Consul uses.
+    fn misspelled_headers(&self) -> Vec<&String> {
+        let is_title = |word: &str| {
+            word.char_indices()
+                .all(|(i, c)| if i == 0 { !c.is_lowercase() } else { !c.is_uppercase() })
+        };
+        self.headers.keys().filter(|name| !name.split('-').all(is_title)).collect()
+    }
+
     #[track_caller]
     fn index(&self) -> u64 {
         self.headers
-            .get("x-consul-index")
+            .get("X-Consul-Index")
             .and_then(|index| index.parse().ok())
             .unwrap_or_else(|| panic!("{self:?}"))
     }
@@ -127,6 +136,18 @@ fn start_api() -> (Machine, Api, Agent) {
     let api = Api::new();
     let (agent, _) = api.start(&machine, "a", &[]);
     (machine, api, agent)
+}
+
+#[test]
+fn headers_have_the_spelling_of_consul_only_on_its_listener() {
+    let machine = Machine::new();
+    let [api, native] = [Api::new(), Api::new()];
+    let _agent = api.start(&machine, "a", &["--http", &native.0]);
+    for path in ["catalog/nodes", "kv/absent", "kv//a", "agent/self", "session/list"] {
+        let response = api.send(&format!("GET /v1/{path}"));
+        assert!(response.misspelled_headers().is_empty(), "{path}: {response:?}");
+    }
+    assert!(native.ok("GET /v1/members").headers.contains_key("content-type"));
 }
 
 #[test]
@@ -186,8 +207,8 @@ fn an_agent_that_is_cut_off_says_for_how_long() {
     let contact = || {
         let headers = api.send("GET /v1/catalog/nodes").headers;
         Some((
-            headers.get("x-consul-knownleader")? == "true",
-            headers["x-consul-lastcontact"].parse::<u64>().expect("a number"),
+            headers.get("X-Consul-Knownleader")? == "true",
+            headers["X-Consul-Lastcontact"].parse::<u64>().expect("a number"),
         ))
     };
     poll("contact", contact, |contact| *contact == Some((true, 0)));

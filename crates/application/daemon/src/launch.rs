@@ -6,7 +6,7 @@ use crate::features::LaunchState;
 use crate::settings::Settings;
 use anyhow::{Context, Result};
 use axum::Router;
-use bruit_http::{ConnectionLimit, Listener, Server};
+use bruit_http::{ConnectionLimit, HeaderCase, Listener, Server};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -35,6 +35,7 @@ pub(crate) struct Api {
     pub(crate) listener: Listener,
     pub(crate) limit: Arc<ConnectionLimit>,
     pub(crate) router: Router,
+    pub(crate) header_case: HeaderCase,
 }
 
 impl Launch {

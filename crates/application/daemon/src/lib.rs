@@ -32,7 +32,7 @@ use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
-use bruit_http::{ConnectionLimit, Listener, Server, connections};
+use bruit_http::{ConnectionLimit, HeaderCase, Listener, Server, connections};
 use features::{FEATURES, Prepared, State};
 use futures_util::future::join_all;
 use launch::{Api, Launch, Permanent, bind_http};
@@ -193,13 +193,15 @@ async fn open(mut launch: Launch) -> Result<(Starting, Prepared, Listening)> {
         listener,
         limit: Arc::clone(&limit),
         router: router.clone(),
+        header_case: HeaderCase::Lower,
     });
-    for Api { listener, limit, router } in own.chain(launch.other_apis.drain(..)) {
-        launch.servers.push(Server::start(
+    for Api { listener, limit, router, header_case } in own.chain(launch.other_apis.drain(..)) {
+        launch.servers.push(Server::start_with_case(
             listener,
             limit,
             router,
             Some(launch.http.budget.clone()),
+            header_case,
         ));
     }
     let monitoring = metrics.map(Monitoring::start);

@@ -30,7 +30,7 @@ pub use files::Files;
 pub use keepalive::keep_alive;
 pub use problem::{JsonResult, Problem, abridge};
 pub use router::{MAX_BODY, Routes, guarded, restricted, router};
-pub use server::{Listener, SHUTDOWN_GRACE_PERIOD, Server};
+pub use server::{HeaderCase, Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};
 pub use trust::Trust;

@@ -69,12 +69,23 @@ enum Purpose {
     Proxy { write_timeout: Duration },
 }
 
+/// How a server spells the names of its response headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HeaderCase {
+    /// As in `content-type`.
+    Lower,
+    /// As in `Content-Type`, which is the spelling of Go's servers.
+    Title,
+}
+
 /// What answers the requests of a server.
 #[derive(Clone)]
 struct App {
     router: Router,
     /// This is no layer of the router, because each layer clones those below it for every request.
     budget: Option<Budget>,
+    header_case: HeaderCase,
 }
 
 /// A listening socket.
@@ -159,8 +170,19 @@ impl Server {
         router: Router,
         budget: Option<Budget>,
     ) -> Server {
+        Server::start_with_case(listener, limit, router, budget, HeaderCase::Lower)
+    }
+
+    /// Like [`start`](Server::start), for clients that compare the names of headers by their bytes.
+    pub fn start_with_case(
+        listener: Listener,
+        limit: Arc<ConnectionLimit>,
+        router: Router,
+        budget: Option<Budget>,
+        header_case: HeaderCase,
+    ) -> Server {
         let (running, stop_signal) = oneshot::channel();
-        let app = App { router, budget };
+        let app = App { router, budget, header_case };
         let serving = serve(listener, limit, app, stop_signal, SHUTDOWN_GRACE_PERIOD, Purpose::Api);
         Server { running, task: tokio::spawn(serving) }
     }
@@ -176,7 +198,7 @@ impl Server {
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
         let purpose = Purpose::Proxy { write_timeout };
-        let app = App { router, budget: None };
+        let app = App { router, budget: None, header_case: HeaderCase::Lower };
         let serving =
             serve(Listener::Tcp(listener), limit, app, stop_signal, grace_period, purpose);
         Server { running, task: tokio::spawn(serving) }
@@ -351,6 +373,7 @@ async fn handle_connection(
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(buffer);
+    http.title_case_headers(app.header_case == HeaderCase::Title);
     let mut connection =
         pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
     let end = async {

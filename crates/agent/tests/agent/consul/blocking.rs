@@ -83,7 +83,7 @@ fn an_index_of_the_catalog_is_valid_on_another_agent_and_after_a_restart() {
         for (path, index) in paths.iter().zip(indexes) {
             let request = format!("GET /v1/{path}&index={index}&wait=10ms");
             until(path, || {
-                first.send(&request).headers.get("x-consul-index") == Some(&index.to_string())
+                first.send(&request).headers.get("X-Consul-Index") == Some(&index.to_string())
             });
         }
     };

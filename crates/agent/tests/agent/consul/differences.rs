@@ -89,24 +89,30 @@ fn both(values: Values, predicate: fn(&Value) -> bool) -> bool {
     values.iter().all(|value| value.is_some_and(predicate))
 }
 
-/// Returns the status, the headers that clients read, and the body.
+/// Returns the status, the headers that clients read, any misspelled ones, and the body.
 pub(super) fn comparable(response: &Response) -> Value {
     let header = |name: &str| response.headers.get(name);
-    let content_type = if response.body.is_empty() { None } else { header("content-type") };
+    let content_type = if response.body.is_empty() { None } else { header("Content-Type") };
+    let misspelled = response.misspelled_headers();
     let body = match serde_json::from_str::<Value>(&response.body) {
         Ok(body) => body,
         // The text of an error is free.
         Err(_) if response.status >= 400 && !response.body.is_empty() => {
-            return json!({ "status": response.status, "type": content_type });
+            return json!({
+                "status": response.status,
+                "type": content_type,
+                "misspelled": misspelled,
+            });
         }
         Err(_) => response.body.as_str().into(),
     };
     json!({
         "status": response.status,
         "type": content_type,
-        "has_index": header("x-consul-index").is_some(),
-        "known_leader": header("x-consul-knownleader"),
-        "last_contact": header("x-consul-lastcontact"),
+        "has_index": header("X-Consul-Index").is_some(),
+        "known_leader": header("X-Consul-Knownleader"),
+        "last_contact": header("X-Consul-Lastcontact"),
+        "misspelled": misspelled,
         "body": body,
     })
 }

@@ -111,7 +111,7 @@ fn a_read_with_repeated_slashes_is_redirected_unless_the_key_exists() {
         ("GET //v1/catalog//nodes", "/v1/catalog/nodes"),
     ] {
         let response = api.send(request);
-        assert_eq!((response.status, response.headers["location"].as_str()), (301, location));
+        assert_eq!((response.status, response.headers["Location"].as_str()), (301, location));
     }
 }
 
@@ -130,6 +130,6 @@ fn a_change_with_repeated_slashes_reaches_only_the_keys_that_it_names() {
         ("DELETE //v1/kv/a//?recurse", "/v1/kv/a//?recurse"),
         ("PUT /v1///agent/service/deregister/a//b", "/v1/agent/service/deregister/a//b"),
     ] {
-        assert_eq!(api.send(request).headers["location"], location);
+        assert_eq!(api.send(request).headers["Location"], location);
     }
 }

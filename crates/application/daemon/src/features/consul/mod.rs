@@ -42,7 +42,7 @@ use crate::startup::{REQUEST_WAIT, delegate};
 use axum::Router;
 use axum::http::StatusCode;
 use blocking::Waiters;
-use bruit_http::{ConnectionLimit, ProblemCode, raise_descriptors};
+use bruit_http::{ConnectionLimit, HeaderCase, ProblemCode, raise_descriptors};
 use contact::Contact;
 use events::Events;
 use interest::Subscriptions;
@@ -86,7 +86,9 @@ impl Feature for ConsulFeature {
         let connections = (raise_descriptors() / 6).clamp(2, MAX_CONNECTIONS);
         let (router, routes) = delegate(router::loading(), REQUEST_WAIT);
         let listener = launch.http.listener(socket);
-        launch.other_apis.push(Api { listener, limit: ConnectionLimit::new(connections), router });
+        let limit = ConnectionLimit::new(connections);
+        // Clients such as nginx's upsync module find a header only in Consul's spelling.
+        launch.other_apis.push(Api { listener, limit, router, header_case: HeaderCase::Title });
         // The other connections stay free for requests that do not wait.
         launch.state.consul = Some(Listening {
             keys: Arc::new(keys),
