@@ -38,6 +38,11 @@ const PREFERRED_ATTEMPTS: u32 = 3;
 /// The number of requests, half a second's worth, after which a node pushes its state instead and
 /// retries only once per round.
 const MAX_FAST_ATTEMPTS: u32 = 8;
+/// The same above [`SMALL_CLUSTER`] members: two seconds' worth. Membership batches a burst of
+/// joins there, so a parent may take that long to list the sender. A push would cost every member a
+/// packet.
+const MAX_FAST_ATTEMPTS_IF_LARGE: u32 = 16;
+const SMALL_CLUSTER: usize = 64;
 /// The number of requests after which a node stays without a parent until a member with a lower id
 /// joins.
 const MAX_ATTEMPTS: u32 = MAX_FAST_ATTEMPTS + 25;
@@ -202,7 +207,9 @@ impl<S: Spread> State<S> {
             return;
         }
         let is_mixed = self.legacy_member(cx).is_some();
-        let is_late = self.tree.attempts >= MAX_FAST_ATTEMPTS;
+        let is_large = self.detection.partners().len() > SMALL_CLUSTER;
+        let fast_attempts = if is_large { MAX_FAST_ATTEMPTS_IF_LARGE } else { MAX_FAST_ATTEMPTS };
+        let is_late = self.tree.attempts >= fast_attempts;
         if self.tree.is_withholding && (is_mixed || is_late) {
             self.disseminate(cx, self.me, 0, None);
         }

@@ -85,13 +85,17 @@ impl Swim {
     /// Returns how long after the last round `update` may wait for the next.
     ///
     /// In a large cluster, joins and suspicions wait longer. They come in bursts, and no member is
-    /// declared dead because they are late. Joins are the least urgent.
+    /// declared dead because they are late. Joins are the least urgent, so their wait grows twice
+    /// as fast with the cluster, up to the same limit.
     fn batch_interval(&self, update: &Update) -> Duration {
         let usual = self.config.gossip_every / ROUND_INTERVAL_DIVISOR;
-        let extension = spaced(usual, self.members.count()) - usual;
+        let batched = spaced(usual, self.members.count());
         let longest = match update {
-            Update::Alive { incarnation: 0, .. } if self.native() => usual + extension * 2,
-            Update::Suspect { .. } if self.native() => usual + extension,
+            _ if !self.native() => usual,
+            Update::Alive { incarnation: 0, .. } => {
+                (batched * 2 - usual).min(spaced(usual, u32::MAX))
+            }
+            Update::Suspect { .. } => batched,
             _ => usual,
         };
         longest.max(self.round_interval())

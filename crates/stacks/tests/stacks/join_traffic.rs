@@ -217,6 +217,27 @@ fn burst_of_joins_is_batched_in_a_large_cluster() {
     assert!(packets < 100, "{packets} packets for each member");
 }
 
+/// Their parents learn of them late. If they gave up and pushed their state, each member would
+/// send a packet for each.
+#[test]
+#[ignore = "a long campaign"]
+fn simultaneous_joiners_of_a_large_cluster_wait_for_the_tree() {
+    let members = 600;
+    let mut cluster = Cluster::new(vec![Level::Agent; members as usize + 50], 1, Links::default());
+    for i in 0..members {
+        cluster.start(i);
+    }
+    cluster.world.run(WINDOW);
+    let before = cluster.world.total_traffic();
+    for i in members..cluster.world.len() {
+        cluster.start(i);
+    }
+    cluster.world.run(Duration::from_secs(5));
+    assert!(cluster.has_members() && cluster.has_announcements());
+    let packets = (cluster.world.total_traffic().packets - before.packets) / u64::from(members);
+    assert!(packets < 95, "{packets} packets for each member");
+}
+
 #[test]
 fn lost_batches_are_repaired() {
     for seed in effort::sample(1..=4) {
