@@ -250,7 +250,7 @@ pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped>
 fn founding_remedy(full: &Full) -> Option<&'static str> {
     let status = full.lifecycle().status();
     let remedy = match status.wait {
-        Some(Wait::Seeds | Wait::Lookup) => "if this is a new cluster, run `bruit init --force`",
+        Some(Wait::Seeds) => "if this is a new cluster, run `bruit init --force`",
         _ => "if this is a new cluster, run `bruit init`",
     };
     (status.phase == Phase::Searching && full.lifecycle().cluster_id().is_none()).then_some(remedy)
