@@ -25,17 +25,19 @@ fn alerts() -> Vec<Yaml> {
     file["groups"].clone().into_iter().flat_map(|group| group["rules"].clone()).collect()
 }
 
-/// Returns the expressions of the dashboard's panels.
-fn panel_queries() -> Vec<String> {
+/// Returns the dashboard's panels, without its rows.
+fn panels() -> Vec<Value> {
     let dashboard: Value =
         serde_json::from_str(&read("contrib/grafana/dashboard.json")).expect("JSON");
-    let targets = dashboard["panels"]
-        .as_array()
-        .expect("panels")
+    let all = dashboard["panels"].as_array().expect("panels");
+    all.iter().filter(|panel| panel["type"] != "row").cloned().collect()
+}
+
+/// Returns the expressions of the dashboard's panels.
+fn panel_queries() -> Vec<String> {
+    panels()
         .iter()
-        .filter_map(|panel| panel["targets"].as_array());
-    targets
-        .flatten()
+        .flat_map(|panel| panel["targets"].as_array().expect("targets"))
         .map(|target| target["expr"].as_str().expect("an expression").to_owned())
         .collect()
 }
@@ -129,6 +131,15 @@ fn agents_export_every_metric_of_the_rules_and_the_dashboard() {
     assert_none(
         "metrics that no agent exports",
         &missing.map(|selector| format!("{selector:?}")).collect::<Vec<_>>(),
+    );
+}
+
+#[test]
+fn every_panel_has_a_description() {
+    let bare = panels().into_iter().filter(|panel| !panel["description"].is_string());
+    assert_none(
+        "panels without a description",
+        &bare.map(|panel| panel["title"].to_string()).collect::<Vec<_>>(),
     );
 }
 
