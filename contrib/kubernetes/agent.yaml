@@ -1,22 +1,15 @@
-# A cluster of agents as a StatefulSet. The pods discover each other through the DNS name of a headless service:
+# A cluster of agents as a StatefulSet. The pods discover each other through the DNS name of a headless service.
+# docs/kubernetes.md has the steps. This file opens only gossip and metrics; applications/access.yaml lets applications in.
 #
-#   bruit keys generate --out cluster.key
-#   kubectl create secret generic bruit-keys --from-file=cluster.key
-#   kubectl apply -f contrib/kubernetes/agent.yaml
-#   kubectl exec bruit-0 -- bruit init    # only at the first start, once all pods are running
-#   kubectl rollout status statefulset/bruit
-#   kubectl exec bruit-0 -- bruit members
-#
-# This needs a default storage class, and the image of contrib/container/Containerfile: push it to your registry, and set `image`.
+# It needs a default storage class, the Secret `bruit-keys`, and the image of contrib/container/Containerfile.
 # The pods meet the Pod Security level `restricted`. A pod is ready when it has found the cluster and has its data.
-# docs/kubernetes.md covers scaling and the loss of volumes.
 apiVersion: v1
 kind: Service
 metadata:
   name: bruit
 spec:
   clusterIP: None
-  # Pods have to find each other before they can be ready. Clients that need ready pods should use a second service.
+  # Pods have to find each other before they can be ready. Applications must therefore not use this service.
   publishNotReadyAddresses: true
   selector:
     app: bruit
@@ -32,6 +25,8 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: bruit
+  labels:
+    app.kubernetes.io/name: bruit
 spec:
   serviceName: bruit
   replicas: 3
@@ -48,7 +43,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9946"
     spec:
-      # On SIGTERM the agent hands off its data and leaves within `leave_within` (10 s), so no `preStop` hook is needed.
+      # Covers the `preStop` hook, and `leave_within` (10 s), in which the agent hands off its data and leaves.
       terminationGracePeriodSeconds: 30
       # Keep the replicas on different machines where possible.
       topologySpreadConstraints:
@@ -103,6 +98,19 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            # Clients may make changes only under these names. They have no effect without the ConfigMap below.
+            - name: BRUIT_CONSUL_HOST_NAMES
+              value: bruit-api,bruit-api.$(POD_NAMESPACE),bruit-api.$(POD_NAMESPACE).svc,bruit-api.$(POD_NAMESPACE).svc.cluster.local
+          # From applications/access.yaml.
+          envFrom:
+            - configMapRef:
+                name: bruit-access
+                optional: true
+          # The agent would otherwise exit before the nodes have stopped sending it the requests for a Service.
+          lifecycle:
+            preStop:
+              exec:
+                command: [sleep, "5"]
           ports:
             - name: metrics
               containerPort: 9946

@@ -20,6 +20,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: 'up{job="pods", app="bruit-node", instance="a"}', values: 0x10 }
+      - { series: 'up{job="pods", app="web", instance="b"}', values: 0x10 }
+    alert_rule_test:
+      - alertname: BruitAgentDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: { job: pods, app: bruit-node, instance: a, severity: critical }
+            exp_annotations:
+              summary: "a cannot be scraped"
+              description: "Check that the agent is running and that its --metrics address is reachable."
+
+  - interval: 1m
+    input_series:
       - { series: 'process_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
       - { series: 'bruit_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
       - { series: 'process_start_time_seconds{job="bruit", instance="b"}', values: 0 60x10 }

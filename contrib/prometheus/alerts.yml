@@ -1,11 +1,11 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
-# In Kubernetes, the pod label `app="bruit"` also identifies an agent.
+# In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent.
 # docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
     rules:
       - alert: BruitAgentDown
-        expr: up{job=~"bruit.*"} == 0 or up{app="bruit"} == 0
+        expr: up{job=~"bruit.*"} == 0 or up{app=~"bruit|bruit-node"} == 0
         for: 2m
         labels:
           severity: critical

@@ -291,8 +291,8 @@ fn manifest_is_consistent() {
     assert_eq!((&service["spec"]["selector"], &spec["selector"]["matchLabels"]), (labels, labels));
     let pod = &spec["template"]["spec"];
     assert!(
-        pod["terminationGracePeriodSeconds"].as_i64().is_some_and(|s| s > 10),
-        "the grace period must exceed the leave timeout"
+        pod["terminationGracePeriodSeconds"].as_i64().is_some_and(|s| s > 5 + 10),
+        "the grace period must exceed the preStop hook and the leave timeout"
     );
     let command = command(&pod["containers"][0]);
     let flag =
@@ -346,5 +346,19 @@ fn all_pods_are_restricted_and_have_requests_and_a_tagged_image() {
             let image = format!("localhost/bruit:{}{suffix}", env!("CARGO_PKG_VERSION"));
             assert_eq!(container["image"].as_str(), Some(image.as_str()), "{name:?}");
         }
+    }
+}
+
+#[test]
+fn node_agents_run_the_image_of_the_stateful_set() {
+    let path = root().join("contrib/kubernetes/applications/access.yaml");
+    let all =
+        YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
+    let daemons = all.iter().find(|object| object["kind"].as_str() == Some("DaemonSet"));
+    let pod = &daemons.expect("a DaemonSet")["spec"]["template"]["spec"];
+    let (_, set) = manifest();
+    let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
+    for list in ["initContainers", "containers"] {
+        assert_eq!(&pod[list][0]["image"], image, "{list}");
     }
 }
