@@ -1,11 +1,5 @@
-# Three agents with a generated key, and a Prometheus server at http://127.0.0.1:9090 that evaluates the alert rules:
-#
-#   cd contrib/container
-#   docker compose build key
-#   docker compose up --detach
-#   docker compose exec bruit-1 bruit members
-#
-# `docker compose down` keeps the key and the data. With `--volumes` it deletes them.
+# Three agents with a generated key, a sample web service, and a Prometheus server that evaluates the alert rules.
+# docs/kubernetes.md has the steps. `docker compose down` keeps the key and the data. With `--volumes` it deletes them.
 name: bruit
 
 x-agent: &agent
@@ -45,7 +39,19 @@ services:
   bruit-1:
     <<: *agent
     hostname: bruit-1
-    volumes: ["key:/etc/bruit:ro", "data-1:/var/lib/bruit"]
+    volumes: ["key:/etc/bruit:ro", "data-1:/var/lib/bruit", "./services:/etc/services.d:ro"]
+    # This agent serves the applications. They all use the same one, because an instance belongs to the agent that registered it.
+    environment:
+      BRUIT_SERVICES_DIR: /etc/services.d
+      # The dashboard, which is read-only.
+      BRUIT_HTTP: 0.0.0.0:7980
+      BRUIT_DNS_ADDRESS: 0.0.0.0:8600
+      # Do not publish this port: Docker would give its clients an address in the trusted network.
+      BRUIT_CONSUL_ADDRESS: 0.0.0.0:8500
+      BRUIT_CONSUL_HOST_NAMES: bruit-1
+      BRUIT_CONSUL_TRUSTED_NETWORKS: ${TRUSTED_NETWORK:-}
+      BRUIT_CHECK_NETWORKS: ${TRUSTED_NETWORK:-}
+    ports: ["127.0.0.1:7980:7980", "127.0.0.1:8600:8600/udp", "127.0.0.1:8600:8600/tcp"]
   bruit-2:
     <<: *agent
     hostname: bruit-2
@@ -55,13 +61,22 @@ services:
     hostname: bruit-3
     volumes: ["key:/etc/bruit:ro", "data-3:/var/lib/bruit"]
 
+  # Registered by services/web.toml.
+  web:
+    image: docker.io/library/busybox:1.37
+    command: [sh, -c, "echo hello from web >/tmp/index.html && exec httpd -f -p 8080 -h /tmp"]
+    user: "65534"
+    init: true
+    restart: unless-stopped
+
   prometheus:
     image: docker.io/prom/prometheus
     ports: ["127.0.0.1:9090:9090"]
-    volumes: ["../prometheus:/etc/prometheus:ro"]
+    volumes: ["../prometheus:/etc/prometheus:ro", "prometheus:/prometheus"]
 
 volumes:
   key:
   data-1:
   data-2:
   data-3:
+  prometheus:

@@ -24,7 +24,9 @@ fn words(list: &Yaml) -> Vec<&str> {
 /// containers in `text`.
 fn localise(machine: &Machine, compose: &Yaml, name: &str, text: &str) -> String {
     let mut text = text.replace("0.0.0.0", name);
-    for mount in words(&compose["services"][name]["volumes"]) {
+    let mounts = words(&compose["services"][name]["volumes"]);
+    // Only the environment refers to mounted files of the repository. contrib/procedures runs it.
+    for mount in mounts.into_iter().filter(|mount| !mount.starts_with('.')) {
         let [volume, path, ..] = mount.split(':').collect::<Vec<_>>()[..] else {
             panic!("{mount} has no mount point")
         };
