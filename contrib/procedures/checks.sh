@@ -11,11 +11,11 @@ wrong() {
     return 1
 }
 
-# retry COMMAND...: waits up to a minute for a command to succeed.
+# retry COMMAND...: waits for a command to succeed, for up to $patience seconds or a minute.
 retry() {
-    local deadline=$((SECONDS + 60)) output
+    local deadline=$((SECONDS + ${patience:-60})) output
     until output=$("$@" 2>&1); do
-        ((SECONDS < deadline)) || wrong "still failing after a minute: $*"$'\n'"$output"
+        ((SECONDS < deadline)) || wrong "still failing after ${patience:-60} s: $*"$'\n'"$output"
         sleep 0.2
     done
     echo "$output"
