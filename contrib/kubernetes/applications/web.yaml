@@ -1,5 +1,5 @@
 # A sample application whose pods register as instances of `web`. To register your own, copy the container `register`, or point a
-# client library for Consul at the same address. In another namespace than the agents', use `bruit-node.NAMESPACE:8500`.
+# client library for Consul at the same address. From another namespace, add that of the agents: `bruit-node.bruit:8500`.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
