@@ -38,7 +38,7 @@ const SAMPLE_LIFETIME: u32 = 60;
 /// For this many periods, a late ack stands in for the round trips that have not been measured.
 const LATE_LIFETIME: u32 = 15;
 /// The maximum number per period of each [`Limited`] check.
-const MAX_CHECKS: [u32; 4] = [8, 32, 32, 256];
+const MAX_CHECKS: [u32; 4] = [8, 256, 32, 256];
 
 /// A check that is limited to so many per period.
 #[derive(Clone, Copy)]
@@ -46,12 +46,12 @@ pub(crate) enum Limited {
     /// Every node pings every suspect, so without a limit a partition would cause n^2 pings at
     /// once. The suspects of a survey do not count, because its own rate limits them.
     LastCall,
-    /// Pings that check other members' verdicts are needed only when a partition heals.
+    /// The pings that check other members' verdicts. If the suspects are alive, their answers fit
+    /// in Linux's default socket buffer.
     VerdictCheck,
     /// A connection that checks whether a suspect is paused.
     PauseCheck,
-    /// The pings for a death that a sync has reported. A node can miss hundreds in a mass failure.
-    /// If the members are alive, their answers fit in Linux's default socket buffer.
+    /// The same for the deaths that a sync reports. A node can miss hundreds in a mass failure.
     SyncedDeath,
 }
 

@@ -339,6 +339,11 @@ impl Swim {
             && confirmation.seq == seq
         {
             confirmation.pending.retain(|other| *other != helper);
+            // The death needs a witness on record, and the nacks of the probe may have been late.
+            let peer = confirmation.peer;
+            if confirmation.pending.is_empty() {
+                self.add_accusers(cx.now, peer, &[helper]);
+            }
             self.schedule_suspicion_timer(cx);
         }
     }

@@ -297,7 +297,7 @@ impl Swim {
     }
 
     /// Adds the new accusers, ignoring the suspect itself. Returns whether any was added.
-    fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
+    pub(crate) fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
         let Suspicions { by_peer, log, .. } = &mut self.active.suspicions;
         let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
         let before = suspicion.accusers.len();

@@ -17,6 +17,9 @@ use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 /// For this many periods after a member has refuted a suspicion or returned, its verdicts may date
 /// from its absence.
 const RETURN_PERIODS: u32 = 10;
+/// With up to this many suspects, gossip delivers a refutation within a probe timeout. With more,
+/// updates travel mainly by sync, and only a ping shows that a suspect is silent.
+const MAX_GOSSIPED_SUSPECTS: usize = 64;
 
 /// A received verdict that takes effect unless the suspect refutes it first.
 #[derive(Clone, Copy)]
@@ -53,10 +56,10 @@ impl Swim {
             .suspicions
             .get(peer)
             .filter(|suspicion| suspicion.incarnation == incarnation);
-        // Last calls are limited, so in a mass failure the age of the suspicion has to do.
+        let trusts_gossip = is_credible && self.active.suspicions.count() <= MAX_GOSSIPED_SUSPECTS;
         let is_confirmed = suspicion.is_some_and(|suspicion| {
             suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now)
-                || (is_credible && suspicion.since + timeout <= cx.now)
+                || (trusts_gossip && suspicion.since + timeout <= cx.now)
         });
         let is_early =
             suspicion.is_some_and(|it| cx.now < it.since + self.evidence(peer).earliest_verdict());
@@ -71,7 +74,8 @@ impl Swim {
                 self.check_pause(cx, peer);
                 verdict.at = cx.now + timeout;
             }
-            None => verdict.at = cx.now + timeout,
+            // A repetition of the verdict, or a sync, starts the check in a later period.
+            None => return,
         }
         if is_credible {
             self.active.suspicions.shorten(peer, verdict);
