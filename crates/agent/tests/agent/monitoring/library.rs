@@ -16,8 +16,14 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// The prefixes of the metrics that describe the agent's process, servers and service checks.
-const AGENT_METRICS: [&str; 5] =
-    ["process_", "bruit_dns_", "bruit_http_", "bruit_tls_", "bruit_service_checks_"];
+const AGENT_METRICS: [&str; 6] = [
+    "process_",
+    "bruit_dns_",
+    "bruit_http_",
+    "bruit_tls_",
+    "bruit_service_checks_",
+    "bruit_services_lost",
+];
 const AGENT_CHECKS: [HealthCheck; 3] =
     [HealthCheck::Certificate, HealthCheck::Clock, HealthCheck::Upstream];
 const AGENT_ALERTS: [&str; 4] =
