@@ -4,7 +4,6 @@
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{Process, SECOND};
-use crate::effort;
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Delay, Links, World, id};
 use bruit_stacks::swim::Profile;
@@ -29,9 +28,8 @@ fn measure(links: Links) -> (u64, Duration) {
     world.run(60 * SECOND);
     let idle = world::traffic(&mut world, 30 * SECOND).bytes() / u64::from(NODES) / 30;
 
-    let crashes = effort::sample_or(4, CRASHES);
     let mut total = Duration::ZERO;
-    for victim in 0..crashes {
+    for victim in 0..CRASHES {
         world.unplug(victim);
         let is_known = |world: &mut World<Full>| {
             (victim + 1..NODES).all(|i| !world.protocol(i).swim().contains(id(victim)))
@@ -39,7 +37,7 @@ fn measure(links: Links) -> (u64, Duration) {
         total += world.run_until(60 * SECOND, is_known).expect("the crash is detected");
         world.run(5 * SECOND);
     }
-    (idle, total / crashes)
+    (idle, total / CRASHES)
 }
 
 #[test]
