@@ -51,7 +51,8 @@ pub(crate) enum Limited {
     VerdictCheck,
     /// A connection that checks whether a suspect is paused.
     PauseCheck,
-    /// The same for the deaths that a sync reports. A node can miss hundreds in a mass failure.
+    /// The pings that check the deaths that a sync reports. A node can miss hundreds in a mass
+    /// failure.
     SyncedDeath,
 }
 

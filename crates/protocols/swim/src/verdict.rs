@@ -17,8 +17,8 @@ use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 /// For this many periods after a member has refuted a suspicion or returned, its verdicts may date
 /// from its absence.
 const RETURN_PERIODS: u32 = 10;
-/// With up to this many suspects, gossip delivers a refutation within a probe timeout. With more,
-/// updates travel mainly by sync, and only a ping shows that a suspect is silent.
+/// With more suspects than this, refutations travel mainly by sync, so only a ping shows that a
+/// suspect is silent. The value spares clusters of up to 64 members that wait at each gossip hop.
 const MAX_GOSSIPED_SUSPECTS: usize = 64;
 
 /// A received verdict that takes effect unless the suspect refutes it first.
