@@ -38,7 +38,7 @@ const SAMPLE_LIFETIME: u32 = 60;
 /// For this many periods, a late ack stands in for the round trips that have not been measured.
 const LATE_LIFETIME: u32 = 15;
 /// The maximum number per period of each [`Limited`] check.
-const MAX_CHECKS: [u32; 4] = [8, 256, 32, 256];
+const MAX_CHECKS: [u32; 4] = [8, 4_096, 32, 256];
 
 /// A check that is limited to so many per period.
 #[derive(Clone, Copy)]
@@ -46,8 +46,8 @@ pub(crate) enum Limited {
     /// Every node pings every suspect, so without a limit a partition would cause n^2 pings at
     /// once. The suspects of a survey do not count, because its own rate limits them.
     LastCall,
-    /// The pings that check other members' verdicts. If the suspects are alive, their answers fit
-    /// in Linux's default socket buffer.
+    /// The pings that check other members' verdicts, one for each suspicion. The limit covers the
+    /// loss of a third of 10,000 members.
     VerdictCheck,
     /// A connection that checks whether a suspect is paused.
     PauseCheck,
