@@ -17,6 +17,7 @@ data:
   BRUIT_DNS_ADDRESS: 0.0.0.0:8600
   # The dashboard, for `kubectl port-forward`.
   BRUIT_HTTP: 127.0.0.1:7980
+  BRUIT_HTTP_AUTH: read-only
 ---
 # For keys and lookups. Each connection goes to any ready agent of the StatefulSet, so do not register instances here.
 apiVersion: v1

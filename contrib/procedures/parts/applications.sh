@@ -90,6 +90,7 @@ retry lists_web_pods
 step "the dashboard is reached through a forwarded port, and not by pods"
 on m1 "systemd-run --setenv HOME $(inline 'kubectl port-forward')"
 eventually m1 'curl -fsS 127.0.0.1:7980 | grep "<title>"'
+prints m1 'curl -sS -w " %{http_code}" -X PUT -d red 127.0.0.1:7980/v1/kv/colour' ' 403$'
 [[ $(open_ports) == '7946 8500 8600 9946' ]]
 
 step "a rolling update of the StatefulSet fails no lookup"

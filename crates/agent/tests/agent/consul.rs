@@ -151,6 +151,14 @@ fn headers_have_the_spelling_of_consul_only_on_its_listener() {
 }
 
 #[test]
+fn a_read_only_dashboard_does_not_prevent_registrations() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &["--http", "127.0.0.1:0", "--http-auth", "read-only"]);
+    api.register(&serde_json::json!({ "Name": "web", "Port": 80 }));
+}
+
+#[test]
 fn what_needs_consensus_or_is_missing_is_refused_with_501() {
     let (_machine, api, _agent) = start_api();
     for (request, reason) in [

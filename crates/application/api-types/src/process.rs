@@ -49,7 +49,7 @@ pub struct Info {
     pub bound: String,
     /// The TCP address of this API, if it has one.
     pub http: Option<String>,
-    /// Whether that address requires a token. Absent if it does not.
+    /// Whether that address requires a token, at least for changes. Absent if it does not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http_auth: bool,
     /// The advertised addresses.

@@ -216,7 +216,8 @@ pub struct Claim {
     /// The agent's current encryption mode. Unless it is `require`, the query may have come from
     /// outside the cluster.
     pub encrypt: EncryptMode,
-    /// Whether the agent's TCP listener currently requires a token. Absent if it does not.
+    /// Whether the agent's TCP listener currently requires a token, at least for changes. Absent if
+    /// it does not.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub http_auth: bool,
 }

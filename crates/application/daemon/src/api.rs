@@ -31,6 +31,9 @@ pub(crate) struct Http {
     /// Whether there is such a listener.
     pub(crate) is_listening: bool,
     pub(crate) access: Arc<AccessControl>,
+    /// The access to the APIs of other systems. It is never read-only, because applications
+    /// register through them on an agent whose dashboard is.
+    pub(crate) other_access: Arc<AccessControl>,
     /// The memory for the responses of all listeners, including the Unix sockets.
     pub(crate) budget: Budget,
     pub(crate) certificate: watch::Sender<Option<Certificate>>,

@@ -28,9 +28,22 @@ const LOG: &str = "bruit::agent::api";
 const INTERRUPTED: &str = "the request was interrupted and may have taken effect";
 
 /// The accepted tokens, or `None` if no token is needed.
-type Tokens = Option<BTreeMap<TokenHash, Arc<Token>>>;
+type Tokens = Option<Accepted>;
 /// Returns what a route requires, given a method and the route's pattern.
 type Declarations = fn(&str, &str) -> Option<Requirement>;
+
+struct Accepted {
+    by_hash: BTreeMap<TokenHash, Arc<Token>>,
+    /// Whether a client without a token has the scope `read`.
+    anyone_may_read: bool,
+}
+
+impl Accepted {
+    fn new(tokens: Vec<Token>, anyone_may_read: bool) -> Accepted {
+        let by_hash = tokens.into_iter().map(|token| (token.hash, Arc::new(token))).collect();
+        Accepted { by_hash, anyone_may_read }
+    }
+}
 
 /// The tokens that a server accepts, and the number of requests that it has refused.
 #[derive(Default)]
@@ -44,9 +57,18 @@ impl AccessControl {
     /// Replaces the tokens, and ends the requests and streams that are no longer allowed. With
     /// `None`, no token is needed.
     pub fn set_tokens(&self, tokens: Option<Vec<Token>>) {
-        self.tokens.send_replace(
-            tokens.map(|all| all.into_iter().map(|token| (token.hash, Arc::new(token))).collect()),
-        );
+        self.tokens.send_replace(tokens.map(|tokens| Accepted::new(tokens, false)));
+    }
+
+    /// Like [`set_tokens`](Self::set_tokens), but gives every client the scope `read`, also one
+    /// without a token.
+    pub fn set_read_only(&self, mut tokens: Vec<Token>) {
+        for token in &mut tokens {
+            if !token.scopes.iter().any(|scope| scope.includes(&Scope::Read)) {
+                token.scopes.push(Scope::Read);
+            }
+        }
+        self.tokens.send_replace(Some(Accepted::new(tokens, true)));
     }
 
     /// Returns the number of refused requests for each status.
@@ -188,11 +210,19 @@ impl Attempt {
         let Some(tokens) = tokens else { return self.peer.clone() };
         if let Some(hash) = self.presented
             && self.is_confidential()
-            && let Some(token) = tokens.get(&hash)
+            && let Some(token) = tokens.by_hash.get(&hash)
         {
             return Caller::Token { at: self.at, token: Arc::clone(token) };
         }
-        Caller::Anonymous { at: self.at }
+        match self.peer {
+            // A client whose token is wrong must learn that.
+            Caller::Network { loopback, .. }
+                if tokens.anyone_may_read && self.presented.is_none() =>
+            {
+                Caller::Reader { at: self.at, loopback }
+            }
+            _ => Caller::Anonymous { at: self.at },
+        }
     }
 
     fn admit(&self, caller: &Caller) -> Result<(), Problem> {
@@ -202,6 +232,11 @@ impl Attempt {
             }
             (Caller::Anonymous { .. }, Some(Requirement::Public)) => Ok(()),
             (Caller::Anonymous { .. }, requirement) => Err(self.unauthenticated(requirement)),
+            (Caller::Reader { .. }, _) => self.route.admit(caller).map_err(|_| {
+                let detail = "the API is read-only without a token, because http_auth is \
+                              `read-only`; use the control socket or a token";
+                Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail)
+            }),
             _ => self.route.admit(caller),
         }
     }

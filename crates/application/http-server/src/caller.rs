@@ -53,6 +53,13 @@ pub enum Caller {
         /// The client's address.
         at: SocketAddr,
     },
+    /// A client without a token, on a server that requires one only for more than reading.
+    Reader {
+        /// The client's address.
+        at: SocketAddr,
+        /// Whether the listener is bound to a loopback address.
+        loopback: bool,
+    },
     /// A client with a valid token.
     Token {
         /// The client's address.
@@ -89,6 +96,7 @@ impl Caller {
             Caller::Process { .. } | Caller::Network { .. } => None,
             Caller::Handler { scopes, .. } => Some(scopes),
             Caller::Anonymous { .. } => Some(&[]),
+            Caller::Reader { .. } => Some(&[Scope::Read]),
             Caller::Token { token, .. } => Some(&token.scopes),
         }
     }
@@ -192,9 +200,10 @@ impl Caller {
                     (*loopback && is_literal(host)).then_some(if *tls { HTTPS } else { HTTP });
                 check_origin(request, own_scheme.as_slice())
             }
+            Caller::Reader { loopback: true, .. } => check_host(host_name(request), trust),
             // A rebound page has no token, so any host name will do. A local proxy may have
             // terminated TLS.
-            Caller::Token { .. } | Caller::Anonymous { .. } => {
+            Caller::Token { .. } | Caller::Anonymous { .. } | Caller::Reader { .. } => {
                 check_origin(request, &[HTTP, HTTPS])
             }
             Caller::Process { .. } | Caller::Handler { .. } => Ok(()),
@@ -279,7 +288,9 @@ impl Caller {
     pub fn identity(&self) -> String {
         match self {
             Caller::Process { user, .. } | Caller::Handler { user, .. } => format!("user {user}"),
-            Caller::Network { at, .. } | Caller::Anonymous { at } => at.ip().to_string(),
+            Caller::Network { at, .. } | Caller::Anonymous { at } | Caller::Reader { at, .. } => {
+                at.ip().to_string()
+            }
             Caller::Token { token, .. } => format!("token {}", token.name),
         }
     }
@@ -292,7 +303,9 @@ impl fmt::Display for Caller {
                 write!(f, "user {user}")?;
                 pid.map_or(Ok(()), |pid| write!(f, ", process {pid}"))
             }
-            Caller::Network { at, .. } | Caller::Anonymous { at } => at.fmt(f),
+            Caller::Network { at, .. } | Caller::Anonymous { at } | Caller::Reader { at, .. } => {
+                at.fmt(f)
+            }
             Caller::Token { at, token } => write!(f, "token {}, {at}", token.name),
         }
     }

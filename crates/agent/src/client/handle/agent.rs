@@ -117,7 +117,7 @@ fn exposure(info: &Info) -> Option<String> {
     // Without tokens, the API is read-only on other addresses.
     let http = info.http.as_deref().filter(|http| is_loopback(http) && !info.http_auth)?;
     Some(format!(
-        "the agent accepts writes on --http {http}, so any local user could trigger them; give it \
-         tokens, or remove --http"
+        "the agent accepts writes on --http {http}, so any local user could trigger them; start it \
+         with `--http-auth read-only`, or give it tokens"
     ))
 }

@@ -25,6 +25,16 @@ fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
 }
 
 #[test]
+fn handlers_run_beside_a_read_only_dashboard() {
+    let (machine, _a) = start_one(&["--http", "127.0.0.1:0", "--http-auth", "read-only"]);
+    let at = machine.json(&["info"])["http"].as_str().expect("an address").to_owned();
+    let mut handler = Process::handle(&machine, &["user"], &ECHO);
+    assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
+    assert_stderr(&machine.bruit(&["event", "deploy", "--agent", &at]), 4, &["read-only"]);
+    handler.stop();
+}
+
+#[test]
 fn agent_is_checked_again_after_a_restart() {
     let machine = Machine::new();
     // On other addresses than loopback, the API is read-only.

@@ -63,7 +63,8 @@ export function inside(container, details, world) {
 
 /** @param {Decoded[]} packets */
 function packetsTitle({ length }) {
-  return length === 0 && usesTokens() ? "Packets: shown to a token with the scope admin" : `Last ${count(length, "packet")}`;
+  if (length > 0) return `Last ${count(length, "packet")}`;
+  return usesTokens() ? "Packets: shown to a token with the scope admin" : "Packets: none yet, or hidden by read-only access";
 }
 
 /** @param {unknown} health Lifeguard's local health score, where 0 is healthy. */

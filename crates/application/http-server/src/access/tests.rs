@@ -124,3 +124,34 @@ async fn trust_admits_only_listed_clients_and_names_and_replaces_no_token() {
         }
     }
 }
+
+#[tokio::test]
+async fn read_only_server_lets_anyone_read_and_only_a_token_do_more() {
+    let control = Arc::new(AccessControl::default());
+    control.set_read_only(token(&["execute:events"]).unwrap());
+    for (method, path, from, host, secret, expected) in [
+        ("GET", "/v1/members", LOCAL, "localhost", None, 200),
+        ("GET", "/v1/members", REMOTE, "a.example.org", None, 200),
+        ("GET", "/v1/members", LOCAL, "rebound.example.org", None, 403),
+        ("GET", "/v1/config", LOCAL, "localhost", None, 403),
+        ("POST", "/v1/events", LOCAL, "localhost", None, 403),
+        ("POST", "/v1/events", LOCAL, "localhost", Some("secret"), 200),
+        ("GET", "/v1/members", LOCAL, "localhost", Some("secret"), 200),
+        ("GET", "/v1/members", LOCAL, "localhost", Some("revoked"), 401),
+    ] {
+        let routes = Router::new().route(path, get(async || "").post(async || ""));
+        let router = control.protect(guarded(routes), Requirement::of);
+        let at = from.parse().unwrap();
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header("host", host)
+            .extension(Caller::Network { at, loopback: from == LOCAL, tls: false });
+        if let Some(secret) = secret {
+            request = request.header("authorization", format!("Bearer {secret}"));
+        }
+        let request = request.body(Body::empty()).unwrap();
+        let response = TowerToHyperService::new(router).call(request).await.unwrap();
+        assert_eq!(response.status(), expected, "{method} {path} {from} {host} {secret:?}");
+    }
+}

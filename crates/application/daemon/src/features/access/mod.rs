@@ -12,7 +12,7 @@ use super::{
 use crate::api::Http;
 use bruit_api::health::HealthCheck;
 use bruit_http::Certificate;
-use settings::AccessSettings;
+use settings::{AccessSettings, HttpAuth};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -62,7 +62,12 @@ impl Feature for AccessFeature {
 
     async fn metrics(&self, page: &mut Exposition, agent: &Agent) -> Outcome<Problem> {
         let help = "Requests on the HTTP listeners that were refused, by status.";
-        page.counters("http_denied_total", help, "status", agent.http.access.refusals());
+        let mut refusals = agent.http.access.refusals();
+        for ((_, total), (_, other)) in refusals.iter_mut().zip(agent.http.other_access.refusals())
+        {
+            *total += other;
+        }
+        page.counters("http_denied_total", help, "status", refusals);
         let expiry = agent.http.certificate.borrow().as_ref().map(Certificate::expiry);
         let sample = expiry
             .map(|at| (String::new(), at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()));
@@ -76,15 +81,35 @@ impl Feature for AccessFeature {
     }
 }
 
-/// Returns whether `--http` requires a token.
+/// Returns whether the listeners require a token, apart from the reading that [`is_read_only`]
+/// allows.
 pub(super) fn requires_token(settings: &Settings) -> bool {
     let access = settings.get::<AccessSettings>();
-    access.http_auth.unwrap_or(access.was_required || !access.tokens.is_empty())
+    match access.http_auth {
+        Some(HttpAuth::Require) => true,
+        Some(HttpAuth::Off) => false,
+        Some(HttpAuth::ReadOnly) | None => access.was_required || !access.tokens.is_empty(),
+    }
+}
+
+/// Returns whether a client without a token may read on `--http`, and do nothing else.
+pub(super) fn is_read_only(settings: &Settings) -> bool {
+    settings.get::<AccessSettings>().http_auth == Some(HttpAuth::ReadOnly)
+}
+
+/// Returns whether `--http` requires a token for changes, even on loopback.
+pub(super) fn protects_changes(settings: &Settings) -> bool {
+    requires_token(settings) || is_read_only(settings)
 }
 
 fn apply(http: &Http, settings: &Settings) {
     let access = settings.get::<AccessSettings>();
     http.certificate.send_replace(access.certificate.clone());
-    http.access
-        .set_tokens(requires_token(settings).then(|| access.tokens.values().cloned().collect()));
+    let tokens = requires_token(settings).then(|| access.tokens.values().cloned().collect());
+    http.other_access.set_tokens(tokens.clone());
+    if is_read_only(settings) {
+        http.access.set_read_only(tokens.unwrap_or_default());
+    } else {
+        http.access.set_tokens(tokens);
+    }
 }

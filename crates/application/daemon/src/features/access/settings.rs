@@ -1,6 +1,6 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{certificate, expiry, requires_token, tokens};
+use super::{certificate, expiry, is_read_only, requires_token, tokens};
 use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::{choice, first_text};
 use crate::settings::{Fault, Location, Setting, Settings, Values, fault, is_loopback, read};
@@ -34,11 +34,11 @@ pub(super) const SETTINGS: &[Setting] = &[
         choice(v, &AUTH_MODES).map(|x| s.edit::<AccessSettings>().http_auth = Some(x))
     })
     .flag("--http-auth", "MODE")
-    .takes("`require`, `off`")
+    .takes("`require`, `read-only`, `off`")
     .reloads(reload)
     .help(
         "Whether --http and --consul require a token: require (the default if there are tokens) or \
-         off",
+         off. With read-only, anyone may read on --http, and everything else there needs a token",
     ),
     Setting::new("tokens", Tables(&tokens::TABLES), |s, v| {
         tokens::add(&mut s.edit::<AccessSettings>().tokens, v)
@@ -52,7 +52,15 @@ pub(super) const SETTINGS: &[Setting] = &[
 ];
 
 /// The values of `http_auth`.
-const AUTH_MODES: [(&str, bool); 2] = [("require", true), ("off", false)];
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HttpAuth {
+    Require,
+    ReadOnly,
+    Off,
+}
+
+const AUTH_MODES: [(&str, HttpAuth); 3] =
+    [("require", HttpAuth::Require), ("read-only", HttpAuth::ReadOnly), ("off", HttpAuth::Off)];
 const ADD_TOKEN: &str = "add a token with `bruit tokens generate`";
 
 fn reload(settings: &mut Settings, new: &Settings) {
@@ -68,7 +76,7 @@ pub(crate) struct AccessSettings {
     pub(crate) certificate: Option<Certificate>,
     /// Why a reload has kept the previous certificate instead.
     pub(super) kept_because: Option<String>,
-    pub(super) http_auth: Option<bool>,
+    pub(super) http_auth: Option<HttpAuth>,
     /// The tokens by name.
     pub(crate) tokens: BTreeMap<String, Token>,
     /// Whether the agent required a token before this reload. Only `http_auth = "off"` ends that.
@@ -109,7 +117,7 @@ pub(super) fn complete(
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let access = settings.get::<AccessSettings>();
     let message = "tokens are configured, but http_auth is off, so they would protect nothing";
-    let is_ignored = access.http_auth == Some(false) && !access.tokens.is_empty();
+    let is_ignored = access.http_auth == Some(HttpAuth::Off) && !access.tokens.is_empty();
     is_ignored
         .then(|| fault(values, "http_auth", message, "remove http_auth or the tokens"))
         .into_iter()
@@ -164,6 +172,14 @@ fn exposure(
 ) -> Option<Fault> {
     address.rsplit_once(':').filter(|(host, _)| !is_loopback(host))?;
     let (flag, _) = listener.flag?;
+    if is_read_only(settings) && listener.name == "http" {
+        let message = format!(
+            "{flag} {address} is read-only without a token: anyone who can reach it can read the \
+             whole key-value store, the services, and the members and their tags"
+        );
+        let help = "bind it to 127.0.0.1, or set `http_auth = \"require\"`";
+        return Some(fault(values, listener.name, message, help));
+    }
     if !requires_token(settings) {
         let data = match listener.name {
             "http" => {

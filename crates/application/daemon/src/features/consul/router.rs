@@ -75,7 +75,7 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
 }
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
-    let access = Arc::clone(&consul.agent.http.access);
+    let access = Arc::clone(&consul.agent.http.other_access);
     let adapter = from_fn_with_state(Arc::clone(&consul.agent), adapt);
     let router = bruit_http::router(routes(), consul)
         .fallback(refuse)

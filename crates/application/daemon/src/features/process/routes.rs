@@ -1,7 +1,7 @@
 //! Routes for the agent as a whole: its description, settings, log filter and metrics.
 
 use crate::agent::{Agent, Phase};
-use crate::features::access::requires_token;
+use crate::features::access::protects_changes;
 use crate::features::lifecycle::BOOTSTRAP_MODES;
 use crate::metrics;
 use crate::reload::Refused;
@@ -44,7 +44,7 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
         bound: node.local_addr().to_string(),
         advertised: bruit_observer::addresses(&members[0].record),
         http: agent.http.address.map(|at| at.to_string()),
-        http_auth: requires_token(&settings),
+        http_auth: protects_changes(&settings),
         membership: word(&MEMBERSHIPS, &settings.membership).into(),
         profile: word(&PROFILES, &settings.profile).into(),
         encrypt: word(&ENCRYPT_MODES, &settings.encrypt_mode()).into(),

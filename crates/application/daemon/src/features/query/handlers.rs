@@ -3,7 +3,7 @@
 use super::pending::Registration;
 use super::{LOG, event, problem};
 use crate::agent::Agent;
-use crate::features::access::requires_token;
+use crate::features::access::protects_changes;
 use crate::settings::{ENCRYPT_MODES, word};
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
@@ -91,7 +91,7 @@ pub(super) async fn claim(
     let tags = bruit_observer::tags(&agent.node.tags().await?);
     let settings = &agent.loaded().settings;
     let encrypt = word(&ENCRYPT_MODES, &settings.encrypt_mode()).into();
-    let http_auth = requires_token(settings);
+    let http_auth = protects_changes(settings);
     Ok(Json(Claim {
         remaining_ms: agent.state.pending_queries.claim(&id)?.as_millis() as u64,
         tags,
