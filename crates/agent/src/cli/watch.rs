@@ -3,6 +3,7 @@
 use super::MemberFilter;
 use super::service::{ServiceSelection, service_name};
 use super::wait::positive_duration;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -31,6 +32,10 @@ pub(crate) enum WatchCommand {
         /// Only keys that start with this.
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
+        /// Exactly this key, instead of a prefix. The snapshot is an empty array
+        /// while the key does not exist.
+        #[arg(long, conflicts_with = "prefix", value_parser = NonEmptyStringValueParser::new())]
+        key: Option<String>,
         #[command(flatten)]
         options: WatchOptions,
     },

@@ -71,7 +71,12 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
             super::service::check_name(name, selection.verbatim)?;
             (Source::Cluster(cluster::Source::service(name, selection)), options)
         }
-        WatchCommand::Kv { prefix, options } => (Source::Keys(keys::Source::new(prefix)), options),
+        WatchCommand::Kv { key: Some(key), options, .. } => {
+            (Source::Keys(keys::Source::key(key)), options)
+        }
+        WatchCommand::Kv { prefix, options, .. } => {
+            (Source::Keys(keys::Source::prefix(prefix)), options)
+        }
     };
     let unusable = |why| {
         Failure::new(

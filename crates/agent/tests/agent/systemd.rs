@@ -79,6 +79,8 @@ pub(crate) const HANDLER_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
 const CHECK_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-check@.service");
+const WATCH_UNIT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-watch@.service");
 
 fn dns_page() -> String {
     std::fs::read_to_string(root().join("docs/dns.md")).expect("the page")
@@ -171,6 +173,7 @@ fn units_pass_systemd_analyze() {
         (UNIT, "bruit.service"),
         (HANDLER_UNIT, "bruit-handle@deploy.service"),
         (CHECK_UNIT, "bruit-check@disk.service"),
+        (WATCH_UNIT, "bruit-watch@colour.service"),
     ]
     .map(|(unit, name)| {
         let text = std::fs::read_to_string(unit).expect("the unit");

@@ -185,6 +185,21 @@ fn the_snapshot_of_keys_has_values_but_no_versions() {
     );
 }
 
+#[test]
+fn a_watch_of_one_key_ignores_longer_keys() {
+    let (machine, _agent) = start_one(&[]);
+    succeed(&machine, "kv put colour-old red");
+    succeed(&machine, "kv put colour blue");
+    let watch = Watch::start(&machine, "kv --key colour", "cat");
+    watch.until(|keys| keys[0]["value"] == "blue");
+    succeed(&machine, "kv put colour-old green");
+    succeed(&machine, "kv del colour");
+    assert_eq!(
+        watch.until(|keys| *keys == json!([])),
+        [json!([{ "key": "colour", "value": "blue" }]), json!([])]
+    );
+}
+
 /// The agent has no seeds and no data directory, so after its restart it takes itself for a new
 /// cluster.
 #[test]

@@ -1,4 +1,4 @@
-//! Snapshots of the keys under a prefix.
+//! Snapshots of one key, or of the keys under a prefix.
 
 use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
@@ -13,6 +13,8 @@ use tokio::time::{Instant, timeout_at};
 
 pub(super) struct Source<'a> {
     prefix: &'a str,
+    /// Whether only the key that equals the prefix is watched.
+    is_exact: bool,
     /// The id of the database of the last snapshot, if other members held it too.
     replicated: Option<String>,
 }
@@ -29,8 +31,12 @@ struct Entry {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(prefix: &'a str) -> Source<'a> {
-        Source { prefix, replicated: None }
+    pub(super) fn prefix(prefix: &'a str) -> Source<'a> {
+        Source { prefix, is_exact: false, replicated: None }
+    }
+
+    pub(super) fn key(key: &'a str) -> Source<'a> {
+        Source { prefix: key, is_exact: true, replicated: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -81,16 +87,20 @@ impl<'a> Source<'a> {
         WatchEvent { kind, key, value, value_base64, .. }: WatchEvent,
         entries: &mut BTreeMap<String, Entry>,
     ) {
-        let Some(key) =
-            key.filter(|key| !Full::is_reserved_in_kv(key) || Full::is_reserved_in_kv(self.prefix))
-        else {
-            return;
-        };
+        let Some(key) = key.filter(|key| self.selects(key)) else { return };
         match kind {
             WatchKind::Put => _ = entries.insert(key.clone(), Entry { key, value, value_base64 }),
             WatchKind::Gone => _ = entries.remove(&key),
             _ => {}
         }
+    }
+
+    /// Returns whether a key that starts with the prefix belongs in the snapshot.
+    fn selects(&self, key: &str) -> bool {
+        if self.is_exact {
+            return key == self.prefix;
+        }
+        !Full::is_reserved_in_kv(key) || Full::is_reserved_in_kv(self.prefix)
     }
 
     fn check_replica(
