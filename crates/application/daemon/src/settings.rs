@@ -29,6 +29,7 @@ pub(crate) mod value;
 pub(crate) use address::{PORT, seed};
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
+pub(crate) use file::misplaced;
 pub use flags::AgentOptions;
 pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;

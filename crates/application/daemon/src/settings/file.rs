@@ -354,14 +354,35 @@ fn unknown(word: &str, at: Location) -> Fault {
     let first_in_section = names()
         .filter_map(|name| name.split_once('.'))
         .find(|(section, _)| same_name(section, word));
-    let help = match (first_in_section, nearest(word, names())) {
-        (Some((section, key)), _) => format!(
-            "`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"
-        ),
-        (None, Some(near)) => format!("did you mean `{near}`?"),
-        (None, None) => format!("the valid keys are {}", names().collect::<Vec<_>>().join(", ")),
-    };
+    let key = word.split_once('.').map_or(word, |(_, key)| key);
+    let help = first_in_section
+        .map(|(section, key)| {
+            format!(
+                "`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"
+            )
+        })
+        .or_else(|| misplaced(key))
+        .or_else(|| nearest(word, names()).map(|near| format!("did you mean `{near}`?")))
+        .unwrap_or_else(|| {
+            format!("the valid keys are {}", names().collect::<Vec<_>>().join(", "))
+        });
     Fault { message: format!("unknown key `{word}`"), at, help: Some(help) }
+}
+
+/// Returns where a key belongs that is unknown in its table, if it is a setting of another one.
+pub(crate) fn misplaced(key: &str) -> Option<String> {
+    if SETTINGS.iter().any(|setting| !setting.name.contains('.') && same_name(setting.name, key)) {
+        return Some(format!(
+            "`{key}` is a top-level setting: move it above the first [table] of the agent's settings"
+        ));
+    }
+    let tables: Vec<String> = SETTINGS
+        .iter()
+        .filter_map(|setting| setting.name.split_once('.'))
+        .filter(|(_, name)| same_name(name, key))
+        .map(|(section, _)| format!("`[{section}]`"))
+        .collect();
+    (!tables.is_empty()).then(|| format!("`{key}` belongs in the table {}", tables.join(" or ")))
 }
 
 fn is_scalar(value: &DeValue<'_>) -> bool {
@@ -474,6 +495,13 @@ mod tests {
             b"[state.schema.load]\ntype = \"f64\"\nmin = true\n",
             &["f.toml:3:7", "`min` expects a number", "1 error"],
         );
+    }
+
+    #[test]
+    fn setting_in_the_wrong_table_is_told_where_it_belongs() {
+        assert_rejects(b"[dns]\nhttp = \"127.0.0.1:7980\"\n", &["`http` is a top-level setting"]);
+        assert_rejects(b"[kv]\nttl = \"1s\"\n", &["`ttl` belongs in the table `[dns]`"]);
+        assert_rejects(b"address = \"127.0.0.1:1\"\n", &["the table `[dns]` or `[consul]`"]);
     }
 
     #[test]

@@ -142,8 +142,8 @@ const SETTINGS: &[Setting] = &[
     .takes("a number of agents")
     .help(
         "Form a new cluster only when this many agents have met. Above 1, a restarted agent whose \
-         seeds are silent does not resume alone. It does not delay an agent that reaches a running \
-         cluster, and is ignored with manual bootstrap",
+         seeds are silent does not resume alone. It does not delay joining a running cluster, \
+         and is ignored with manual bootstrap",
     ),
 ];
 

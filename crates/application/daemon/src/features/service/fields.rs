@@ -3,7 +3,7 @@
 use super::credentials::is_secret_name;
 use super::definition::Definition;
 use crate::settings::value::{decode_tag, number, parse_duration, same_name, word};
-use crate::settings::{Invalid, invalid, nearest};
+use crate::settings::{Invalid, invalid, misplaced, nearest};
 use bruit_api::service::{Check, Registration, Secret, parse_tags};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -230,6 +230,10 @@ fn unknown_field(field: &str, known: &[&'static str]) -> Invalid {
         }
         Some(near) => format!("did you mean `{near}`?"),
         None => format!("the fields are {}", known.join(", ")),
+    };
+    let help = match misplaced(field) {
+        Some(place) => format!("{place}. Otherwise, {help}"),
+        None => help,
     };
     Invalid { message: format!("unknown field `{field}`"), help: Some(help) }
 }
