@@ -159,14 +159,7 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 spinner.finish_and_clear();
                 print_reply(command, reply, format)
             }
-            Client::Leave { .. } => {
-                let control = leave::ControlSocket::at(socket.endpoint());
-                let code = print_reply(command, socket.request(&request).await?, format)?;
-                if let Some(control) = control {
-                    control.wait_for_removal().await;
-                }
-                Ok(code)
-            }
+            Client::Leave { .. } => leave::run(socket, &request, format).await,
             Client::Service(ServiceCommand::Ls(options)) => {
                 print_reply(command, instances::list(socket, &request, options).await?, format)
             }

@@ -28,7 +28,9 @@ pub(crate) fn generate(out: Option<&Path>, format: Format) -> Result<ExitCode> {
             );
             files::create_secret(path, text.as_bytes())
                 .context(UnusableFile::new("write", path))?;
-            show(&keys, format);
+            let ids = ids(&keys);
+            let report = || println!("wrote {}, id {}", path.display(), ids.join(", "));
+            format.print(&serde_json::json!({ "keys": ids }), report);
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -40,13 +42,9 @@ fn ids(keys: &KeyRing) -> Vec<String> {
 
 /// Prints the ids of the keys in a file.
 pub(crate) fn list(file: &Path, format: Format) -> Result<ExitCode> {
-    show(&bruit::read_keys(file)?, format);
-    Ok(ExitCode::SUCCESS)
-}
-
-fn show(keys: &KeyRing, format: Format) {
-    let ids = ids(keys);
+    let ids = ids(&bruit::read_keys(file)?);
     format.print(&serde_json::json!({ "keys": ids }), || print(ids.iter().map(String::as_str)));
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Prints one id per line, and marks the first key as the one that encrypts.

@@ -29,8 +29,9 @@ pub(super) use state::rebuilt;
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
 
-fn left(Left { warning, .. }: &Left) {
-    println!("left");
+/// Prints the response to `bruit leave`. `name` is the agent's, if it is known.
+pub(super) fn left(name: Option<&str>, Left { warning, .. }: &Left) {
+    println!("{} left the cluster", sanitize(name.unwrap_or("the agent")));
     if let Some(warning) = warning {
         eprintln!("bruit: warning: {}", sanitize(warning));
     }
@@ -55,7 +56,7 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
             println!("created cluster {}", sanitize(&decode::<NewCluster>(body)?.cluster))
         }
         Client::Join { .. } => println!("joined: {} live members", decode::<Joined>(body)?.live),
-        Client::Leave { .. } => left(&decode(body)?),
+        Client::Leave { .. } => left(None, &decode(body)?),
         Client::ForceLeave { left: true, .. } => {
             let count = decode::<Vec<ForcedLeave>>(body)?.len();
             println!("pruned {count} member{} that had left", if count == 1 { "" } else { "s" });

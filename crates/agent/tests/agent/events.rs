@@ -16,7 +16,7 @@ fn wait_ends_when_all_members_have_the_event() {
     let out = machine.bruit(&["event", "leader", "n1", "--wait", "all", "--agent", "a"]);
     assert_exit(&out, 0);
     let line = text(&out.stdout);
-    assert!(line.starts_with("3/3 in ") && line.ends_with(" s\n"), "{line}");
+    assert!(line.starts_with("delivered to 3 of 3 agents in ") && line.ends_with(" s\n"), "{line}");
     let half = machine.json(&["event", "leader", "n2", "--wait", "50%", "--agent", "b"]);
     assert!(
         half["met"] == true && half["addressed"] == 3 && half["covered"].as_u64() >= Some(2),
@@ -206,7 +206,10 @@ fn wait_reports_paused_member_as_missing() {
     c.signal("-CONT");
     assert_exit(&out, 5);
     let line = text(&out.stdout);
-    assert!(line.starts_with("2/3 in ") && line.contains(" s; missing: c\n"), "{line}");
+    assert!(
+        line.starts_with("delivered to 2 of 3 agents in ") && line.contains(" s; missing: c\n"),
+        "{line}"
+    );
 }
 
 #[test]

@@ -21,7 +21,8 @@ fn coverage_line(event: &SentEvent) -> String {
     let covered = event.covered.unwrap_or_default();
     let addressed = event.addressed.unwrap_or_default();
     let seconds = event.took_ms.unwrap_or_default() as f64 / 1_000.0;
-    let line = format!("{covered}/{addressed} in {seconds:.1} s");
+    let agents = if addressed == 1 { "agent" } else { "agents" };
+    let line = format!("delivered to {covered} of {addressed} {agents} in {seconds:.1} s");
     let missing =
         event.missing.iter().flatten().flat_map(|names| sanitize_all(names)).collect::<Vec<_>>();
     match missing.len().saturating_sub(MAX_MISSING) {
@@ -181,8 +182,11 @@ mod tests {
             });
             serde_json::from_value(event).unwrap()
         };
-        assert_eq!(coverage_line(&of(&[])), "31/31 in 0.2 s");
-        assert_eq!(coverage_line(&of(&["a", "b"])), "29/31 in 0.2 s; missing: a, b");
+        assert_eq!(coverage_line(&of(&[])), "delivered to 31 of 31 agents in 0.2 s");
+        assert_eq!(
+            coverage_line(&of(&["a", "b"])),
+            "delivered to 29 of 31 agents in 0.2 s; missing: a, b"
+        );
         assert!(coverage_line(&of(&["n"; 25])).ends_with("n and 5 more"));
     }
 }
