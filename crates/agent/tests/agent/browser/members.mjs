@@ -157,6 +157,19 @@ test("with partial membership, the page requests nothing that needs all members"
   assertNoErrors(page);
 });
 
+test("a read-only agent's charts open on the last minute, without a curve of infection", async () => {
+  const page = await browser.visit(`${(await start("charts", "--http-auth", "read-only")).page}/#charts`);
+  await untilText(page, "#view-charts", /Packets per second/);
+  command(here, "event", "deploy", "--agent", "charts");
+  await page.click("nav >> text=Cluster");
+  await untilText(page, "#view-cluster", /deploy/);
+  await page.click("nav >> text=Charts");
+  assert.equal(await page.innerText("#view-charts [aria-pressed=true]"), "1 min");
+  assert.doesNotMatch(await page.innerText("#view-charts"), /infect|This event/);
+  await shot(page, "agent-charts");
+  assertNoErrors(page);
+});
+
 test("2,000 members need a bounded number of elements and requests", async () => {
   const members = Array.from({ length: 2_000 }, (_, i) => ({
     name: `node-${i}`,

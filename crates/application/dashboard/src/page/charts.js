@@ -1,7 +1,7 @@
 // The charts view: an event's dissemination, the packet rate and the byte rate, on a shared time axis.
 
 import { byId, h, set } from "./dom.js";
-import { addressed } from "./events.js";
+import { addressed, watchesAll } from "./events.js";
 import { SPAN_MS } from "./history.js";
 import { Plot } from "./plot.js";
 import { sir, steps } from "./series.js";
@@ -15,8 +15,9 @@ const SPANS = /** @type {Record<string, number>} */ ({ "5 min": SPAN_MS, "1 min"
 export class Charts {
   #world;
   /** @type {Range} */
-  #range = "This event";
+  #selected = "This event";
   #buttons;
+  #key;
   #plots;
   /**
    * The time axis. `origin` is the start of the event if the labels are relative to it.
@@ -32,7 +33,7 @@ export class Charts {
     this.#buttons = /** @type {Range[]} */ (["5 min", "1 min", "10 s", "This event"]).map((range) =>
       h("button", { type: "button", class: "quiet", click: () => this.#selectRange(range) }, range),
     );
-    const key = h(
+    this.#key = h(
       "ul",
       { class: "key" },
       ...[
@@ -49,9 +50,19 @@ export class Charts {
         h("h2", {}, "Charts"),
         h("div", { class: "row", role: "group", "aria-label": "Time range" }, ...this.#buttons),
       ),
-      key,
+      this.#key,
       ...this.#plots.map((plot) => plot.element),
     );
+  }
+
+  /** Whether the page sees an event reach many nodes. An agent sees only its own delivery, which makes no curve. */
+  get #showsSpread() {
+    return this.#world.demo || (watchesAll(this.#world) && addressed(this.#world) > 1);
+  }
+
+  /** @returns {Range} */
+  get #range() {
+    return this.#selected === "This event" && !this.#showsSpread ? "1 min" : this.#selected;
   }
 
   update() {
@@ -64,7 +75,7 @@ export class Charts {
 
   /** @param {Range} range */
   #selectRange(range) {
-    this.#range = range;
+    this.#selected = range;
     this.#draw();
   }
 
@@ -99,6 +110,7 @@ export class Charts {
     this.#drawnAt = performance.now();
     const { clock, history, rumor } = this.#world;
     this.#buttons.forEach((button) => set(button, "aria-pressed", String(button.textContent === this.#range)));
+    for (const element of [this.#key, this.#plots[0].element, this.#buttons[3]]) element.hidden = !this.#showsSpread;
     const { from, to, origin } = (this.#axis = this.#timeRange());
     const infections = this.#infections();
     const of = Math.max(infections.length, addressed(this.#world));
