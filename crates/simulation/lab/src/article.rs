@@ -31,6 +31,7 @@ pub const CLAIMS: &[Claim] = &[
     antientropy::ENDLESS,
     antientropy::GROWS,
     antientropy::STALE,
+    rumor::ROUNDS,
     rumor::BOUNDED,
     rumor::RESIDUE,
     miss::MISS,

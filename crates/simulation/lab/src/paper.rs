@@ -1,5 +1,6 @@
 //! Reproductions of published results: `bruit lab paper`.
 
+pub mod aggregates;
 pub mod averaging;
 pub mod beat_demers;
 pub mod beat_lifeguard;
@@ -11,6 +12,7 @@ pub mod demers_antientropy;
 pub mod demers_spatial;
 pub mod gupta_2001;
 pub mod hyparview;
+pub mod key_owners;
 pub mod lifeguard;
 mod mean;
 pub mod mp1;

@@ -1,6 +1,6 @@
 use super::Claim;
 use crate::epidemic::{Epidemic, sample};
-use crate::paper::{Mean, Verdict};
+use crate::paper::{Mean, Verdict, rounds};
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::Complete;
 
@@ -28,6 +28,23 @@ pub(super) fn push(k: u32, feedback: bool) -> Config {
 pub(super) fn expected_residue(m: f64) -> f64 {
     (0..200).fold(0.0, |s, _| libm::exp(-m * (1.0 - s)))
 }
+
+pub(super) const ROUNDS: Claim = Claim {
+    name: "gossip-rounds",
+    about: "gossip",
+    claim: "pushing to one random peer per round reaches all N nodes in O(log N) rounds: about \
+            log₂ N + ln N (Pittel 1987)",
+    command: "bruit lab paper rounds",
+    measure: |effort| {
+        let sizes: &[u32] = effort.quick_or_full(&[6, 10, 14], &[6, 10, 14, 18]);
+        let runs = effort.quick_or_full(12, rounds::RUNS);
+        let verdict = |size: &u32| {
+            let claim = format!("{} nodes, rounds", 1 << size);
+            rounds::PUSH.measure(claim, *size, runs, &effort.runner()).0
+        };
+        sizes.iter().map(verdict).collect()
+    },
+};
 
 pub(super) const BOUNDED: Claim = Claim {
     name: "rumor-bounded",

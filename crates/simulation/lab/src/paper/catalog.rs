@@ -1,10 +1,10 @@
 //! The table of all reproductions.
 
 use super::{
-    Paper, Runner, Seeds, averaging, beat_demers, beat_lifeguard, cassandra_round, cassandra_wiki,
-    demers, demers_antientropy, demers_spatial, gupta_2001, hyparview, lifeguard, mp1, multicast,
-    phi, plumtree, pushes_uiuc, reconcile, ring, rounds, scuttlebutt, serf_convergence,
-    swim_detection, swim_false_positives, swim_infection,
+    Paper, Runner, Seeds, aggregates, averaging, beat_demers, beat_lifeguard, cassandra_round,
+    cassandra_wiki, demers, demers_antientropy, demers_spatial, gupta_2001, hyparview, key_owners,
+    lifeguard, mp1, multicast, phi, plumtree, pushes_uiuc, reconcile, ring, rounds, scuttlebutt,
+    serf_convergence, swim_detection, swim_false_positives, swim_infection,
 };
 use Takes::{Nothing, Quick, Rounds, Rules};
 use std::time::Duration;
@@ -171,6 +171,13 @@ pub static PAPERS: &[Entry] = &[
         },
     },
     Entry {
+        name: "aggregates",
+        takes: Nothing,
+        about: "A worked example: the nodes' estimates of an average, a sum and a maximum, cycle \
+                by cycle",
+        run: |run| aggregates::paper(run.seeds),
+    },
+    Entry {
         name: "averaging",
         takes: Quick,
         about: "Gossip averaging: variance reduction for each pair selection strategy, and the \
@@ -201,6 +208,13 @@ pub static PAPERS: &[Entry] = &[
         run: |run| {
             plumtree::paper(run.full_or_quick(plumtree::NODES, plumtree::NODES / 10), &run.runner())
         },
+    },
+    Entry {
+        name: "key-owners",
+        takes: Nothing,
+        about: "A worked example of consistent hashing: keys and their owners, before and after a \
+                crash",
+        run: |run| key_owners::paper(run.seeds),
     },
     Entry {
         name: "ring",

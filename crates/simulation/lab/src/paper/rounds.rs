@@ -11,7 +11,7 @@ use bruit_sim::cycles::Complete;
 pub const RUNS: u64 = 40;
 
 /// An exchange mode with the published formula for its number of rounds.
-struct Mode {
+pub(crate) struct Mode {
     name: &'static str,
     theorem: &'static str,
     exchange: Exchange,
@@ -20,14 +20,16 @@ struct Mode {
     offset: [f64; 2],
 }
 
+pub(crate) const PUSH: Mode = Mode {
+    name: "push",
+    theorem: "log₂ n + ln n",
+    exchange: Exchange::Push,
+    formula: |n| libm::log2(n) + libm::log(n),
+    offset: [0.8, 1.8],
+};
+
 const MODES: [Mode; 3] = [
-    Mode {
-        name: "push",
-        theorem: "log₂ n + ln n",
-        exchange: Exchange::Push,
-        formula: |n| libm::log2(n) + libm::log(n),
-        offset: [0.8, 1.8],
-    },
+    PUSH,
     Mode {
         name: "pull",
         theorem: "log₂ n + log₂ ln n",
@@ -44,6 +46,30 @@ const MODES: [Mode; 3] = [
     },
 ];
 
+impl Mode {
+    /// Measures the rounds to inform 2^`size` nodes, and compares them with the formula.
+    pub(crate) fn measure(
+        &self,
+        claim: String,
+        size: u32,
+        runs: u64,
+        runner: &Runner<'_>,
+    ) -> (Verdict, Point) {
+        let x = f64::from(1u32 << size);
+        let runs = runs_for_size(size, runs);
+        let measured = rounds_to_inform_all(self.exchange, 1 << size, runs, runner);
+        // Rounds are integers, so even identical runs determine the mean only to within half a
+        // round each.
+        let min_error = 0.5 / (runs as f64).sqrt();
+        let formula = (self.formula)(x);
+        let slack = 4.0 * measured.error().max(min_error);
+        let low = formula + self.offset[0] - slack;
+        let high = formula + self.offset[1] + slack;
+        let verdict = Verdict::range(claim, measured.mean(), low, high).published(formula);
+        (verdict, Point { x, y: measured.mean(), bar: Some([low, high]) })
+    }
+}
+
 /// Measures each exchange mode at each of `sizes`, given as exponents of two.
 pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
     runner.plan(
@@ -58,21 +84,10 @@ pub fn paper(sizes: &[u32], runs: u64, runner: &Runner<'_>) -> Paper {
     for (mode, hue) in MODES.iter().zip(0..) {
         let mut points = Vec::new();
         for size in sizes {
-            let x = f64::from(1u32 << size);
-            let measured =
-                rounds_to_inform_all(mode.exchange, 1 << size, runs_for_size(*size, runs), runner);
-            // Rounds are integers, so even identical runs determine the mean only to within half a
-            // round each.
-            let min_error = 0.5 / (runs_for_size(*size, runs) as f64).sqrt();
-            let formula = (mode.formula)(x);
-            let slack = 4.0 * measured.error().max(min_error);
-            let bar = mode.offset.map(|offset| formula + offset);
-            let [low, high] = [bar[0] - slack, bar[1] + slack];
             let claim = format!("{}: {} at 2^{size}, rounds", mode.name, mode.theorem);
-            paper
-                .verdicts
-                .push(Verdict::range(claim, measured.mean(), low, high).published(formula));
-            points.push(Point { x, y: measured.mean(), bar: Some([low, high]) });
+            let (verdict, point) = mode.measure(claim, *size, runs, runner);
+            paper.verdicts.push(verdict);
+            points.push(point);
         }
         let ends = [points[0].x, points[points.len() - 1].x];
         curves.push(Curve::new(mode.name, Style::Measured, hue, points));

@@ -18,6 +18,7 @@ fn holds(names: &[&str]) {
 #[test]
 fn rumor_claims_hold() {
     holds(&[
+        "gossip-rounds",
         "rumor-bounded",
         "rumor-residue",
         "rumor-miss",

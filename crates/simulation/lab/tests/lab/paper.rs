@@ -59,6 +59,23 @@ mod cassandra_round {
     }
 }
 
+mod worked_examples {
+    use bruit_lab::paper::{Seeds, aggregates, key_owners};
+
+    #[test]
+    fn estimates_converge_to_the_true_values() {
+        let paper = aggregates::paper(Seeds::default());
+        assert!(paper.holds(), "{paper:?}");
+    }
+
+    #[test]
+    fn only_the_keys_of_the_crashed_node_move() {
+        let paper = key_owners::paper(Seeds::default());
+        assert!(paper.holds(), "{paper:?}");
+        assert!(paper.drawing.iter().any(|line| line.ends_with("moved")), "{paper:?}");
+    }
+}
+
 mod cassandra_wiki {
     use bruit_lab::paper::cassandra_wiki::*;
 
