@@ -51,12 +51,18 @@ power_off() {
     unset "init[$1]"
 }
 
-# Replaces a machine with a new one of the same name and address, without a shutdown.
-replace() {
+# Stops a machine without a shutdown, and keeps its disk.
+crash() {
     save_journal "$1"
     kill -KILL "${init[$1]}"
     retry grep -q '^populated 0' "$cgroup/$1/cgroup.events"
     find "$cgroup/$1" -depth -type d -delete
+    unset "init[$1]"
+}
+
+# Replaces a machine with a new one of the same name and address, without a shutdown.
+replace() {
+    crash "$1"
     rm -rf "${scratch:?}/$1"
     boot "$1"
 }

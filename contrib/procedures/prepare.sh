@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Sourced by ./run. Provides what the parts need: the root file systems, the packages and the Kubernetes programs.
 
-root_packages=systemd,systemd-sysv,systemd-resolved,dbus,sudo,curl,jq,openssl,bind9-dnsutils,iproute2,procps
+root_packages=systemd,systemd-sysv,systemd-resolved,dbus,sudo,curl,jq,openssl,bind9-dnsutils,iproute2,procps,busybox,haproxy
 engine_packages=systemd,systemd-sysv,dbus,curl,jq,bind9-dnsutils,iproute2,procps,iptables,ca-certificates,busybox-static
 engine_packages+=,containerd,runc,containernetworking-plugins,docker.io,docker-cli,docker-buildx,docker-compose,prometheus
 kubernetes_packages=(kubernetes-server kubernetes-node kubernetes-client etcd coredns)

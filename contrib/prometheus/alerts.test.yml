@@ -354,4 +354,4 @@ tests:
           - exp_labels: { job: bruit, severity: critical }
             exp_annotations:
               summary: "The key-value replicas of bruit have diverged"
-              description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/recovery.md."
+              description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/divergence.md."

@@ -132,7 +132,7 @@ groups:
           severity: critical
         annotations:
           summary: "The key-value replicas of {{ $labels.job }} have diverged"
-          description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/recovery.md."
+          description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/divergence.md."
 
       - alert: BruitStoreFilling
         expr: max by (job) (bruit_kv_bytes / bruit_kv_max_bytes) > 0.8

@@ -27,7 +27,7 @@ replace_pods() {
     retry eval '! kubectl get pods --output jsonpath={..uid} | grep -F "$old"'
 }
 
-# lose_volumes POD...: as in docs/recovery.md, a new pod that still refers to the old claim is deleted again.
+# lose_volumes POD...: as in docs/divergence.md, a new pod that still refers to the old claim is deleted again.
 lose_volumes() {
     kubectl delete pvc "${@/#/data-}" --wait=false
     replace_pods "$@"

@@ -52,7 +52,7 @@ handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key' 'may not obtain a key'
 handler_exits 1 m1 "cat $key" 'Permission denied|No such file'
 
 step "the manual's command revokes those rights, and an upgrade does not restore them"
-follow m1 docs/upgrade.md 00-control-socket.conf
+follow m1 docs/reference/compatibility.md 00-control-socket.conf
 await_handlers m1
 for command in "${commands[@]}"; do handler_exits 4 m1 "bruit $command" scope; done
 on m1 'apt-get install -y --reinstall /packages/new.deb; bruit wait; systemctl restart bruit-handle@web'

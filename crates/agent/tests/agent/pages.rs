@@ -256,16 +256,13 @@ pages! {
     handlers "docs/handlers.md" 21
     queries "docs/queries.md" 17 ("needs curl")
     endpoint_state "docs/endpoint-state.md" 6
-    endpoint_state_reference "docs/reference/endpoint-state.md" 29
     aggregates "docs/aggregates.md" 10 ("needs curl")
     database "docs/database.md" 11 ("needs curl and jq")
     overlay "docs/overlay.md" 12
     ring "docs/ring.md" 13 ("needs curl")
     watch "docs/watch.md" 20
-    load_balancer "docs/load-balancer.md" 22 ("needs curl, jq, nginx and python3")
     services "docs/services.md" 23 ("needs dig, curl and python3")
     checks "docs/checks.md" 30 ("needs curl and python3")
-    containers "docs/containers.md" 27 ("needs root, haproxy, ip, curl and python3")
     consul "docs/consul.md" 28 ("needs curl and jq")
     dns "docs/dns.md" 24 ("needs dig")
     http_api "docs/reference/http-api.md" 7 ("needs curl")
