@@ -75,7 +75,7 @@ impl<S: Spread> State<S> {
         }
         self.counters.news += 1;
         if push || !delta.values.is_empty() {
-            self.exchanges.record_change(cx.now);
+            self.pacer.record_change(cx.now);
         }
         self.notify_keys(cx, node, outcome.keys);
         self.confirm_generation(cx, from, delta);

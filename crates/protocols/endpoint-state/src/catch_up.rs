@@ -17,6 +17,7 @@
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::disguised::{Role, StreamMessage};
+use crate::dormant::Omitted;
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
 use crate::message::{Ack, Ack2, Message, Syn};
 use crate::spread::Spread;
@@ -167,7 +168,7 @@ impl<S: Spread> State<S> {
         syn: &Syn,
     ) {
         self.note_copy_in_syn(from, syn);
-        let Difference { wants, mut to_send, .. } = self.compare_digests(cx, syn, false);
+        let Difference { wants, mut to_send } = self.compare_digests(cx, syn, Omitted::Nothing);
         self.note_digests(cx.now, from, &syn.digests, &wants);
         let is_truncated = to_send.len() > MAX_LIST as usize;
         to_send.truncate(MAX_LIST as usize);

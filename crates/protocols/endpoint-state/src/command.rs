@@ -201,7 +201,7 @@ impl<S: Spread> State<S> {
         self.tombstones.clear(&key);
         self.store.record_command(&key, &value);
         self.persist_shared(cx, &key);
-        self.exchanges.record_change(cx.now);
+        self.pacer.record_change(cx.now);
         if !same {
             cx.notify(Event::Changed { node: me, key, value: value.value });
         }

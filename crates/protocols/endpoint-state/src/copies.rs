@@ -3,10 +3,9 @@
 //! Every release responds to a [`Request::CopyCheck`] with a SYN that has its digest of this node,
 //! and the usual exchange follows.
 
-use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::disguised::Request;
-use crate::message::Syn;
+use crate::message::{Ack, Ack2, Message, Syn};
 use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Origin, PeerId};
@@ -70,9 +69,12 @@ impl<S: Spread> State<S> {
         is_new
     }
 
-    /// Returns whether the receiver of `deltas` gets some of this node's state, and will not
+    /// Returns whether the receiver of `reply` gets some of this node's state, and will not
     /// continue the exchange by itself.
-    pub(crate) fn ends_own_transfer(&self, deltas: &[Delta]) -> bool {
+    pub(crate) fn ends_own_transfer(&self, reply: &Message) -> bool {
+        let (Message::Ack(Ack { deltas, .. }) | Message::Ack2(Ack2 { deltas, .. })) = reply else {
+            return false;
+        };
         deltas
             .iter()
             .any(|delta| delta.node == self.me && (delta.heartbeat > 0 || self.config.beats()))

@@ -5,7 +5,8 @@
 //! shared values is not retired, because other nodes may still need them.
 //!
 //! The rule depends only on replicated facts, so all nodes retire the same ones. Where two nodes
-//! disagree about an age, the exchange makes both use the lower one.
+//! disagree about an age, the exchange makes both use the lower one: a node that finds a retired
+//! node in a SYN requests it above the same version, and the reply carries only the peer's age.
 
 use crate::delta::Delta;
 use crate::spread::Spread;
@@ -90,7 +91,7 @@ impl<S: Spread> State<S> {
             self.update_retirement(now, node);
         }
         if self.table.checksum() != before {
-            self.exchanges.record_change(now);
+            self.pacer.record_change(now);
         }
         deadlines.into_iter().min()
     }

@@ -1,385 +1,206 @@
 //! The SYN, ACK and ACK2 exchange, which brings two nodes up to date with each other.
 //!
-//! 1. **SYN.** The initiator sends a digest of each node's state: the node's id, its generation and
-//!    the highest version (`send_syns`).
-//! 2. **ACK.** The peer compares each digest with its own (`on_syn`, `compare_digests`, and
-//!    `compare` in `digest.rs`). For each node, the ACK contains:
-//!    * a request for the whole state, if the SYN has a newer generation or an unknown node;
-//!    * the whole state, if the SYN has an older generation or omits the node;
-//!    * a request for the values above the peer's version, if the SYN has a higher version;
-//!    * the values above the SYN's version, if that is lower;
-//!    * nothing, if the digests are equal.
-//! 3. **ACK2.** The initiator applies the values of the ACK, and sends those that the peer
+//! Every node holds a copy of the state of each node. A *digest* summarises a copy: the node's id,
+//! its generation, which grows when it restarts, and its highest version, which grows with each
+//! write. A *delta* carries the values of one node above some version.
+//!
+//! 1. **SYN.** The initiator sends a digest of each copy (`send_all_syns`, `send_syns`).
+//! 2. **ACK.** The peer compares each digest with its own (`on_syn`, `compare_digests`, `compare`).
+//!    It replies with deltas where its copy is newer, and with requests where it is older.
+//! 3. **ACK2.** The initiator applies the deltas of the ACK, and sends those that the peer
 //!    requested (`on_ack`, `requested`). The peer applies them (`on_ack2`).
 //!
-//! To avoid listing every digest, two nodes can first locate their differences by the checksums of
-//! id ranges (`on_sum`, `reconcile_range`).
-//!
-//! With heartbeats, each round's SYN lists only the nodes that may still be running. Dormant nodes,
-//! which have left or have long been dead, are covered by one checksum that precedes the SYN, and
-//! are listed only if the checksums differ. Agents of version 0.1.0 ignore that checksum and send
-//! the state of every unlisted node, so they receive complete lists.
+//! Calls marked "Extension" are not part of Cassandra's exchange, and a first reading can skip
+//! them. Without heartbeats, an exchange starts only if checksums differ (`checksums.rs`).
 
 use crate::delta::{Delta, fit};
-use crate::digest::{Digest, Verdict, compare};
-use crate::liveness::Liveness;
-use crate::message::{Ack, Ack2, Message, Sums, Syn};
-use crate::notation::Exchange;
+use crate::digest::{Digest, Verdict};
+use crate::dormant::{Omitted, omitted_checksum};
+use crate::message::{Ack, Ack2, Message, Syn};
 use crate::spread::Spread;
 use crate::state::State;
-use crate::table::{Entry, checksum_of};
-use crate::wire::{SUM_MASK, base, digest_size};
-use bruit_proto::{Context, Origin, PeerId, Time};
+use crate::table::Entry;
+use crate::wire::{SYN_HEADER_SIZE, base, digest_size, split_syn};
+use bruit_proto::{Context, Origin, PeerId};
 
 /// The bounds of the node id range.
 pub(crate) const MIN_ID: PeerId = PeerId(1);
 pub(crate) const MAX_ID: PeerId = PeerId(u64::MAX >> 1);
-/// The largest range that is compared by digests: 16 nodes, a message of 200 bytes. Larger ranges
-/// are split first.
-const MAX_LEAF_NODES: usize = 16;
-/// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base,
-/// two counts.
-const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
-/// The size of the checksum message that may precede a SYN.
-const CHECKSUM_SIZE: usize = 1 + 6;
-/// The number of rounds for which a steady flow of changes may put off the exchange.
-const MAX_POSTPONED_ROUNDS: u32 = 5;
-/// A mismatch that outlasts this many exchanges is unlikely to be due to packet loss.
-const LASTING_REPEATS: u32 = 4;
-
-/// The destination of a SYN.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Destination {
-    Peer(PeerId),
-    Reply(Origin),
-}
 
 /// The result of comparing the digests of a SYN with the local table.
 pub(crate) struct Difference {
+    /// The requests for the state that this node lacks: everything above each of these digests.
     pub(crate) wants: Vec<Digest>,
-    /// The nodes whose state the peer lacks, each with the version to send above.
+    /// The nodes whose state the initiator lacks, each with the version to send above.
     pub(crate) to_send: Vec<(PeerId, u64)>,
-    /// The local digests of the dormant nodes that the SYN omits.
-    dormant: Vec<Digest>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Exchanges {
-    /// The time of the last local or received change.
-    last_change: Option<Time>,
-    /// The earliest time at which a checksum mismatch may start another exchange.
-    next_exchange: Time,
-    /// The first mismatch that was ignored since a checksum last arrived in a quiet period, or an
-    /// overdue exchange last located a difference.
-    postponed_since: Option<Time>,
-    /// Whether the last mismatch was left to the peer to narrow down.
-    is_reversed: bool,
-    /// The number of exchanges that have closely followed each other.
-    repeats: u32,
-    /// The checksums that wait for a packet of their own.
-    pub(crate) digest_requests: Vec<(PeerId, Message)>,
-    /// A peer, and its checksum of the nodes that its next SYN omits.
-    omitted_checksum: Option<(PeerId, u64)>,
-    pending_trace: Option<Exchange>,
-    trace: Option<Exchange>,
-}
-
-impl Exchanges {
-    pub(crate) fn record_change(&mut self, now: Time) {
-        self.last_change = Some(now);
-    }
-}
-
+// Step 1: the initiator sends its digests.
 impl<S: Spread> State<S> {
-    /// Returns the last exchange that this node initiated.
-    pub fn trace(&self) -> Option<&Exchange> {
-        self.exchanges.trace.as_ref()
+    /// Starts the exchange of a gossip round, which covers all node ids.
+    pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
+        // Extension: nodes that have left or have long been dead need not be listed.
+        let omit = self.omission_filter(cx.now, to);
+        self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, omit);
     }
 
-    /// Sends the digests of an id range, in as many SYNs as needed. Nodes for which `omit` is true
-    /// are only covered by a checksum.
+    /// Sends the digests of the nodes from `first` to `last`, in one SYN for each packet.
     pub(crate) fn send_syns(
         &mut self,
         cx: &mut Context<'_, Self>,
         to: Destination,
-        mut from: PeerId,
+        first: PeerId,
         last: PeerId,
         omit: impl Fn(&Entry) -> bool,
     ) {
-        let mut digests = Vec::new();
-        let mut dormant = Vec::new();
-        for (node, entry) in self.table.known(from, last) {
-            let digest = entry.endpoint.digest(node);
-            if omit(entry) {
-                dormant.push(digest);
-            } else {
-                digests.push(digest);
-            }
+        let mut syn = Syn { from: first, to: last, digests: Vec::new() };
+        let mut omitted = Vec::new();
+        for (node, entry) in self.table.known(first, last) {
+            let list = if omit(entry) { &mut omitted } else { &mut syn.digests };
+            list.push(entry.endpoint.digest(node));
         }
-        let head =
-            if dormant.is_empty() { SYN_HEADER_SIZE } else { CHECKSUM_SIZE + SYN_HEADER_SIZE };
-        let mut dormant = dormant.into_iter().peekable();
-        if self.config.trace
-            && let Some(with) = match to {
-                Destination::Peer(peer) => Some(peer),
-                Destination::Reply(origin) => origin.peer,
+        self.trace_syn(to.peer(), &syn); // Extension: records the exchange for display.
+
+        for part in split_syn(&syn, self.config.packet, !omitted.is_empty()) {
+            // Extension: one checksum stands in for the omitted digests.
+            if let Some(checksum) = omitted_checksum(&omitted, &part) {
+                to.send(cx, checksum);
             }
-        {
-            self.exchanges.pending_trace =
-                Some(Exchange { with, syn: digests.clone(), ..Exchange::default() });
-        }
-        let base = base(&digests, &[]);
-        let mut rest = &digests[..];
-        loop {
-            let mut size = head;
-            let fits = rest.iter().take_while(|digest| {
-                size += digest_size(digest, base);
-                size <= self.config.packet
-            });
-            let (digests, later) = rest.split_at(fits.count());
-            let end = if later.is_empty() {
-                last
-            } else {
-                digests.last().map_or(last, |digest| digest.node)
-            };
             self.counters.syns += 1;
-            let others: Vec<Digest> =
-                std::iter::from_fn(|| dormant.next_if(|digest| digest.node <= end)).collect();
-            let sum = (!others.is_empty())
-                .then(|| Message::Sum(checksum_of(others.into_iter()) & SUM_MASK));
-            let syn = Message::Syn(Syn { from, to: end, digests: digests.to_vec() });
-            for message in sum.into_iter().chain([syn]) {
-                match to {
-                    Destination::Peer(peer) => cx.send(peer, message),
-                    Destination::Reply(origin) => cx.reply(origin.path, message),
-                }
-            }
-            if later.is_empty() {
-                return;
-            }
-            from = PeerId(end.0 + 1);
-            rest = later;
+            to.send(cx, Message::Syn(part));
+        }
+    }
+}
+
+// Step 2: the peer compares the digests with its own, and replies.
+impl<S: Spread> State<S> {
+    /// Replies to a SYN with an ACK: requests for the state that is newer at the initiator, and
+    /// deltas of the state that is newer here.
+    pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
+        // Extensions: follow the initiator's copy of this node, and check the nodes that it omits.
+        let is_copy_new = self.note_copy_in_syn(from, syn);
+        let omitted = self.compare_omitted(cx.now, from, syn);
+
+        let mut difference = self.compare_digests(cx, syn, omitted);
+
+        // Extensions: watch for stalled repair, and leave bulk transfers to other mechanisms.
+        self.note_difference(cx.now, from, syn, &difference);
+        self.divert_bulk_transfers(cx, from, &mut difference);
+
+        let Difference { wants, to_send } = difference;
+        let (deltas, more) = self.deltas(cx, &wants, &to_send);
+        if !wants.is_empty() || !deltas.is_empty() || self.sends_empty_replies() {
+            self.counters.acks += 1;
+            let ack = Ack { wants, deltas, more, ..Ack::default() };
+            self.send_reply(cx, from, Message::Ack(ack), is_copy_new);
+            // Extension: repairs the omitted nodes, if their checksum differed.
+            self.reconcile_omitted(cx, from, syn, omitted);
         }
     }
 
-    /// Sends the SYNs of a round, which cover the whole id range.
-    pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
-        let may_omit = self.table.get(to).is_none_or(|entry| !entry.needs_all_digests);
-        let is_dormant = self.dormant_filter(cx.now);
-        self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, |entry| {
-            may_omit && is_dormant(entry)
-        });
-    }
-
-    /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise
-    /// with the checksum of the table.
-    pub(crate) fn start_exchange(&mut self, cx: &mut Context<'_, Self>, with: PeerId) {
-        if self.table.known(MIN_ID, MAX_ID).count()
-            <= (self.table.len() - self.table.retired()).div_ceil(2)
-        {
-            self.send_syns(cx, Destination::Peer(with), MIN_ID, MAX_ID, |_| false);
-        } else {
-            cx.send(with, self.table_checksum_message(cx.now));
-        }
-    }
-
-    /// Returns a message that makes its receiver start an exchange immediately if its table
-    /// differs.
-    pub(crate) fn table_checksum_message(&self, now: Time) -> Message {
-        Message::Sums(Sums {
-            from: MIN_ID,
-            parts: vec![(MAX_ID, self.range_checksum(now, MIN_ID, MAX_ID))],
-        })
-    }
-
-    /// Returns a predicate for dormant nodes, which rounds omit.
-    pub(crate) fn dormant_filter<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
-    where
-        S: 'a,
-    {
-        let liveness: &'a dyn Liveness<S> = self.liveness();
-        let quarantine = self.config.quarantine;
-        move |entry| liveness.is_gone(entry, now, quarantine)
-    }
-
-    /// Returns the checksum of an id range. With heartbeats it covers only dormant nodes, because
-    /// the others change constantly.
-    pub(crate) fn range_checksum(&self, now: Time, from: PeerId, to: PeerId) -> u32 {
-        let beats = self.config.beats();
-        let is_dormant = self.dormant_filter(now);
-        if !beats && (from, to) == (MIN_ID, MAX_ID) {
-            return (self.table.checksum() >> 32) as u32;
-        }
-        let compared = self.table.known(from, to).filter(|x| !beats || is_dormant(x.1));
-        (checksum_of(compared.map(|(node, entry)| entry.endpoint.digest(node))) >> 32) as u32
-    }
-
-    /// Handles a peer's checksum of the nodes that its next SYN omits. It is sent only with
-    /// heartbeats.
-    pub(crate) fn on_omitted_checksum(&mut self, from: Origin, sum: u64) {
-        self.exchanges.omitted_checksum = from.peer.map(|peer| (peer, sum));
-        if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
-            entry.needs_all_digests = false;
-        }
-    }
-
-    /// Handles the checksum of a peer's table. A mismatch starts an exchange, at most twice per
-    /// round, and rarely while a recent update may still be propagating.
-    pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
-        self.recheck_difference(cx);
-        let is_propagating = self.config.spread
-            && self
-                .exchanges
-                .last_change
-                .is_some_and(|at| cx.now.since(at) < self.config.every / 5);
-        if !is_propagating {
-            self.exchanges.postponed_since = None;
-        }
-        if sum == self.table.checksum() & SUM_MASK {
-            return self.confirm_link(from.peer);
-        }
-        self.counters.differing += 1;
-        let is_postponed = is_propagating
-            && cx.now.since(*self.exchanges.postponed_since.get_or_insert(cx.now))
-                < self.config.every * MAX_POSTPONED_ROUNDS;
-        if !is_postponed && !self.tree.is_withholding() && cx.now >= self.exchanges.next_exchange {
-            let exchanges = &mut self.exchanges;
-            let is_repeated =
-                cx.now < exchanges.next_exchange + self.config.every * MAX_POSTPONED_ROUNDS;
-            exchanges.repeats = if is_repeated { exchanges.repeats.saturating_add(1) } else { 0 };
-            exchanges.next_exchange = cx.now + self.config.every / 2;
-            // Only the receiver of digests learns what it lacks, so the two directions take turns
-            // while a mismatch lasts.
-            let is_lasting = is_propagating || exchanges.repeats >= LASTING_REPEATS;
-            exchanges.is_reversed = is_lasting && !exchanges.is_reversed;
-            if exchanges.is_reversed
-                && !self.is_busy_fetching(cx.now)
-                && let Some(peer) = from.peer
-            {
-                self.request_digests(cx, peer, self.table_checksum_message(cx.now));
-            } else {
-                self.reconcile_range(cx, from, MIN_ID, MAX_ID);
-            }
-        }
-    }
-
-    pub(crate) fn on_sums(&mut self, cx: &mut Context<'_, Self>, from: Origin, sums: &Sums) {
-        let mut low = sums.from;
-        for (last, sum) in &sums.parts {
-            if self.range_checksum(cx.now, low, *last) != *sum {
-                self.reconcile_range(cx, from, low, *last);
-            }
-            low = PeerId(last.0 + 1);
-        }
-    }
-
-    /// Narrows down a range that differs: replies with its digests if it has few nodes, or else
-    /// with checksums of its subranges.
-    pub(crate) fn reconcile_range(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        low: PeerId,
-        high: PeerId,
-    ) {
-        // A range of one node is a check of its copy.
-        if low != high && self.is_busy_fetching(cx.now) {
-            return;
-        }
-        let nodes: Vec<PeerId> = self.table.digests(low, high).map(|digest| digest.node).collect();
-        if nodes.len() <= MAX_LEAF_NODES {
-            return self.send_syns(cx, Destination::Reply(from), low, high, |_| false);
-        }
-        let mut ends: Vec<PeerId> = nodes
-            .chunks(nodes.len().div_ceil(Sums::PARTS))
-            .map(|part| part[part.len() - 1])
-            .collect();
-        ends.pop();
-        ends.push(high);
-        let mut start = low;
-        let part = |end: PeerId| {
-            let sum = self.range_checksum(cx.now, start, end);
-            start = PeerId(end.0 + 1);
-            (end, sum)
-        };
-        let parts = ends.into_iter().map(part).collect();
-        cx.reply(from.path, Message::Sums(Sums { from: low, parts }));
-    }
-
-    /// Compares the digests of a SYN with the local ones. Its sender may have left out the dormant
-    /// nodes.
+    /// Decides for each node whether to request its state, to send it, or to do nothing.
     pub(crate) fn compare_digests(
         &mut self,
         cx: &mut Context<'_, Self>,
         syn: &Syn,
-        omits_dormant: bool,
+        omitted: Omitted,
     ) -> Difference {
         let mut wants = Vec::new();
         let mut to_send = Vec::new();
-        let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
-        let mut dormant = Vec::new();
-        let is_dormant = self.dormant_filter(cx.now);
-        for (node, entry) in self.table.known(syn.from, syn.to) {
-            while listed.next_if(|listed| *listed < node).is_some() {}
-            if listed.peek() == Some(&node) {
-                continue;
-            }
-            if omits_dormant && is_dormant(entry) {
-                dormant.push(entry.endpoint.digest(node));
-            } else {
+        for (node, entry) in self.unlisted(syn) {
+            // Unless the initiator omitted the node on purpose, it lacks it: send everything.
+            if !self.is_omitted(cx.now, entry, omitted) {
                 to_send.push((node, 0));
             }
         }
-        for digest in &syn.digests {
-            self.on_own_digest(cx, *digest);
-            let mine = self.table.get(digest.node).filter(|entry| !entry.endpoint.is_blank());
-            match compare(mine.map(|entry| entry.endpoint.digest(digest.node)), *digest) {
-                Verdict::Ask(version) if digest.generation > 0 && digest.node != self.me => {
-                    wants.push(Digest { version, ..*digest });
-                }
-                Verdict::Tell(above) => to_send.push((digest.node, above)),
-                // The reply has only the age that the peer goes by.
-                Verdict::Equal if mine.is_some_and(Entry::is_retired) => wants.push(*digest),
-                Verdict::Ask(_) | Verdict::Equal => {}
+        for &theirs in &syn.digests {
+            let node = theirs.node;
+            // Extension: a digest from an earlier run of this node makes it start a new generation.
+            self.on_own_digest(cx, theirs);
+            let copy = self.table.get(node).filter(|entry| !entry.endpoint.is_blank());
+            match compare(copy.map(|entry| entry.endpoint.digest(node)), theirs) {
+                // A node never requests its own state, and generation 0 has no state.
+                Verdict::Ask(_) if node == self.me || theirs.generation == 0 => {}
+                Verdict::Ask(above) => wants.push(Digest { version: above, ..theirs }),
+                Verdict::Tell(above) => to_send.push((node, above)),
+                // Extension: for a long-departed node, request only its age (`departed.rs`).
+                Verdict::Equal if copy.is_some_and(Entry::is_retired) => wants.push(theirs),
+                Verdict::Equal => {}
             }
         }
+        // A node that was just dropped must not return through a peer's copy.
         wants.retain(|want| !self.is_quarantined(cx, want.node, want.generation));
-        Difference { wants, to_send, dormant }
+        Difference { wants, to_send }
+    }
+}
+
+/// Compares the local digest of a node, if there is one, with a peer's digest, as Cassandra does.
+/// The generation decides first, and then the version.
+pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
+    let Some(mine) = mine else {
+        return Verdict::Ask(0); // The node is unknown here: request everything.
+    };
+    if theirs.generation > mine.generation {
+        Verdict::Ask(0) // The node has restarted since the local copy: request everything.
+    } else if theirs.generation < mine.generation {
+        Verdict::Tell(0) // The node has restarted since the peer's copy: send everything.
+    } else if theirs.version > mine.version {
+        Verdict::Ask(mine.version) // Request the values above the local version.
+    } else if theirs.version < mine.version {
+        Verdict::Tell(theirs.version) // Send the values above the peer's version.
+    } else {
+        Verdict::Equal
+    }
+}
+
+// Step 3: the initiator sends the requested state, and the peer applies it.
+impl<S: Spread> State<S> {
+    /// Applies the deltas of an ACK, and answers its requests with an ACK2.
+    pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
+        // Extensions: follow the peer's copy of this node, and recognise a peer of version 0.1.0.
+        let is_copy_new = self.note_copy(from, &ack.wants);
+        self.detect_legacy_peer(cx, from, &ack.deltas);
+
+        let mut to_send = self.requested(&ack.wants);
+        let peer_has_more = self.apply_reply(cx, from, &ack.deltas, ack.more);
+
+        self.batch_requested(cx, from, &mut to_send); // Extension: diverts a bulk transfer.
+        let (deltas, more) = self.deltas(cx, &[], &to_send);
+        self.tracer.finish(from.peer, ack, &deltas); // Extension: records the exchange for display.
+        if !deltas.is_empty() || self.sends_empty_replies() {
+            self.counters.ack2s += 1;
+            self.send_reply(cx, from, Message::Ack2(Ack2 { deltas, more }), is_copy_new);
+        }
+        self.continue_exchange(cx, from, peer_has_more); // Extension: fetches what did not fit.
     }
 
-    pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
-        let is_copy_new = self.note_copy_in_syn(from, syn);
-        let omitted_checksum =
-            self.exchanges.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
-        let Difference { mut wants, mut to_send, dormant } =
-            self.compare_digests(cx, syn, omitted_checksum.is_some());
-        self.note_digests(cx.now, from, &syn.digests, &wants);
-        // An overdue exchange is repeated if it is lost, or reaches a peer that is just as stale.
-        if !wants.is_empty() || !to_send.is_empty() {
-            let limit = self.config.every * MAX_POSTPONED_ROUNDS;
-            self.exchanges.postponed_since.take_if(|since| cx.now.since(*since) >= limit);
+    /// Returns the nodes whose state satisfies `wants`, each with the version to send above.
+    pub(crate) fn requested(&self, wants: &[Digest]) -> Vec<(PeerId, u64)> {
+        let mut to_send = Vec::new();
+        for want in wants {
+            let Some(entry) = self.table.get(want.node) else { continue };
+            let generation = entry.endpoint.heart_beat.generation;
+            if generation == want.generation {
+                to_send.push((want.node, want.version));
+            } else if generation > want.generation {
+                // The node has restarted since the SYN, so the peer needs its whole state.
+                to_send.push((want.node, 0));
+            }
         }
-        wants.retain(|want| !self.fetches.contains(want.node) && !self.is_streaming());
-        let differs = omitted_checksum
-            .is_some_and(|(_, sum)| checksum_of(dormant.into_iter()) & SUM_MASK != sum);
-        self.batch_if_linked(cx, from.peer, &mut to_send);
-        let (deltas, more) = self.deltas(cx, &wants, &to_send);
-        if wants.is_empty() && deltas.is_empty() && !self.config.beats() {
-            return;
-        }
-        self.counters.acks += 1;
-        let check_again = is_copy_new && self.ends_own_transfer(&deltas);
-        cx.reply(from.path, Message::Ack(Ack { wants, deltas, more, shadow: false }));
-        if check_again && let Some(peer) = from.peer {
-            self.check_copy(cx, peer);
-        }
-        if differs {
-            self.counters.differing += 1;
-            self.reconcile_range(cx, from, syn.from, syn.to);
-        }
+        to_send
     }
 
-    /// Returns the deltas above the given versions that fit into a message next to `wants`, and
+    /// Applies the deltas of an ACK2, which completes the exchange.
+    pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
+        self.note_replies(cx, from, &ack2.deltas); // Extension: closes the answered fetches.
+        let peer_has_more = self.apply_reply(cx, from, &ack2.deltas, ack2.more);
+        self.continue_exchange(cx, from, peer_has_more); // Extension: fetches what did not fit.
+    }
+}
+
+// Helpers of the three steps.
+impl<S: Spread> State<S> {
+    /// Returns the deltas above the given versions that fit into a packet next to `wants`, and
     /// whether any data was left out.
     pub(crate) fn deltas(
         &mut self,
@@ -411,89 +232,81 @@ impl<S: Spread> State<S> {
         (deltas, more)
     }
 
-    /// Returns the nodes whose state satisfies `wants`, each with the version to send above.
-    pub(crate) fn requested(&self, wants: &[Digest]) -> Vec<(PeerId, u64)> {
-        let mut to_send = Vec::new();
-        for want in wants {
-            let Some(entry) = self.table.get(want.node) else { continue };
-            // If the node has started a new generation since, send all of it.
-            let held = entry.endpoint.heart_beat.generation;
-            if held >= want.generation {
-                to_send.push((want.node, if held == want.generation { want.version } else { 0 }));
-            }
+    /// Merges the deltas of an ACK or ACK2 into the local table. `more` is set if the sender had to
+    /// leave some out. Returns whether the rest is worth requesting, because these were new.
+    fn apply_reply(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+        more: bool,
+    ) -> bool {
+        let is_new = self.apply_deltas(cx, from, deltas, false);
+        if more && is_new {
+            self.note_transfer(cx.now, from, deltas); // Extension: repair has not stalled.
         }
-        to_send
+        more && is_new
     }
 
-    pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let is_copy_new = self.note_copy(from, &ack.wants);
-        let mut to_send = self.requested(&ack.wants);
-        self.detect_legacy_peer(cx, from, &ack.deltas);
-        let progress = self.apply_deltas(cx, from, &ack.deltas, false);
-        if ack.more && progress {
-            self.note_transfer(cx.now, from, &ack.deltas);
-        }
-        // An older peer requests all offers at once, and batches would only offer them again.
-        if !from.peer.and_then(|peer| self.table.get(peer)).is_some_and(Entry::is_older) {
-            self.batch_if_linked(cx, from.peer, &mut to_send);
-        }
-        let (deltas, more) = self.deltas(cx, &[], &to_send);
-        if self.exchanges.pending_trace.as_ref().is_some_and(|open| Some(open.with) == from.peer)
-            && let Some(open) = self.exchanges.pending_trace.take()
-        {
-            let Ack { wants, deltas: ack, .. } = ack;
-            self.exchanges.trace = Some(Exchange { wants, ack, ack2: deltas.clone(), ..open });
-        }
-        let check_again = is_copy_new && self.ends_own_transfer(&deltas);
-        if !deltas.is_empty() || self.config.beats() {
-            self.counters.ack2s += 1;
-            cx.reply(from.path, Message::Ack2(Ack2 { deltas, more }));
-        }
-        if check_again && let Some(peer) = from.peer {
+    /// Sends an ACK or ACK2. Extension: `is_copy_new` is set if the receiver has just reported a
+    /// newer copy of this node's state, and the [check](crate::copies) of that copy may go on.
+    fn send_reply(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        to: Origin,
+        reply: Message,
+        is_copy_new: bool,
+    ) {
+        let checks_again = is_copy_new && self.ends_own_transfer(&reply);
+        cx.reply(to.path, reply);
+        if checks_again && let Some(peer) = to.peer {
             self.check_copy(cx, peer);
         }
-        self.continue_exchange(cx, from, ack.more && progress);
     }
 
-    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is
-    /// identical to the local copy.
-    fn detect_legacy_peer(&mut self, cx: &Context<'_, Self>, from: Origin, deltas: &[Delta]) {
-        let is_dormant = self.dormant_filter(cx.now);
-        let known = |delta: &Delta| {
-            let entry = self.table.get(delta.node);
-            delta.age > 0
-                && entry.is_some_and(|entry| {
-                    is_dormant(entry)
-                        && !entry.is_retired()
-                        && entry.endpoint.digest(delta.node) == delta.digest()
-                })
-        };
-        if self.config.beats()
-            && deltas.iter().any(known)
-            && let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer))
-        {
-            entry.needs_all_digests = true;
+    /// With heartbeats, the ACK and the ACK2 are sent even if they are empty, as in Cassandra.
+    fn sends_empty_replies(&self) -> bool {
+        self.config.beats()
+    }
+
+    /// Returns the locally known nodes in the range of a SYN that it does not list.
+    pub(crate) fn unlisted(&self, syn: &Syn) -> impl Iterator<Item = (PeerId, &Entry)> {
+        // Both lists are sorted by id.
+        let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
+        self.table.known(syn.from, syn.to).filter(move |(node, _)| {
+            while listed.next_if(|listed| listed < node).is_some() {}
+            listed.peek() != Some(node)
+        })
+    }
+}
+
+/// The destination of a SYN: a chosen peer, or the sender of a received message.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Destination {
+    Peer(PeerId),
+    Reply(Origin),
+}
+
+impl Destination {
+    fn peer(self) -> Option<PeerId> {
+        match self {
+            Destination::Peer(peer) => Some(peer),
+            Destination::Reply(origin) => origin.peer,
         }
     }
 
-    pub(crate) fn on_ack2(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack2: Ack2) {
-        self.note_replies(cx, from, &ack2.deltas);
-        let progress = self.apply_deltas(cx, from, &ack2.deltas, false);
-        if ack2.more && progress {
-            self.note_transfer(cx.now, from, &ack2.deltas);
+    fn send<S: Spread>(self, cx: &mut Context<'_, State<S>>, message: Message) {
+        match self {
+            Destination::Peer(peer) => cx.send(peer, message),
+            Destination::Reply(origin) => cx.reply(origin.path, message),
         }
-        self.continue_exchange(cx, from, ack2.more && progress);
-    }
-
-    pub(crate) fn on_push(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
-        self.apply_deltas(cx, from, std::slice::from_ref(delta), true);
-        self.confirm_push(from.peer, delta);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::heart_beat::HeartBeat;
     use crate::wiki::{insert_endpoint, node, turn};
     use bruit_proto::Path;
     use bruit_proto::Wire;
@@ -558,5 +371,40 @@ mod tests {
                 }
             }
         }
+    }
+
+    /// Each digest is given as (generation, version).
+    fn check(theirs: (u64, u64), mine: Option<(u64, u64)>, verdict: Verdict) {
+        let digest = |(generation, version)| Digest { node: PeerId(1), generation, version };
+        assert_eq!(
+            compare(mine.map(digest), digest(theirs)),
+            verdict,
+            "theirs {theirs:?}, mine {mine:?}"
+        );
+    }
+
+    #[test]
+    fn every_line_of_the_comparison_table() {
+        // unknown endpoint: request everything
+        check((5, 9), None, Verdict::Ask(0));
+        // their generation is later: request everything
+        check((6, 1), Some((5, 9)), Verdict::Ask(0));
+        // their generation is earlier: send everything
+        check((4, 99), Some((5, 9)), Verdict::Tell(0));
+        // equal generations, their version is higher: request the versions above mine
+        check((5, 12), Some((5, 9)), Verdict::Ask(9));
+        // equal generations, their version is lower: send the versions above theirs
+        check((5, 3), Some((5, 9)), Verdict::Tell(3));
+        // all equal: skip
+        check((5, 9), Some((5, 9)), Verdict::Equal);
+        // one side has only the node's id
+        check((5, 9), Some((0, 0)), Verdict::Ask(0));
+        check((0, 0), Some((5, 9)), Verdict::Tell(0));
+        // unlike in Cassandra, a removal ranks above every version of its generation and below the
+        // next generation
+        check((5, HeartBeat::REMOVED), Some((5, 9)), Verdict::Ask(9));
+        check((5, 9), Some((5, HeartBeat::REMOVED)), Verdict::Tell(9));
+        check((6, 1), Some((5, HeartBeat::REMOVED)), Verdict::Ask(0));
+        check((5, HeartBeat::REMOVED), Some((6, 1)), Verdict::Tell(0));
     }
 }

@@ -9,7 +9,7 @@
 
 use crate::delta::Delta;
 use crate::digest::Digest;
-use crate::exchange::{MAX_ID, MIN_ID};
+use crate::exchange::{Difference, MAX_ID, MIN_ID};
 use crate::message::{Ack, Message};
 use crate::spread::Spread;
 use crate::state::State;
@@ -86,6 +86,18 @@ impl<S: Spread> State<S> {
         self.is_streaming()
             || (self.fetches.len() > if is_slow { 0 } else { BUSY_ABOVE }
                 && now.since(self.fetches.started) < self.config.every * MAX_BUSY_ROUNDS)
+    }
+
+    /// Removes from an ACK the requests that a fetch or a stream already covers, and the deltas
+    /// that a link of the tree takes over.
+    pub(crate) fn divert_bulk_transfers(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        difference: &mut Difference,
+    ) {
+        difference.wants.retain(|want| !self.fetches.contains(want.node) && !self.is_streaming());
+        self.batch_if_linked(cx, from.peer, &mut difference.to_send);
     }
 
     /// Applies the deltas of a message, and requests what they skip or leave out. New ones are

@@ -5,7 +5,8 @@
 
 use crate::delta::Delta;
 use crate::digest::Digest;
-use crate::message::{Message, Sums};
+use crate::exchange::Difference;
+use crate::message::{Message, Sums, Syn};
 use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::{base, delta_size};
@@ -26,6 +27,21 @@ impl<S: Spread> State<S> {
     /// Returns the digest of the local copy of a node's state, which is zero if there is none.
     pub(crate) fn local_digest(&self, node: PeerId) -> Digest {
         self.missing_above(node, 0)
+    }
+
+    /// Notes the difference that a SYN has revealed, for the detection of stalls and for the pacing
+    /// of exchanges.
+    pub(crate) fn note_difference(
+        &mut self,
+        now: Time,
+        from: Origin,
+        syn: &Syn,
+        difference: &Difference,
+    ) {
+        self.note_digests(now, from, &syn.digests, &difference.wants);
+        if !difference.wants.is_empty() || !difference.to_send.is_empty() {
+            self.pacer.on_difference_found(now, &self.config);
+        }
     }
 
     /// Notes which of a peer's digests are ahead of the local copies, among the `wants`. Both lists
@@ -85,12 +101,12 @@ impl<S: Spread> State<S> {
         peer: PeerId,
         sums: Message,
     ) {
-        self.exchanges.digest_requests.push((peer, sums));
+        self.digest_requests.push((peer, sums));
         self.set_tree_timer(cx);
     }
 
     pub(crate) fn send_digest_requests(&mut self, cx: &mut Context<'_, Self>) {
-        for (peer, sums) in std::mem::take(&mut self.exchanges.digest_requests) {
+        for (peer, sums) in std::mem::take(&mut self.digest_requests) {
             cx.send(peer, sums);
         }
     }

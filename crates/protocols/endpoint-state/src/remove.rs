@@ -212,7 +212,7 @@ impl<S: Spread> State<S> {
             };
             self.table.change(self.me, |own| own.put_key_list(&key, &list));
         }
-        self.exchanges.record_change(cx.now);
+        self.pacer.record_change(cx.now);
         self.disseminate(cx, self.me, above, None);
     }
 
@@ -220,7 +220,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn advance_generation(&mut self, cx: &mut Context<'_, Self>) {
         let current = self.own().heart_beat.generation;
         self.switch_generation(cx, HeartBeat::next_generation(Some(current), None, 0));
-        self.exchanges.record_change(cx.now);
+        self.pacer.record_change(cx.now);
     }
 
     /// Records a tombstone for a shared key, because a partitioned peer may later send the old

@@ -10,11 +10,11 @@ use crate::digest::Digest;
 use crate::disguised::TreeMessage;
 use crate::endpoint::Endpoint;
 use crate::event::{Event, SharedValue};
-use crate::exchange::Exchanges;
 use crate::expiry::Expiry;
 use crate::fetch::Fetches;
 use crate::heartbeat_stats::PhiLog;
 use crate::message::Message;
+use crate::pacer::Pacer;
 use crate::persistence::Persistence;
 use crate::rebuild::Rebuild;
 use crate::remove::Tombstones;
@@ -23,6 +23,7 @@ use crate::shadow::Shadow;
 use crate::spread::{Relay, Spread};
 use crate::store::StoreLink;
 use crate::table::Table;
+use crate::trace::Tracer;
 use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
@@ -80,7 +81,12 @@ pub struct State<S: Spread = Relay> {
     pub(crate) spread: S,
     pub(crate) repeats: Repeats,
     pub(crate) tree: Tree,
-    pub(crate) exchanges: Exchanges,
+    pub(crate) pacer: Pacer,
+    /// The checksums that wait for a packet of their own.
+    pub(crate) digest_requests: Vec<(PeerId, Message)>,
+    /// A peer, and its checksum of the nodes that its next SYN omits.
+    pub(crate) omitted_checksum: Option<(PeerId, u64)>,
+    pub(crate) tracer: Tracer,
     pub(crate) fetches: Fetches,
     pub(crate) repair: Repair,
     pub(crate) stalls: Stalls<Digest>,
@@ -124,7 +130,10 @@ impl<S: Spread> State<S> {
             spread,
             repeats: Repeats::default(),
             tree: Tree::default(),
-            exchanges: Exchanges::default(),
+            pacer: Pacer::default(),
+            digest_requests: Vec::new(),
+            omitted_checksum: None,
+            tracer: Tracer::default(),
             fetches: Fetches::default(),
             repair: Repair::default(),
             stalls: Stalls::default(),
@@ -281,6 +290,11 @@ impl<S: Spread> State<S> {
                 cx.send(*peer, Message::News(delta.clone()));
             }
         }
+    }
+
+    fn on_push(&mut self, cx: &mut Context<'_, Self>, from: Origin, delta: &Delta) {
+        self.apply_deltas(cx, from, std::slice::from_ref(delta), true);
+        self.confirm_push(from.peer, delta);
     }
 
     fn piggyback(&mut self, cx: &mut Context<'_, Self>, to: PeerId, room: &mut Room<'_, Message>) {

@@ -177,7 +177,7 @@ impl<S: Spread> State<S> {
     /// [comparisons](crate::partners).
     pub(crate) fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
         let Tree { attach_at, flush_at, check_at, repeat_at, .. } = self.tree;
-        let request_at = (!self.exchanges.digest_requests.is_empty()).then_some(cx.now);
+        let request_at = (!self.digest_requests.is_empty()).then_some(cx.now);
         let deadlines =
             [attach_at, flush_at, check_at, repeat_at, request_at, self.fetches.deadline()];
         if let Some(at) = deadlines.into_iter().flatten().chain(self.comparison_deadline()).min() {
@@ -267,7 +267,7 @@ impl<S: Spread> State<S> {
         let Some(peer) = from.peer else { return };
         if message != TreeMessage::NotLinked {
             // The checksum that follows in the packet is expected to differ.
-            self.exchanges.record_change(cx.now);
+            self.pacer.record_change(cx.now);
         }
         match message {
             TreeMessage::LinkRequest => self.on_link_request(cx, from, peer),

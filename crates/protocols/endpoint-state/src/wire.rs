@@ -176,6 +176,35 @@ pub(crate) fn delta_size(delta: &Delta, base: u64) -> usize {
     delta.header(base) + delta.values.iter().map(|(key, value)| value.size(key)).sum::<usize>()
 }
 
+/// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base,
+/// two counts.
+pub(crate) const SYN_HEADER_SIZE: usize = 1 + 16 + 7 + 2;
+/// The size of the checksum message that may precede a SYN.
+const CHECKSUM_SIZE: usize = 1 + 6;
+
+/// Splits a SYN into SYNs of adjacent ranges that each fit into `packet` bytes, together with a
+/// checksum if `has_checksum` is set.
+pub(crate) fn split_syn(syn: &Syn, packet: usize, has_checksum: bool) -> impl Iterator<Item = Syn> {
+    let header = if has_checksum { CHECKSUM_SIZE + SYN_HEADER_SIZE } else { SYN_HEADER_SIZE };
+    let base = base(&syn.digests, &[]);
+    let mut remaining = Some((syn.from, &syn.digests[..]));
+    std::iter::from_fn(move || {
+        let (from, digests) = remaining.take()?;
+        let mut size = header;
+        let fitting = digests.iter().take_while(|digest| {
+            size += digest_size(digest, base);
+            size <= packet
+        });
+        let (digests, later) = digests.split_at(fitting.count());
+        let mut to = syn.to;
+        if !later.is_empty() {
+            to = digests.last().map_or(to, |digest| digest.node);
+            remaining = Some((PeerId(to.0 + 1), later));
+        }
+        Some(Syn { from, to, digests: digests.to_vec() })
+    })
+}
+
 /// Returns the lowest generation in a message.
 pub(crate) fn base(digests: &[Digest], deltas: &[Delta]) -> u64 {
     let all = digests.iter().map(|d| d.generation).chain(deltas.iter().map(|d| d.generation));

@@ -1,0 +1,123 @@
+//! Keeps dormant nodes, which have left or have long been dead, out of the SYNs of each round.
+//!
+//! With heartbeats, a round's SYN lists only the nodes that may still be running. Dormant nodes are
+//! covered by one checksum that precedes the SYN, and are listed only if the checksums differ.
+//! Agents of version 0.1.0 ignore that checksum and send the state of every unlisted node, so they
+//! receive complete lists.
+
+use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::liveness::Liveness;
+use crate::message::{Message, Syn};
+use crate::spread::Spread;
+use crate::state::State;
+use crate::table::{Entry, checksum_of};
+use crate::wire::SUM_MASK;
+use bruit_proto::{Context, Origin, PeerId, Time};
+
+/// How the dormant nodes that a SYN omits compare with the local ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Omitted {
+    /// No checksum preceded the SYN, so it lists every node that its sender knows.
+    Nothing,
+    Equal,
+    Different,
+}
+
+/// Returns the message that precedes `syn`, if any of the sorted digests `omitted` are in its
+/// range.
+pub(crate) fn omitted_checksum(omitted: &[Digest], syn: &Syn) -> Option<Message> {
+    let start = omitted.partition_point(|digest| digest.node < syn.from);
+    let end = omitted.partition_point(|digest| digest.node <= syn.to);
+    (start < end).then(|| Message::Sum(checksum_of(omitted[start..end].iter().copied()) & SUM_MASK))
+}
+
+impl<S: Spread> State<S> {
+    /// Returns a predicate for dormant nodes, which rounds omit.
+    pub(crate) fn dormant_filter<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
+    where
+        S: 'a,
+    {
+        let liveness: &'a dyn Liveness<S> = self.liveness();
+        let quarantine = self.config.quarantine;
+        move |entry| liveness.is_gone(entry, now, quarantine)
+    }
+
+    /// Returns a predicate for the nodes that the SYNs of a round to `peer` omit.
+    pub(crate) fn omission_filter<'a>(
+        &self,
+        now: Time,
+        peer: PeerId,
+    ) -> impl Fn(&Entry) -> bool + use<'a, S>
+    where
+        S: 'a,
+    {
+        let may_omit = self.table.get(peer).is_none_or(|entry| !entry.needs_all_digests);
+        let is_dormant = self.dormant_filter(now);
+        move |entry| may_omit && is_dormant(entry)
+    }
+
+    /// Handles a peer's checksum of the nodes that its next SYN omits. It is sent only with
+    /// heartbeats.
+    pub(crate) fn on_omitted_checksum(&mut self, from: Origin, sum: u64) {
+        self.omitted_checksum = from.peer.map(|peer| (peer, sum));
+        if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
+            entry.needs_all_digests = false;
+        }
+    }
+
+    /// Compares the checksum that preceded a SYN with that of the dormant nodes that it omits.
+    pub(crate) fn compare_omitted(&mut self, now: Time, from: Origin, syn: &Syn) -> Omitted {
+        let received = self.omitted_checksum.take().filter(|(peer, _)| Some(*peer) == from.peer);
+        let Some((_, theirs)) = received else { return Omitted::Nothing };
+        let is_dormant = self.dormant_filter(now);
+        let dormant = self.unlisted(syn).filter(|(_, entry)| is_dormant(entry));
+        let mine = checksum_of(dormant.map(|(node, entry)| entry.endpoint.digest(node))) & SUM_MASK;
+        if mine == theirs { Omitted::Equal } else { Omitted::Different }
+    }
+
+    /// Returns whether the checksum before a SYN covers a node that the SYN does not list.
+    pub(crate) fn is_omitted(&self, now: Time, entry: &Entry, omitted: Omitted) -> bool {
+        omitted != Omitted::Nothing && self.dormant_filter(now)(entry)
+    }
+
+    /// Locates the difference among the dormant nodes in the range of a SYN, if there is one.
+    pub(crate) fn reconcile_omitted(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        syn: &Syn,
+        omitted: Omitted,
+    ) {
+        if omitted == Omitted::Different {
+            self.counters.differing += 1;
+            self.reconcile_range(cx, from, syn.from, syn.to);
+        }
+    }
+
+    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is
+    /// identical to the local copy.
+    pub(crate) fn detect_legacy_peer(
+        &mut self,
+        cx: &Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+    ) {
+        let is_dormant = self.dormant_filter(cx.now);
+        let known = |delta: &Delta| {
+            let entry = self.table.get(delta.node);
+            delta.age > 0
+                && entry.is_some_and(|entry| {
+                    is_dormant(entry)
+                        && !entry.is_retired()
+                        && entry.endpoint.digest(delta.node) == delta.digest()
+                })
+        };
+        if self.config.beats()
+            && deltas.iter().any(known)
+            && let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer))
+        {
+            entry.needs_all_digests = true;
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Records the last exchange that the local node initiated, for display.
+
+use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::message::{Ack, Syn};
+use crate::notation::Exchange;
+use crate::spread::Spread;
+use crate::state::State;
+use bruit_proto::PeerId;
+
+#[derive(Debug, Default)]
+pub(crate) struct Tracer {
+    /// The exchange that waits for its ACK.
+    pending: Option<Exchange>,
+    finished: Option<Exchange>,
+}
+
+impl Tracer {
+    fn begin(&mut self, with: PeerId, syn: &[Digest]) {
+        self.pending = Some(Exchange { with, syn: syn.to_vec(), ..Exchange::default() });
+    }
+
+    /// Completes the pending record, if the ACK is from its peer.
+    pub(crate) fn finish(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta]) {
+        if let Some(pending) = self.pending.take_if(|pending| Some(pending.with) == from) {
+            let Ack { wants, deltas, .. } = ack;
+            self.finished = Some(Exchange { wants, ack: deltas, ack2: ack2.to_vec(), ..pending });
+        }
+    }
+}
+
+impl<S: Spread> State<S> {
+    /// Returns the last exchange that this node initiated.
+    pub fn trace(&self) -> Option<&Exchange> {
+        self.tracer.finished.as_ref()
+    }
+
+    pub(crate) fn trace_syn(&mut self, to: Option<PeerId>, syn: &Syn) {
+        if self.config.trace
+            && let Some(peer) = to
+        {
+            self.tracer.begin(peer, &syn.digests);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_ack_of_the_peer_completes_a_record() {
+        let syn = vec![Digest { node: PeerId(1), generation: 5, version: 9 }];
+        let mut tracer = Tracer::default();
+        tracer.begin(PeerId(2), &syn);
+        tracer.finish(Some(PeerId(3)), Ack::default(), &[]);
+        assert_eq!(tracer.finished, None);
+        tracer.finish(Some(PeerId(2)), Ack { wants: syn.clone(), ..Ack::default() }, &[]);
+        tracer.finish(Some(PeerId(2)), Ack::default(), &[]);
+        let expected = Exchange { with: PeerId(2), wants: syn.clone(), syn, ..Exchange::default() };
+        assert_eq!(tracer.finished, Some(expected));
+    }
+}
