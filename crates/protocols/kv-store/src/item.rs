@@ -120,6 +120,11 @@ impl Item {
             Item::Gone(..) => 0,
         }
     }
+
+    /// Returns `true` if a received item is a value whose TTL is running.
+    pub(crate) fn has_ttl(&self) -> bool {
+        (1..u64::MAX).contains(&self.remaining())
+    }
 }
 
 pub(crate) fn key_version(hash: KeyHash, version: Version) -> KeyVersion {

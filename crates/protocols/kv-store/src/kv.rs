@@ -10,6 +10,7 @@ mod discovery;
 mod dispatch;
 mod divergence;
 mod downtime;
+mod early_sync;
 mod expiry;
 mod fallback;
 mod follow;
@@ -23,6 +24,7 @@ mod notices;
 mod progress;
 mod purge;
 mod purger;
+mod push;
 mod read;
 mod replicate;
 mod survey;
@@ -33,6 +35,7 @@ mod write;
 pub use acks::Durability;
 pub use discovery::MergeEffect;
 pub use handover::HandoverState;
+pub(crate) use replicate::wins_over;
 pub use write::{Accepted, Ack, Expected, Mutation};
 
 use self::acks::Acks;
@@ -404,13 +407,7 @@ impl Protocol for Kv {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         self.expire(cx);
         match timer {
-            // An exchange opens with a summary, so a presumed replica may be chosen. Data follows
-            // only after a handshake.
-            Timer::Repair(antientropy::Timer::Cycle) if self.state().is_readable() => {
-                self.in_repair_among(cx, PeerSelection::ActiveAndPresumed, |repair, cx| {
-                    repair.on_timer(cx, antientropy::Timer::Cycle)
-                });
-            }
+            Timer::Repair(antientropy::Timer::Cycle) => self.on_repair_cycle(cx),
             Timer::Repair(timer @ antientropy::Timer::Fetch) => {
                 let donors = self.copier.donors_for_retry(&self.evidence(cx), self.donors());
                 self.in_repair_among(cx, PeerSelection::Only(&donors), |repair, cx| {

@@ -4,7 +4,7 @@
 //! Conflicts are resolved by last write wins, on the [`Version`] of a hybrid logical clock.
 //!
 //! 1. **A write** is acknowledged when it is on the local disk and on as many other replicas as
-//!    requested (`write`, `acks`).
+//!    requested (`replicate`, with `write` and `acks`).
 //! 2. **Updates** travel down a broadcast tree, batched into packets (`replicate`) or, if they are
 //!    large, on streams (`push`).
 //! 3. **Anti-entropy** repairs what the tree missed: [`bruit_antientropy`].

@@ -1,6 +1,5 @@
 use crate::item::Item;
 use crate::message::{MAX_ITEMS, Message, UPDATE_OVERHEAD};
-use crate::tree::Tree;
 use bruit_kit::Segment;
 use bruit_proto::{Duration, PeerId, Time, Wire};
 use std::collections::VecDeque;
@@ -54,6 +53,10 @@ impl Outbox {
         (!self.queue.is_empty()).then_some(self.not_before)
     }
 
+    pub(crate) fn is_due(&self, now: Time) -> bool {
+        self.next_send().is_some_and(|at| at <= now)
+    }
+
     /// Handles the receipt for an update that was sent at `sent_at`. If that was in the last burst,
     /// the fastest link is idle again.
     pub(crate) fn on_confirmed(&mut self, sent_at: Time) {
@@ -63,11 +66,13 @@ impl Outbox {
     }
 
     /// Dequeues one burst of updates, packed into messages of at most `packet` bytes.
+    /// `children_of` returns the local node's children for a root and a segment, each with its own
+    /// segment.
     pub(crate) fn take(
         &mut self,
         now: Time,
-        tree: Tree<'_>,
         packet: usize,
+        children_of: impl Fn(PeerId, Segment) -> Vec<(PeerId, Segment)>,
     ) -> Vec<(PeerId, Message)> {
         self.not_before = now + BATCH_INTERVAL;
         self.drained_at = Some(now);
@@ -76,7 +81,7 @@ impl Outbox {
         while let Some(Update { root, segment, .. }) = self.queue.front() {
             let root = *root;
             let segment = *segment;
-            let children = Tree { root, ..tree }.children(segment, tree.me);
+            let children = children_of(root, segment);
             let same = |update: &Update| (update.root, update.segment) == (root, segment);
             while self.queue.front().is_some_and(same) {
                 let mut items = Vec::new();

@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::keys::KeyIndex;
+use crate::kv::wins_over;
 use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unconfirmed::Unconfirmed;
@@ -424,8 +425,8 @@ impl Table {
         self.keys = KeyIndex::of(rows.collect());
     }
 
-    /// Inserts an item that was read from disk. Call [`finish_restore`](Table::finish_restore) after
-    /// the last one.
+    /// Inserts an item that was read from disk. Call [`finish_restore`](Table::finish_restore)
+    /// after the last one.
     pub(crate) fn restore(&mut self, item: Item) {
         let id = item.version();
         self.clock.on_restored(id.at);
@@ -514,9 +515,10 @@ impl Set for Table {
     }
 
     fn has(&self, id: KeyVersion) -> bool {
-        let is_later = |entry: &Entry| entry.version() >= Version { at: id.at, by: id.by };
-        self.entry(id.key)
-            .is_some_and(|entry| is_later(entry) || mutant("earlier of two writes wins"))
+        let version = Version { at: id.at, by: id.by };
+        self.entry(id.key).is_some_and(|stored| {
+            !wins_over(version, stored.version()) || mutant("earlier of two writes wins")
+        })
     }
 
     fn get(&self, id: KeyVersion) -> Option<Item> {

@@ -1,17 +1,16 @@
 //! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to
 //! answer.
 //!
-//! The writer lists the versions of a write in [`Message::Have`] requests of one packet each. A
-//! replica answers a request with [`Message::Kept`] once it has received and persisted all of its
-//! versions, whether the request or the data arrived first.
+//! The writer lists the versions of a write in [`Have`](crate::Message::Have) requests of one
+//! packet each. A replica answers a request with [`Kept`](crate::Message::Kept) once it has
+//! received and persisted all of its versions, whether the request or the data arrived first. These
+//! steps are in [`replicate`](super::replicate), and their state is here.
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
-use crate::message::Message;
 use crate::receipts::REVISION;
 use crate::replicas::choose;
 use crate::table::Table;
-use crate::tunnels::Tunnels;
 use bruit_kit::{Segment, Set};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,11 +59,11 @@ impl Durability {
 #[derive(Debug)]
 pub(super) struct PendingWrite {
     /// The id of the write and of its first request.
-    id: u32,
+    pub(super) id: u32,
     /// The write is on the local disk once the log has reached this position.
     position: u64,
     is_persisted: bool,
-    durability: Durability,
+    pub(super) durability: Durability,
     /// The number of copies to wait for, including the local one.
     wanted: u32,
     /// The versions of each request.
@@ -80,8 +79,8 @@ pub(super) struct PendingWrite {
     active_at: Time,
     /// The peers to stream the write to as soon as a stream is free.
     stream_to: Vec<PeerId>,
-    deadline: Time,
-    retry_at: Time,
+    pub(super) deadline: Time,
+    pub(super) retry_at: Time,
 }
 
 impl PendingWrite {
@@ -113,20 +112,21 @@ impl PendingWrite {
         PendingWrite { is_bulk, ..self }
     }
 
-    fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.is_persisted && self.durability.nodes() >= self.wanted
     }
 
     /// Returns the number of peers that must still acknowledge the write.
-    fn missing(&self) -> u32 {
-        self.wanted.saturating_sub(self.durability.nodes() + u32::from(!self.is_persisted))
+    pub(super) fn missing_acks(&self) -> u32 {
+        let awaited_locally = if self.is_persisted { 0 } else { 1 };
+        self.wanted.saturating_sub(self.durability.nodes() + awaited_locally)
     }
 
     fn next_timeout(&self) -> Time {
-        if self.missing() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
+        if self.missing_acks() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
+    pub(super) fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
         let index = id.wrapping_sub(self.id) as usize;
         if index < self.requests.len() {
             let answered = self.answered.entry(peer).or_default();
@@ -147,7 +147,7 @@ impl PendingWrite {
         let partial =
             self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
         let mut peers: Vec<PeerId> =
-            partial.map(|(peer, _)| *peer).take(self.missing() as usize).collect();
+            partial.map(|(peer, _)| *peer).take(self.missing_acks() as usize).collect();
         let skip = |peer| {
             peers.contains(&peer)
                 || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len())
@@ -155,23 +155,23 @@ impl PendingWrite {
         peers.extend(choose(
             cx.rng,
             replicas,
-            (self.missing() as usize).saturating_add(1) - peers.len(),
+            (self.missing_acks() as usize).saturating_add(1) - peers.len(),
             skip,
         ));
         peers
     }
 
-    /// Returns the requests that `peer` has not answered.
-    fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = Message> {
+    /// Returns the ids and versions of the requests that `peer` has not answered, or only the first
+    /// few if they are repetitions.
+    pub(super) fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = (u32, Vec<KeyVersion>)> {
         let answered = self.answered.get(&peer);
-        let requests = self
-            .requests
+        let limit = if self.has_asked { MAX_REPEATED_REQUESTS } else { usize::MAX };
+        self.requests
             .iter()
             .enumerate()
-            .filter(move |(index, _)| answered.is_none_or(|all| !all.contains(index)));
-        requests.map(|(index, versions)| {
-            Message::Have(self.id.wrapping_add(index as u32), versions.clone())
-        })
+            .filter(move |(index, _)| answered.is_none_or(|all| !all.contains(index)))
+            .map(|(index, versions)| (self.id.wrapping_add(index as u32), versions.clone()))
+            .take(limit)
     }
 }
 
@@ -210,7 +210,7 @@ impl Request {
 /// answer.
 #[derive(Debug, Default)]
 pub(super) struct Acks {
-    writes: Vec<PendingWrite>,
+    pub(super) writes: Vec<PendingWrite>,
     requests: Vec<Request>,
     next_id: u32,
 }
@@ -246,12 +246,6 @@ impl Acks {
         self.writes.iter().map(PendingWrite::next_timeout).min()
     }
 
-    pub(super) fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
-        for write in self.writes.iter_mut() {
-            write.on_ack(now, peer, id, disk);
-        }
-    }
-
     pub(super) fn on_request(
         &mut self,
         now: Time,
@@ -280,22 +274,21 @@ impl Acks {
         self.requests.clear();
     }
 
-    /// Answers the requests whose versions are in the log up to position `persisted`, and drops
-    /// those that have timed out.
-    pub(super) fn answer_requests(
+    /// Passes the sender and id of each request whose versions are in the log up to position
+    /// `persisted` to `answer`. Drops those requests, and those that have timed out.
+    pub(super) fn take_stored(
         &mut self,
-        cx: Cx<'_, '_>,
-        tunnels: &Tunnels,
+        now: Time,
         table: &Table,
         persisted: u64,
-        disk: bool,
+        mut answer: impl FnMut(PeerId, u32),
     ) {
         self.requests.retain_mut(|request| {
             if request.advance(table, persisted) {
-                tunnels.send(cx, request.peer, Message::Kept(request.id, disk));
+                answer(request.peer, request.id);
                 return false;
             }
-            !matches!(request.waits_for, WaitsFor::Data(_, deadline) if deadline <= cx.now)
+            !matches!(request.waits_for, WaitsFor::Data(_, deadline) if deadline <= now)
         });
     }
 
@@ -334,48 +327,8 @@ impl Kv {
         }
     }
 
-    pub(super) fn on_ack_request(
-        &mut self,
-        now: Time,
-        peer: PeerId,
-        id: u32,
-        versions: Vec<KeyVersion>,
-    ) {
-        if self.may_acknowledge(peer, versions.is_empty()) {
-            if !self.state().is_readable() {
-                // The writer counts on this copy, although it is incomplete.
-                self.saver.set_unreplicated_writes(true);
-            }
-            self.acks.on_request(now, peer, id, versions);
-        }
-    }
-
-    /// Sends the requests that are due, and reports the writes that are complete or have timed out.
-    pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
-        let now = cx.now;
-        let mut writes = std::mem::take(&mut self.acks.writes);
-        for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
-            cx.notify(Event::Written {
-                id: write.id,
-                safe: write.durability,
-                done: write.is_done(),
-            });
-        }
-        for write in &mut writes {
-            if write.missing() > 0 && now >= write.retry_at {
-                self.send_requests(cx, write);
-            }
-            let versions = || write.requests.iter().flatten().copied();
-            write.stream_to.retain(|peer| {
-                self.replicas.is_presumed(*peer)
-                    || (self.replicas.is_active(*peer)
-                        && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
-            });
-        }
-        self.acks.writes = writes;
-    }
-
-    fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+    /// Chooses the replicas that are asked to acknowledge a write.
+    pub(super) fn choose_peers_to_ask(&self, cx: Cx<'_, '_>, write: &PendingWrite) -> Vec<PeerId> {
         // This node's children in the tree receive the write first.
         let children = if write.has_asked {
             Vec::new()
@@ -383,26 +336,38 @@ impl Kv {
             self.tree(cx.peers, self.me).children(Segment::ALL, self.me)
         };
         let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
-        let mut peers = write.choose_peers(
-            cx,
-            if children.len() > write.missing() as usize { &children } else { self.replicas() },
-        );
+        let has_enough = children.len() > write.missing_acks() as usize;
+        write.choose_peers(cx, if has_enough { &children } else { self.replicas() })
+    }
+
+    /// Schedules the next requests. After the first ones of a bulk write, notes the `peers` that
+    /// need it on a stream.
+    pub(super) fn on_requests_sent(
+        &mut self,
+        cx: Cx<'_, '_>,
+        write: &mut PendingWrite,
+        mut peers: Vec<PeerId>,
+    ) {
         let round_trip = peers.iter().map(|peer| cx.peers.round_trip(*peer)).min();
         let backoff = (cx.now.since(write.active_at) / 4).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
         write.retry_at = cx.now + backoff.max(round_trip.unwrap_or_default());
-        let limit = if write.has_asked { MAX_REPEATED_REQUESTS } else { usize::MAX };
-        for peer in &peers {
-            for request in write.unanswered(*peer).take(limit) {
-                self.send_to_replica(cx, *peer, request);
-            }
-        }
         if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {
             return;
         }
         peers.retain(|peer| write.is_bulk && !cx.peers.supports(*peer, REVISION));
         if !peers.is_empty() {
-            self.postpone_sync(cx.now);
+            self.dissemination.early_sync.postpone(cx.now);
         }
         write.stream_to = peers;
+    }
+
+    /// Streams a bulk write to the peers that send no receipts, as soon as a stream is free.
+    pub(super) fn stream_to_old_peers(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+        let versions = || write.requests.iter().flatten().copied();
+        write.stream_to.retain(|peer| {
+            self.replicas.is_presumed(*peer)
+                || (self.replicas.is_active(*peer)
+                    && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
+        });
     }
 }

@@ -285,11 +285,8 @@ impl Kv {
         new.retain(|peer| !self.contacts.contains(*peer));
         let mut random = Vec::new();
         let missing = MIN_CONTACTS.saturating_sub(self.replicas.len() + new.len());
-        cx.pick(
-            missing as u32,
-            &|peer| self.contacts.contains(peer) || new.contains(&peer),
-            &mut random,
-        );
+        let skip_known = |peer| self.contacts.contains(peer) || new.contains(&peer);
+        cx.pick(missing as u32, &skip_known, &mut random);
         if !new.is_empty() {
             // A new neighbour may have been cut off from this node, with other data.
             self.repair.resume_full_rate();

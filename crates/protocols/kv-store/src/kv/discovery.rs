@@ -423,7 +423,7 @@ impl Kv {
                 // skipped or ignored. The peer makes no transfer that would bring them.
                 let was_mistaken = old == Some(Role::New) && readable;
                 if was_mistaken && (has_data || self.has_data()) {
-                    self.dissemination.compare_soon(peer);
+                    self.dissemination.early_sync.request_with(peer);
                 }
                 if readable && !was_readable {
                     // Few nodes contact an optional peer when it appears, but its neighbours always

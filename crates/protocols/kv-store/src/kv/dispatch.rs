@@ -100,7 +100,7 @@ impl Kv {
                 self.on_ack_request(cx.now, peer, id, versions)
             }
             (Message::Kept(id, disk), _, Some(peer)) => {
-                self.acks.on_ack(cx.now, peer, id, disk);
+                self.on_ack(cx.now, peer, id, disk);
                 self.on_handover_ack(cx, peer, id);
             }
             // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime

@@ -1,90 +1,275 @@
 //! Replication of the key-value store: how a write reaches every replica.
 //!
 //! 1. The writer gives the write a version from its hybrid logical clock, and applies it to its own
-//!    replica (`accept` in `write.rs`). A delete writes a *tombstone*.
-//! 2. It pushes the update down a broadcast tree (`publish`, `send_updates`): a small one in
-//!    datagrams, which children [confirm](super::confirm), and a large one on streams.
-//! 3. Each replica stores the update and relays it to its subtree (`on_updates`), unless it has a
-//!    later version of the key. The last write therefore wins, in any order of arrival (`store` in
-//!    `../table.rs`).
-//! 4. Anti-entropy with random peers repairs what the tree has missed, for example during a
-//!    partition ([`bruit_antientropy`], `on_repaired`).
+//!    replica (`accept`). A delete writes a *tombstone*.
+//! 2. It sends the update to its children in a broadcast tree (`publish`, `send_to_children`).
+//! 3. Each replica stores the update and relays it to its own children (`on_updates`), unless it
+//!    has a later version of the key. The last writer therefore wins, in any order of arrival
+//!    (`wins_over`).
+//! 4. A writer that wants more than one copy asks replicas to acknowledge the write
+//!    (`advance_writes`). They do so once it is on their disks (`answer_requests`).
+//! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
+//!    partition (`on_repair_cycle`).
 //!
-//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large
-//! entries from an early run of anti-entropy.
+//! A first reading can skip the extensions: [receipts](super::confirm) for lost datagrams,
+//! [streams](super::push) for large updates, [early anti-entropy](super::early_sync) and the
+//! [audit of TTLs](super::expiry).
 
-use super::{Cx, Kv};
-use crate::codec::{ItemPiece, PIECE_OVERHEAD};
+use super::acks::PendingWrite;
+use super::early_sync::EarlySync;
+use super::push::Burst;
+use super::{Accepted, Ack, Cx, Event, Kv, Mutation, PeerSelection};
+use crate::codec::PIECE_OVERHEAD;
 use crate::item::{Item, KeyVersion};
-use crate::message::{Message, REVISION, UPDATE_OVERHEAD};
+use crate::message::{Message, UPDATE_OVERHEAD};
 use crate::outbox::Outbox;
 use crate::push::{Push, PushStreams};
-use crate::reassembly::{Progress, Reassembly};
-use crate::receipts::{Arrivals, Unconfirmed, WINDOW_BYTES};
+use crate::reassembly::Reassembly;
+use crate::receipts::{Arrivals, Unconfirmed};
+use crate::refused::Refused;
 use crate::tree::Tree;
+use crate::version::Version;
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
-use bruit_proto::reserved::KV_ZONED_ROOT;
-use bruit_proto::{
-    Duration, Origin, PeerId, Peers, Room, Sorted, StreamEvent, StreamId, Time, Wire,
-};
-use std::collections::{BTreeMap, BTreeSet};
+use bruit_proto::{PeerId, Peers, Protocol, Sorted, Time, Wire};
 
-/// The number of replicas that a node with a new large entry compares with.
-const SYNC_FAN_OUT: u32 = 3;
-/// The minimum interval between such comparisons, so that one of them covers all entries that
-/// arrived in the meantime.
-const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The updates that have yet to be passed on to other replicas.
-#[derive(Debug, Default)]
-pub(super) struct Dissemination {
-    pub(super) outbox: Outbox,
-    pub(super) streams: PushStreams,
-    pub(super) reassembly: Reassembly,
-    early_sync: EarlySync,
-    pub(super) unconfirmed: Unconfirmed,
-    pub(super) arrivals: Arrivals,
-    pub(super) next_notice: Time,
-}
-
-impl Dissemination {
-    /// Drops the queued updates. The streams queue only versions, which are skipped once the table
-    /// lacks them.
-    pub(super) fn drop_updates(&mut self) {
-        self.outbox = Outbox::default();
-    }
-
-    /// Requests anti-entropy with a replica that updates may have bypassed.
-    pub(super) fn compare_soon(&mut self, peer: PeerId) {
-        self.early_sync.skipped.insert(peer);
-    }
-
-    pub(super) fn next_send(&self) -> Option<Time> {
-        self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
-    }
-}
-
-/// A request for anti-entropy outside its regular cycle.
-#[derive(Debug, Default)]
-struct EarlySync {
-    /// Whether any replica may lack a large entry.
-    with_any: bool,
-    /// The replicas that an update could not be exchanged with.
-    skipped: BTreeSet<PeerId>,
-    not_before: Time,
-}
-
+// 1. The writer applies the write.
 impl Kv {
-    /// Returns the size of the largest update that fits in one piece.
-    pub(super) fn max_update_size(&self) -> usize {
-        self.config.repair.packet.min(antientropy::PIECE_SIZE / 4) - PIECE_OVERHEAD
+    /// Applies a client's write to the local replica, and starts to replicate it.
+    pub(super) fn accept(
+        &mut self,
+        cx: Cx<'_, '_>,
+        mutations: &[Mutation],
+        ack: Option<Ack>,
+    ) -> Result<Accepted, Refused> {
+        self.check_write(mutations)?;
+        // The clock's timestamp is later than that of every version that the write replaces.
+        let replaced = self.latest_replaced(mutations);
+        let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
+        let mut write = self.begin_write(cx, version, mutations);
+        for mutation in mutations {
+            let stored = self.store_value_or_tombstone(&mut write, mutation);
+            // The writer is at the top of the tree, so its subtree has all replicas.
+            let is_large = self.publish(cx, write.root, Segment::ALL, stored);
+            write.is_bulk |= is_large;
+        }
+        // The client's answer follows in step 4.
+        let id = self.await_acks(cx.now, write, ack);
+        Ok(Accepted { id, stamp: version })
+    }
+}
+
+// 2. The update goes down a tree.
+//
+// The replicas form a ring in the order of their ids, which starts at `root`, normally the writer.
+// A subtree is a segment of that ring. A node splits its segment into `fan_out` parts, and the
+// first replica of each part is its child, which does the same with that part.
+impl Kv {
+    /// Queues a stored version for the replicas in this node's `subtree`. Returns `true` if the
+    /// update exceeds a packet.
+    pub(super) fn publish(
+        &mut self,
+        cx: Cx<'_, '_>,
+        root: PeerId,
+        subtree: Segment,
+        version: KeyVersion,
+    ) -> bool {
+        // If a later write has replaced this version, only that write is sent.
+        let Some(item) = self.table().get(version) else { return false };
+        let is_large = !self.fits_in_packet(&item);
+        if is_large {
+            // Extension: a large update takes the same tree, in pieces or on streams.
+            self.push_large(cx, self.me, Push { root, segment: subtree, version });
+        } else {
+            self.counters.dropped += self.dissemination.outbox.add(root, subtree, item);
+        }
+        is_large
     }
 
-    fn fits_in_packet(&self, item: &Item) -> bool {
-        item.size() + UPDATE_OVERHEAD <= self.max_update_size()
+    /// Sends the updates that are due. It runs after every input.
+    pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
+        // Extension: a datagram is repeated until the child has sent a receipt.
+        self.repeat_updates(cx);
+        if self.dissemination.outbox.is_due(cx.now) {
+            self.send_to_children(cx);
+        }
+        // Extension: the streams of large updates.
+        self.advance_push_streams(cx);
     }
 
+    /// Sends the queued updates to this node's children, batched into `Tell` messages. Each message
+    /// also names the subtree to which the child must relay it.
+    fn send_to_children(&mut self, cx: Cx<'_, '_>) {
+        let replicas = self.replicas.all(self.id());
+        let children = |root, subtree| {
+            let fan_out = self.config.fan_out;
+            let tree = Tree { replicas, members: cx.peers, me: self.me, root, fan_out };
+            tree.children(subtree, self.me)
+        };
+        let packet = self.max_update_size();
+        let updates = self.dissemination.outbox.take(cx.now, packet, children);
+        let burst = Burst::of(&updates);
+        for (child, update) in updates {
+            if self.needs_stream(cx, child, &burst) {
+                // Extension: many updates at once take a stream.
+                self.stream_update(cx, child, &update);
+            } else {
+                self.count_sent(&update);
+                self.send_to_replica(cx, child, update);
+            }
+        }
+    }
+}
+
+// 3. Each replica applies the update and relays it.
+impl Kv {
+    /// Handles a `Tell` from the parent. This node's subtree reaches from itself to the id `last`.
+    pub(super) fn on_updates(
+        &mut self,
+        cx: Cx<'_, '_>,
+        root: PeerId,
+        last: PeerId,
+        items: Vec<Item>,
+    ) {
+        let subtree = self.subtree(root, last);
+        for item in items {
+            let version = item.version();
+            self.apply_update(cx, item);
+            // A duplicate is relayed too, since the subtree may lack it.
+            if let Some(subtree) = subtree {
+                self.publish(cx, root, subtree, version);
+            }
+        }
+    }
+
+    /// Stores a value or tombstone if its key is new, or if it [`wins_over`] the stored version.
+    fn apply_update(&mut self, cx: Cx<'_, '_>, item: Item) {
+        let version = item.version();
+        let has_ttl = item.has_ttl();
+        // Extension: a TTL that has waited during a pause is too long. Anti-entropy replaces it.
+        if has_ttl && self.expiry.is_backlog(version, cx.now, cx.wall) {
+            self.dissemination.early_sync.request_with_any();
+            return;
+        }
+        let has_won = self.table_mut().insert(item);
+        if !has_won {
+            self.counters.known += 1;
+            return;
+        }
+        self.counters.heard += 1;
+        if has_ttl {
+            // Extension: peers verify the TTL of a late update.
+            self.audit_if_late(version);
+        }
+    }
+}
+
+/// Last writer wins: the later timestamp, and in a tie the greater writer id. The table's `insert`
+/// applies this rule to updates from the tree and from anti-entropy alike, so replicas converge in
+/// any order of arrival.
+pub(crate) fn wins_over(update: Version, stored: Version) -> bool {
+    (update.at, update.by) > (stored.at, stored.by)
+}
+
+// 4. Replicas acknowledge their copies, directly to the writer.
+impl Kv {
+    /// On the writer: answers the client once a write has enough copies or has timed out, and until
+    /// then keeps asking for acknowledgements. A write that times out is not rolled back.
+    pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
+        let now = cx.now;
+        let mut writes = std::mem::take(&mut self.acks.writes);
+        for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
+            let done = write.is_done();
+            cx.notify(Event::Written { id: write.id, safe: write.durability, done });
+        }
+        for write in &mut writes {
+            if write.missing_acks() > 0 && now >= write.retry_at {
+                self.send_requests(cx, write);
+            }
+            // Extension: earlier releases get a large write on a stream.
+            self.stream_to_old_peers(cx, write);
+        }
+        self.acks.writes = writes;
+    }
+
+    /// On the writer: asks one more replica than it needs whether they have the write's versions.
+    fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+        let peers = self.choose_peers_to_ask(cx, write);
+        for peer in &peers {
+            for (id, versions) in write.unanswered(*peer) {
+                self.send_to_replica(cx, *peer, Message::Have(id, versions));
+            }
+        }
+        self.on_requests_sent(cx, write, peers);
+    }
+
+    /// On a replica: keeps a `Have` request, which may have overtaken its data, until it can be
+    /// answered.
+    pub(super) fn on_ack_request(
+        &mut self,
+        now: Time,
+        writer: PeerId,
+        id: u32,
+        versions: Vec<KeyVersion>,
+    ) {
+        if !self.may_acknowledge(writer, versions.is_empty()) {
+            return;
+        }
+        if !self.state().is_readable() {
+            // The writer counts on this replica's copy, although the replica is incomplete.
+            self.saver.set_unreplicated_writes(true);
+        }
+        self.acks.on_request(now, writer, id, versions);
+    }
+
+    /// On a replica: acknowledges each request whose versions have all arrived and been persisted.
+    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
+        let table = self.repair.ledger();
+        self.acks.take_stored(cx.now, table, self.saver.persisted(), |writer, id| {
+            self.tunnels.send(cx, writer, Message::Kept(id, self.config.disk));
+        });
+    }
+
+    /// On the writer: counts a replica's `Kept` towards the copies of its write.
+    pub(super) fn on_ack(&mut self, now: Time, replica: PeerId, id: u32, is_on_disk: bool) {
+        for write in &mut self.acks.writes {
+            write.on_ack(now, replica, id, is_on_disk);
+        }
+    }
+}
+
+// 5. Anti-entropy repairs what the tree has missed.
+//
+// The tree does not keep an update for a replica that is down or cut off. Anti-entropy needs no
+// record of what was lost: two replicas compare their tables, and exchange the entries that differ.
+impl Kv {
+    /// Starts the periodic comparison with a random replica. `repair` is the protocol of
+    /// [`bruit_antientropy`], which inserts the entries that it receives into the same table.
+    pub(super) fn on_repair_cycle(&mut self, cx: Cx<'_, '_>) {
+        // A comparison opens with a summary, so a peer that is only presumed to be a replica may be
+        // chosen. Data follows only after a handshake.
+        let replicas = if self.state().is_readable() {
+            PeerSelection::ActiveAndPresumed
+        } else {
+            PeerSelection::Active
+        };
+        self.in_repair_among(cx, replicas, |repair, cx| {
+            repair.on_timer(cx, antientropy::Timer::Cycle);
+        });
+    }
+
+    /// Handles an entry that anti-entropy has stored. It is not relayed: the other replicas get it
+    /// from their own comparisons.
+    pub(super) fn on_repaired(&mut self, item: &Item) {
+        // Extension: the tree may have missed others too, so a large entry starts comparisons now.
+        if !self.fits_in_packet(item) {
+            self.dissemination.early_sync.request_with_any();
+        }
+    }
+}
+
+// Helpers.
+impl Kv {
     pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: PeerId) -> Tree<'a> {
         Tree { replicas: self.replicas(), members, me: self.me, root, fan_out: self.config.fan_out }
     }
@@ -101,220 +286,42 @@ impl Kv {
             .filter(|segment| ring.descendants(*segment, self.me).next().is_some())
     }
 
-    /// Queues a version for the subtree of a `child` that does not relay it.
-    pub(super) fn bypass(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
-        if push.root == KV_ZONED_ROOT {
-            self.push_below(cx, child, push);
-        } else {
-            self.publish(cx, push.root, push.segment, push.version);
-        }
+    /// Returns the size of the largest update that fits in one piece.
+    pub(super) fn max_update_size(&self) -> usize {
+        self.config.repair.packet.min(antientropy::PIECE_SIZE / 4) - PIECE_OVERHEAD
     }
 
-    /// Queues a version for the replicas in a segment of the tree. Returns its size, or `None` if
-    /// it needs a stream.
-    pub(super) fn publish(
-        &mut self,
-        cx: Cx<'_, '_>,
-        root: PeerId,
-        segment: Segment,
-        version: KeyVersion,
-    ) -> Option<usize> {
-        let Some(item) = self.table().get(version) else { return Some(0) };
-        if !self.fits_in_packet(&item) {
-            self.push_below(cx, self.me, Push { root, segment, version });
-            return None;
-        }
-        let size = item.size();
-        self.counters.dropped += self.dissemination.outbox.add(root, segment, item);
-        Some(size)
+    fn fits_in_packet(&self, item: &Item) -> bool {
+        item.size() + UPDATE_OVERHEAD <= self.max_update_size()
     }
 
-    /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
-    /// relay it.
-    fn push_below(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
-        let mut children = self.tree(cx.peers, push.root).children(push.segment, holder);
-        while let Some((child, segment)) = children.pop() {
-            let push = Push { segment, ..push };
-            if !cx.peers.supports(child, REVISION) {
-                self.dissemination.early_sync.skipped.insert(child);
-                children.extend(self.tree(cx.peers, push.root).children(segment, child));
-            } else if !self.send_in_pieces(cx, child, push) {
-                self.push_on_stream(cx, child, push);
-            }
+    fn count_sent(&mut self, update: &Message) {
+        if let Message::Tell(_, _, items) = update {
+            self.counters.told += items.len() as u64;
         }
     }
+}
 
-    pub(super) fn push_on_stream(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
-        self.counters.dropped += u64::from(!self.dissemination.streams.add(child, push));
-        self.request_handshake(cx.now, child);
+/// The updates that have yet to be passed on to other replicas.
+#[derive(Debug, Default)]
+pub(super) struct Dissemination {
+    pub(super) outbox: Outbox,
+    pub(super) streams: PushStreams,
+    pub(super) reassembly: Reassembly,
+    pub(super) early_sync: EarlySync,
+    pub(super) unconfirmed: Unconfirmed,
+    pub(super) arrivals: Arrivals,
+    pub(super) next_notice: Time,
+}
+
+impl Dissemination {
+    /// Drops the queued updates. The streams queue only versions, which are skipped once the table
+    /// lacks them.
+    pub(super) fn drop_updates(&mut self) {
+        self.outbox = Outbox::default();
     }
 
-    /// Stores a replica's updates and relays them to the segment from this node up to `last`.
-    pub(super) fn on_updates(
-        &mut self,
-        cx: Cx<'_, '_>,
-        root: PeerId,
-        last: PeerId,
-        items: Vec<Item>,
-    ) {
-        let below = self.subtree(root, last);
-        for item in items {
-            let version = item.version();
-            let expires = (1..u64::MAX).contains(&item.remaining());
-            if expires && self.expiry.is_backlog(version, cx.now, cx.wall) {
-                self.dissemination.early_sync.with_any = true;
-            } else if self.table_mut().insert(item) {
-                if expires {
-                    self.audit_if_late(version);
-                }
-                self.counters.heard += 1;
-            } else {
-                self.counters.known += 1;
-            }
-            // A duplicate is relayed too, since the subtree may lack it. A superseded version is
-            // not: its successor is.
-            if let Some(segment) = below {
-                self.publish(cx, root, segment, version);
-            }
-        }
-    }
-
-    /// Adds a piece to the item on its stream, and handles the update if that completes it.
-    pub(super) fn on_item_piece(&mut self, cx: Cx<'_, '_>, from: Origin, piece: ItemPiece) {
-        let ItemPiece { stream, at, size, part } = piece;
-        match self.dissemination.reassembly.add(stream, at, size, &part, cx.now) {
-            Ok(Progress::Incomplete) => {}
-            Ok(Progress::Skipped) => self.counters.dropped += 1,
-            Ok(Progress::Complete(update, transit)) => {
-                self.table_mut().transit = transit.as_millis() as u64;
-                self.dispatch(cx, from, update);
-            }
-            Err(reason) => cx.reject(from, reason),
-        }
-    }
-
-    /// Handles a change of any stream. If a child's stream fails, this node serves the child's
-    /// subtree.
-    pub(super) fn on_push_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {
-        if event == StreamEvent::Opened {
-            return self.dissemination.streams.on_opened(stream, cx.now);
-        }
-        self.dissemination.reassembly.finish(stream);
-        for (child, push) in self.dissemination.streams.on_closed(stream) {
-            self.push_below(cx, child, push);
-        }
-    }
-
-    pub(super) fn fill_push_stream(
-        &mut self,
-        now: Time,
-        stream: StreamId,
-        room: &mut Room<'_, Message>,
-    ) {
-        self.counters.told += self.dissemination.streams.fill(
-            now,
-            stream,
-            self.repair.ledger(),
-            &self.replicas,
-            room,
-        );
-    }
-
-    /// Handles a new entry from anti-entropy. The tree has missed this node, so it may have missed
-    /// others.
-    pub(super) fn on_repaired(&mut self, item: &Item) {
-        self.dissemination.early_sync.with_any |= !self.fits_in_packet(item);
-    }
-
-    pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
-        self.repeat_updates(cx);
-        self.flush_outbox(cx);
-        for (child, push) in self.dissemination.streams.take_undeliverable(&self.replicas) {
-            self.push_below(cx, child, push);
-        }
-        self.dissemination.streams.advance(cx, &self.replicas);
-    }
-
-    fn flush_outbox(&mut self, cx: Cx<'_, '_>) {
-        if self.dissemination.outbox.next_send().is_none_or(|at| cx.now < at) {
-            return;
-        }
-        let tree = Tree {
-            replicas: self.replicas.all(self.id()),
-            members: cx.peers,
-            me: self.me,
-            root: self.me,
-            fan_out: self.config.fan_out,
-        };
-        let packet = self.max_update_size();
-        let updates = self.dissemination.outbox.take(cx.now, tree, packet);
-        let mut sizes = BTreeMap::<PeerId, usize>::new();
-        for (peer, update) in &updates {
-            *sizes.entry(*peer).or_default() += update.size();
-        }
-        for (peer, update) in updates {
-            // Datagrams would fill a slow link's queue before the stream for the rest is open.
-            if sizes[&peer] > WINDOW_BYTES && self.sends_receipts(cx, peer) {
-                self.stream_update(cx, peer, &update);
-                continue;
-            }
-            if let Message::Tell(_, _, items) = &update {
-                self.counters.told += items.len() as u64;
-            }
-            self.send_to_replica(cx, peer, update);
-        }
-    }
-
-    /// Queues the items of an update on the stream to `child`.
-    pub(super) fn stream_update(&mut self, cx: Cx<'_, '_>, child: PeerId, update: &Message) {
-        if let Message::Tell(root, last, items) = update
-            && let Some(segment) =
-                Segment::between(child.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
-        {
-            for item in items {
-                self.push_on_stream(
-                    cx,
-                    child,
-                    Push { root: *root, segment, version: item.version() },
-                );
-            }
-        }
-    }
-
-    /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not
-    /// send them again.
-    pub(super) fn postpone_sync(&mut self, now: Time) {
-        let not_before = &mut self.dissemination.early_sync.not_before;
-        if *not_before <= now {
-            *not_before = now + MIN_SYNC_INTERVAL;
-        }
-    }
-
-    /// Starts a requested early sync if the minimum interval has passed. Otherwise returns when it
-    /// will have.
-    pub(super) fn run_requested_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let sync = &mut self.dissemination.early_sync;
-        if !sync.with_any && sync.skipped.is_empty() {
-            return None;
-        }
-        if cx.now < sync.not_before {
-            return Some(sync.not_before);
-        }
-        let sync = std::mem::replace(
-            sync,
-            EarlySync { not_before: cx.now + MIN_SYNC_INTERVAL, ..EarlySync::default() },
-        );
-        // Entries that arrive in a full transfer are not new to the other replicas.
-        if !self.repair.is_fetching() {
-            let is_wanted = |peer: &PeerId| sync.with_any || sync.skipped.contains(peer);
-            let candidates: Vec<_> =
-                self.replicas.active().iter().copied().filter(is_wanted).collect();
-            let mut peers = Vec::new();
-            Sorted(&candidates).pick(cx.rng, SYNC_FAN_OUT, &|_| false, &mut peers);
-            for peer in peers {
-                self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
-            }
-        }
-        None
+    pub(super) fn next_send(&self) -> Option<Time> {
+        self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
     }
 }

@@ -39,13 +39,7 @@ impl Kv {
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.run_requested_sync(cx);
 
-        self.acks.answer_requests(
-            cx,
-            &self.tunnels,
-            self.repair.ledger(),
-            self.saver.persisted(),
-            self.config.disk,
-        );
+        self.answer_requests(cx);
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
         let deadlines = [

@@ -1,14 +1,14 @@
-//! Validating and applying local writes.
+//! Validates local writes, and holds the details of [applying](super::replicate) them.
 
 use super::acks::{PendingWrite, versions_per_request};
 use super::{Cx, Kv};
-use crate::item::is_valid_key;
+use crate::item::{KeyVersion, is_valid_key};
 use crate::key_hash::KeyHash;
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
 use crate::version::Version;
-use bruit_kit::Segment;
-use bruit_proto::{Context, Duration};
+use bruit_kit::Hlc;
+use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeSet;
 
 /// The number of changes waiting for the disk at which writes are refused as [`Refused::Busy`].
@@ -61,6 +61,20 @@ pub struct Accepted {
     pub stamp: Version,
 }
 
+/// A write whose mutations are being applied.
+pub(super) struct LocalWrite {
+    version: Version,
+    /// The root of the tree that carries the write.
+    pub(super) root: PeerId,
+    /// Whether the write exceeds a few packets, or one of its items exceeds one.
+    pub(super) is_bulk: bool,
+    /// Whether the timestamp may be wrong, because the wall clock may not have been set.
+    is_undated: bool,
+    /// The versions that have been stored, and the log position that covers them all.
+    stored: Vec<KeyVersion>,
+    position: u64,
+}
+
 impl Kv {
     /// Applies the mutations atomically to the local replica. Other replicas apply them
     /// individually.
@@ -111,55 +125,67 @@ impl Kv {
         Some(Accepted { id, stamp })
     }
 
-    fn accept(
-        &mut self,
-        cx: Cx<'_, '_>,
-        mutations: &[Mutation],
-        ack: Option<Ack>,
-    ) -> Result<Accepted, Refused> {
-        self.check_write(mutations)?;
-        self.table_mut().set_sender(None);
+    /// Returns the timestamp that a write of these keys must exceed.
+    pub(super) fn latest_replaced(&self, mutations: &[Mutation]) -> Hlc {
         let replaced = mutations
             .iter()
             .filter_map(|mutation| self.table().version_of(KeyHash::of(&mutation.key)));
-        let replaced = replaced.map(|version| version.at).fold(self.version_floor(), Ord::max);
-        let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
+        replaced.map(|version| version.at).fold(self.version_floor(), Ord::max)
+    }
+
+    pub(super) fn begin_write(
+        &mut self,
+        cx: Cx<'_, '_>,
+        version: Version,
+        mutations: &[Mutation],
+    ) -> LocalWrite {
+        self.table_mut().set_sender(None);
         let is_undated = self.may_lack_clock();
-        let mut versions = Vec::new();
-        let mut position = 0;
         let size: usize =
             mutations.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
-        let mut is_bulk = size > MAX_SMALL_WRITE;
+        let is_bulk = size > MAX_SMALL_WRITE;
         let root = if is_bulk { self.tree(cx.peers, self.me).root_for_bulk() } else { self.me };
-        for mutation in mutations {
-            let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
-            let (key_version, at) = match &mutation.value {
-                Some(value) => self.table_mut().put(version, &mutation.key, value, ttl),
-                None => self.table_mut().delete(version, &mutation.key),
-            };
-            if is_undated && mutation.value.is_some() {
-                self.table_mut().mark_undated(key_version.key);
-            }
-            position = position.max(at);
-            versions.push(key_version);
-            is_bulk |= self.publish(cx, root, Segment::ALL, key_version).is_none();
+        LocalWrite { version, root, is_bulk, is_undated, stored: Vec::new(), position: 0 }
+    }
+
+    /// Applies one mutation of a write to the table.
+    pub(super) fn store_value_or_tombstone(
+        &mut self,
+        write: &mut LocalWrite,
+        mutation: &Mutation,
+    ) -> KeyVersion {
+        let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
+        let (stored, position) = match &mutation.value {
+            Some(value) => self.table_mut().put(write.version, &mutation.key, value, ttl),
+            None => self.table_mut().delete(write.version, &mutation.key),
+        };
+        if write.is_undated && mutation.value.is_some() {
+            self.table_mut().mark_undated(stored.key);
         }
-        self.table_mut().unsaved.tie(versions.iter().map(|version| version.key));
-        self.counters.written += mutations.len() as u64;
+        write.position = write.position.max(position);
+        write.stored.push(stored);
+        stored
+    }
+
+    /// Registers an applied write as waiting for the disk and for acknowledgements. Returns its id.
+    pub(super) fn await_acks(&mut self, now: Time, write: LocalWrite, ack: Option<Ack>) -> u32 {
+        let LocalWrite { stored, position, is_bulk, .. } = write;
+        self.table_mut().unsaved.tie(stored.iter().map(|version| version.key));
+        self.counters.written += stored.len() as u64;
         self.saver.set_unreplicated_writes(true);
-        let requests: Vec<_> = versions
+        let requests: Vec<_> = stored
             .chunks(versions_per_request(self.config.repair.packet))
             .map(<[_]>::to_vec)
             .collect();
         let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
-        self.acks.add(PendingWrite::new(id, position, requests, cx.now, ack).with_bulk(is_bulk));
-        Ok(Accepted { id, stamp: version })
+        self.acks.add(PendingWrite::new(id, position, requests, now, ack).with_bulk(is_bulk));
+        id
     }
 
     /// Returns `true` if the wall clock may not have been set: it is far behind the data, or this
-    /// process has yet to reach the other replicas. Restamping any other value would undo its delete
-    /// if all clocks have jumped ahead.
+    /// process has yet to reach the other replicas. Restamping any other value would undo its
+    /// delete if all clocks have jumped ahead.
     fn may_lack_clock(&self) -> bool {
         self.admission().is_replicated
             && (!self.discovery.has_met_replica() || self.table().clock.is_behind())

@@ -1,0 +1,108 @@
+//! Anti-entropy outside its regular cycle, for entries that the broadcast tree is known or likely
+//! to have missed.
+
+use super::{Cx, Kv};
+use bruit_proto::{Duration, PeerId, Peers, Sorted, Time};
+use std::collections::BTreeSet;
+
+/// The number of replicas that a node with a new large entry compares with.
+const SYNC_FAN_OUT: u32 = 3;
+/// The minimum interval between such comparisons, so that one of them covers all entries that
+/// arrived in the meantime.
+const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The comparisons that have been requested.
+#[derive(Debug, Default)]
+pub(super) struct EarlySync {
+    /// Whether any replica may differ from this one.
+    with_any: bool,
+    /// The replicas that an update could not be exchanged with.
+    skipped: BTreeSet<PeerId>,
+    not_before: Time,
+}
+
+impl EarlySync {
+    /// Requests comparisons with random replicas.
+    pub(super) fn request_with_any(&mut self) {
+        self.with_any = true;
+    }
+
+    /// Requests a comparison with a replica that updates may have bypassed.
+    pub(super) fn request_with(&mut self, peer: PeerId) {
+        self.skipped.insert(peer);
+    }
+
+    /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not
+    /// send them again.
+    pub(super) fn postpone(&mut self, now: Time) {
+        if self.not_before <= now {
+            self.not_before = now + MIN_SYNC_INTERVAL;
+        }
+    }
+
+    /// Returns when the comparisons may start, if any are requested.
+    fn due(&self) -> Option<Time> {
+        (self.with_any || !self.skipped.is_empty()).then_some(self.not_before)
+    }
+
+    /// Takes the requests, and starts the minimum interval.
+    fn take(&mut self, now: Time) -> EarlySync {
+        let next = EarlySync { not_before: now + MIN_SYNC_INTERVAL, ..EarlySync::default() };
+        std::mem::replace(self, next)
+    }
+
+    fn includes(&self, peer: PeerId) -> bool {
+        self.with_any || self.skipped.contains(&peer)
+    }
+}
+
+impl Kv {
+    /// Starts the requested comparisons if the minimum interval has passed. Otherwise returns when
+    /// it will have.
+    pub(super) fn run_requested_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+        let due = self.dissemination.early_sync.due()?;
+        if cx.now < due {
+            return Some(due);
+        }
+        let requested = self.dissemination.early_sync.take(cx.now);
+        // Entries that arrive in a full transfer are not new to the other replicas.
+        if !self.repair.is_fetching() {
+            let active = self.replicas.active().iter().copied();
+            let candidates: Vec<_> = active.filter(|peer| requested.includes(*peer)).collect();
+            let skip_none = |_| false;
+            let mut peers = Vec::new();
+            Sorted(&candidates).pick(cx.rng, SYNC_FAN_OUT, &skip_none, &mut peers);
+            for peer in peers {
+                self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
+            }
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(milliseconds: u64) -> Time {
+        Time::ZERO + Duration::from_millis(milliseconds)
+    }
+
+    #[test]
+    fn requests_are_collected_for_the_minimum_interval() {
+        let mut sync = EarlySync::default();
+        assert_eq!(sync.due(), None);
+        sync.request_with(PeerId(1));
+        assert_eq!(sync.due(), Some(at(0)));
+        let requested = sync.take(at(100));
+        assert!(requested.includes(PeerId(1)) && !requested.includes(PeerId(2)));
+        assert_eq!(sync.due(), None);
+
+        sync.request_with_any();
+        sync.postpone(at(120));
+        assert_eq!(sync.due(), Some(at(150)), "a running interval is not extended");
+        sync.postpone(at(150));
+        assert_eq!(sync.due(), Some(at(200)));
+        assert!(sync.take(at(200)).includes(PeerId(2)));
+    }
+}

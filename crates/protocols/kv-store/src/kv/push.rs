@@ -1,0 +1,134 @@
+//! Sends large updates, and bursts of small ones, down the broadcast tree on
+//! [streams](crate::push).
+//!
+//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large
+//! entries from an [early run](super::early_sync) of anti-entropy.
+
+use super::{Cx, Kv};
+use crate::codec::ItemPiece;
+use crate::message::{Message, REVISION};
+use crate::push::Push;
+use crate::reassembly::Progress;
+use crate::receipts::WINDOW_BYTES;
+use bruit_kit::Segment;
+use bruit_proto::reserved::KV_ZONED_ROOT;
+use bruit_proto::{Origin, PeerId, Room, StreamEvent, StreamId, Time, Wire};
+use std::collections::BTreeMap;
+
+/// The bytes of the updates that are about to be sent to each child.
+pub(super) struct Burst(BTreeMap<PeerId, usize>);
+
+impl Burst {
+    pub(super) fn of(updates: &[(PeerId, Message)]) -> Burst {
+        let mut bytes = BTreeMap::new();
+        for (child, update) in updates {
+            *bytes.entry(*child).or_default() += update.size();
+        }
+        Burst(bytes)
+    }
+}
+
+impl Kv {
+    /// Returns `true` if all of a burst to `child` must take a stream. Datagrams would fill a slow
+    /// link's queue before the stream for the rest is open.
+    pub(super) fn needs_stream(&self, cx: Cx<'_, '_>, child: PeerId, burst: &Burst) -> bool {
+        burst.0[&child] > WINDOW_BYTES && self.sends_receipts(cx, child)
+    }
+
+    /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
+    /// relay it.
+    pub(super) fn push_large(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
+        let mut children = self.tree(cx.peers, push.root).children(push.segment, holder);
+        while let Some((child, segment)) = children.pop() {
+            let push = Push { segment, ..push };
+            if !cx.peers.supports(child, REVISION) {
+                self.dissemination.early_sync.request_with(child);
+                children.extend(self.tree(cx.peers, push.root).children(segment, child));
+            } else if !self.send_in_pieces(cx, child, push) {
+                self.push_on_stream(cx, child, push);
+            }
+        }
+    }
+
+    pub(super) fn push_on_stream(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
+        if !self.dissemination.streams.add(child, push) {
+            self.counters.dropped += 1;
+        }
+        self.request_handshake(cx.now, child);
+    }
+
+    /// Queues the items of an update on the stream to `child`.
+    pub(super) fn stream_update(&mut self, cx: Cx<'_, '_>, child: PeerId, update: &Message) {
+        if let Message::Tell(root, last, items) = update
+            && let Some(segment) =
+                Segment::between(child.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
+        {
+            for item in items {
+                self.push_on_stream(
+                    cx,
+                    child,
+                    Push { root: *root, segment, version: item.version() },
+                );
+            }
+        }
+    }
+
+    /// Queues a version for the subtree of a `child` that does not relay it.
+    pub(super) fn bypass(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
+        if push.root == KV_ZONED_ROOT {
+            self.push_large(cx, child, push);
+        } else {
+            self.publish(cx, push.root, push.segment, push.version);
+        }
+    }
+
+    /// Opens and wakes the streams. This node serves the subtree of a child that is gone.
+    pub(super) fn advance_push_streams(&mut self, cx: Cx<'_, '_>) {
+        for (child, push) in self.dissemination.streams.take_undeliverable(&self.replicas) {
+            self.push_large(cx, child, push);
+        }
+        self.dissemination.streams.advance(cx, &self.replicas);
+    }
+
+    /// Adds a piece to the item on its stream, and handles the update if that completes it.
+    pub(super) fn on_item_piece(&mut self, cx: Cx<'_, '_>, from: Origin, piece: ItemPiece) {
+        let ItemPiece { stream, at, size, part } = piece;
+        match self.dissemination.reassembly.add(stream, at, size, &part, cx.now) {
+            Ok(Progress::Incomplete) => {}
+            Ok(Progress::Skipped) => self.counters.dropped += 1,
+            Ok(Progress::Complete(update, transit)) => {
+                self.table_mut().transit = transit.as_millis() as u64;
+                self.dispatch(cx, from, update);
+            }
+            Err(reason) => cx.reject(from, reason),
+        }
+    }
+
+    /// Handles a change of any stream. If a child's stream fails, this node serves the child's
+    /// subtree.
+    pub(super) fn on_push_stream(&mut self, cx: Cx<'_, '_>, stream: StreamId, event: StreamEvent) {
+        if event == StreamEvent::Opened {
+            self.dissemination.streams.on_opened(stream, cx.now);
+            return;
+        }
+        self.dissemination.reassembly.finish(stream);
+        for (child, push) in self.dissemination.streams.on_closed(stream) {
+            self.push_large(cx, child, push);
+        }
+    }
+
+    pub(super) fn fill_push_stream(
+        &mut self,
+        now: Time,
+        stream: StreamId,
+        room: &mut Room<'_, Message>,
+    ) {
+        self.counters.told += self.dissemination.streams.fill(
+            now,
+            stream,
+            self.repair.ledger(),
+            &self.replicas,
+            room,
+        );
+    }
+}
