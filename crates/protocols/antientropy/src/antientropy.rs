@@ -4,9 +4,9 @@ use crate::findings::Findings;
 use crate::message::{Flow, Message, NextMethod};
 use crate::pace::Pace;
 use crate::session::Session;
-use crate::sketching::{PartialSketch, total_checksum};
+use crate::sketching::PartialSketch;
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Invalid, Ledger, MergeOutcome, Position};
+use bruit_kit::{Invalid, Ledger, Position};
 use bruit_proto::{
     Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
 };
@@ -161,21 +161,6 @@ where
         self.sessions.iter().map(Session::queued).sum()
     }
 
-    /// Starts an exchange with a peer immediately, outside the regular cycle.
-    pub fn begin(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.counters.begun += 1;
-        let flow = Flow::of(self.config.exchange);
-        self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
-            Compare::Full => this.list_all(turn, flow),
-            Compare::Recent { .. } => this.list_recent(turn, flow, Position::EDGE),
-            Compare::Sketch if this.is_busy_beside(None) => {
-                this.check(turn, flow, NextMethod::Sketch, Position::EDGE)
-            }
-            Compare::Sketch => this.send_sketch(turn, flow),
-            compare => this.check(turn, flow, NextMethod::of(compare), Position::EDGE),
-        });
-    }
-
     /// Starts an exchange that runs entirely on an outbound stream, unless one to `peer` is open.
     pub fn begin_on_stream(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.sessions.iter().any(|session| session.is_outbound && session.peer == Some(peer)) {
@@ -210,7 +195,7 @@ where
 
     /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues
     /// the remainder on a stream.
-    fn turn(
+    pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_, Self>,
         to: Destination,
@@ -234,18 +219,11 @@ where
         }
     }
 
-    pub(crate) fn on_item(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
-        match self.ledger.merge(item.clone(), cx.wall) {
-            MergeOutcome::New => {
-                self.counters.news += 1;
-                cx.notify(Event::NewItem(item));
-            }
-            MergeOutcome::Known => self.counters.vain += 1,
-            MergeOutcome::Reactivated(certificate) => {
-                self.counters.awakened += 1;
-                cx.notify(Event::NewItem(certificate));
-            }
-        }
+    /// Returns `true` if an exchange with `peer` may start. Slow ones do not overlap.
+    pub(crate) fn admit_exchange(&mut self, cx: &Context<'_, Self>, peer: PeerId) -> bool {
+        // Arriving bulk data fills the queue sooner than a probe shows it.
+        let least = if self.is_busy_beside(None) { self.config.every } else { Duration::ZERO };
+        self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every)
     }
 }
 
@@ -266,11 +244,7 @@ where
         self.turn(cx, to, |this, turn| {
             turn.output.is_requested = turn.stream().is_some() && message.is_request();
             match message {
-                Message::Want(version) => {
-                    if let Some(item) = this.ledger.get(version) {
-                        this.send_item(turn, item);
-                    }
-                }
+                Message::Want(version) => this.on_want(turn, version),
                 Message::List { flow, order, span, versions, then } => {
                     this.on_list(turn, flow, order, span, versions);
                     this.on_next_step(turn, flow, order, span, then);
@@ -338,24 +312,14 @@ where
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Cycle => {}
-            Timer::Close => return self.close_done(cx),
-            Timer::Fetch => return self.resume_fetch(cx),
-        }
-        self.cycle_bytes = 0;
-        self.ledger.expire(cx.wall);
-        cx.set(Timer::Cycle, self.config.every);
-        if !self.pace.next(total_checksum(&self.ledger).prints, self.config.rest) {
-            return;
-        }
-        let mut peers = Vec::new();
-        cx.pick(1, &|_| false, &mut peers);
-        for peer in peers {
-            // Arriving bulk data fills the queue sooner than a probe shows it.
-            let least = if self.is_busy_beside(None) { self.config.every } else { Duration::ZERO };
-            if self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every) {
-                self.compare(cx, peer);
+            Timer::Cycle => {
+                self.cycle_bytes = 0;
+                self.ledger.expire(cx.wall);
+                cx.set(Timer::Cycle, self.config.every);
+                self.on_cycle(cx);
             }
+            Timer::Close => self.close_done(cx),
+            Timer::Fetch => self.resume_fetch(cx),
         }
     }
 

@@ -177,7 +177,8 @@ where
         let is_usable = |peer: &PeerId| {
             made_progress || cx.peers.is_empty() || (failures == 0 && cx.peers.contains(*peer))
         };
-        let next = supplier.filter(is_usable).or_else(|| cx.pick_one(&|peer| peer == donor));
+        let skip_donor = |peer| peer == donor;
+        let next = supplier.filter(is_usable).or_else(|| cx.pick_one(&skip_donor));
         self.fetch(cx, next.unwrap_or(donor));
     }
 

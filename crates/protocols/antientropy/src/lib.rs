@@ -40,6 +40,7 @@ mod entry;
 mod fetch;
 mod findings;
 mod intake;
+mod listing;
 mod message;
 mod pace;
 mod part;

@@ -1,4 +1,4 @@
-use crate::config::{Compare, Exchange};
+use crate::config::Exchange;
 use crate::part::{FANOUT, Part};
 use bruit_kit::{Checksum, Order, Position, RatelessIblt, Span, Version};
 
@@ -34,16 +34,6 @@ pub enum NextMethod {
     Merkle,
     /// Compare sketches.
     Sketch,
-}
-
-impl NextMethod {
-    pub(crate) fn of(compare: Compare) -> NextMethod {
-        match compare {
-            Compare::Full | Compare::Recent { .. } => NextMethod::Full,
-            Compare::PeelBack => NextMethod::PeelBack,
-            Compare::Merkle | Compare::Sketch => NextMethod::Merkle,
-        }
-    }
 }
 
 /// The step that the receiver of a list takes after processing it.

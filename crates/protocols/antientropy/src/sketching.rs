@@ -50,6 +50,22 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
+    /// Starts a sketch exchange. A node that is busy with bulk data sends only a checksum.
+    pub(crate) fn begin_with_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
+        if self.is_busy_beside(None) {
+            self.check(turn, flow, NextMethod::Sketch, Position::EDGE);
+        } else {
+            self.send_sketch(turn, flow);
+        }
+    }
+
+    /// Answers a checksum that differs with a sketch, unless this node is busy.
+    pub(crate) fn answer_with_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
+        if !self.decline_if_busy(turn) {
+            self.send_sketch(turn, flow);
+        }
+    }
+
     /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger
     /// keeps no sketch.
     pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
