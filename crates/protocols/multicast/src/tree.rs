@@ -2,29 +2,33 @@
 //!
 //! 1. Each node has a parent and children (`edges`), which it computes from its peer table or
 //!    obtains by joining the tree.
-//! 2. The origin gives an item the next sequence number ([`Tree::publish`]). Each node that
-//!    receives a new item passes it on along the tree (`on_item`, `forward`).
+//! 2. The origin gives an item the next sequence number of its *stream* ([`Tree::publish`]). Each
+//!    node that receives a new item passes it on along the tree (`on_item`, `forward`).
 //! 3. One lost message leaves a whole subtree without the item. There are two ways to repair that:
-//!    * **ACK**, in `tree/ack.rs`: a child periodically reports the numbers that it has
-//!      (`on_ack_timer`), and its parent retransmits the others (`on_report`).
-//!    * **NAK**, in `tree/nak.rs`: a node that finds a gap in the numbers requests the item
-//!      (`request_gaps`), and any node that has it may retransmit it (`on_nak`, `repair`). Both
-//!      wait for a random delay, and hold back if another node sends first. The origin announces
-//!      its latest number, so that the loss of the last item shows too.
+//!    * **ACK:** a child periodically reports the numbers that it has (`on_ack_timer`), and its
+//!      parent retransmits the others (`on_report`).
+//!    * **NAK:** a node that finds a gap in the numbers requests the item (`request_gaps`,
+//!      `send_nak`), and any node that has it may retransmit it (`on_nak`, `repair`). Both wait for
+//!      a random delay, and hold back if another node sends first. The origin announces its latest
+//!      number, so that the loss of the last item shows too.
 
 mod ack;
 mod config;
 mod join;
 mod message;
 mod nak;
+mod outbox;
+mod state;
 mod stream;
 
-use crate::config::{Build, Repair, Root, Scope};
+use crate::config::{Build, Repair, Root};
 use crate::counters::Counters;
-use bruit_kit::{Edges, Invalid, Set, SpanningTree};
+use ack::Allowance;
+use bruit_kit::{Edges, Set, SpanningTree};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol};
 use join::Joined;
-use nak::Naks;
+use nak::{Nak, Naks, random_delay};
+use outbox::Transmission;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stream::Stream;
@@ -33,59 +37,16 @@ pub use config::Config;
 pub use message::Message;
 pub use stream::{Key, Report};
 
-/// The timers of [`Tree`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timer {
-    /// Sends the next burst.
-    Pace,
-    /// Sends acknowledgements and polls unresponsive neighbours.
-    Beat,
-    /// Sends the next repair request, repair or session message.
-    Delay,
-    /// Retries a join that no parent has accepted.
-    Join,
-}
-
-/// The events that [`Tree`] emits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event<Item> {
-    /// An item was received for the first time.
-    News {
-        /// The item.
-        item: Item,
-        /// The peer that sent the item, or `None` if its id is unknown.
-        via: Option<PeerId>,
-        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
-        hop: u8,
-    },
-}
-
-/// A queued transmission of one item to one peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Transmission {
-    to: PeerId,
-    key: Key,
-    seq: u64,
-    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
-    repair_hops: Option<u8>,
-}
-
-/// The maximum number of hops for any message, even if peer tables disagree along its path.
-const MAX_HOPS: u8 = 64;
-/// The maximum distance by which a sequence number may exceed the highest known one.
-const MAX_SEQ_JUMP: u64 = 1 << 20;
-/// A repaired item among this many newest ones is assumed to have been lost on a link.
-const RECENT_ITEMS: u64 = 8;
-
 /// Multicast of the items of `S` along a spanning tree.
 #[derive(Debug)]
 pub struct Tree<S: Set> {
     config: Arc<Config>,
     me: PeerId,
+    /// The items that this node has.
     set: S,
     /// The generation of the local stream. Zero until the node first publishes.
     life: u32,
-    /// The known streams, oldest first.
+    /// The known streams, oldest first. Each records which numbers of one origin have arrived.
     streams: Vec<Stream<S::Id>>,
     outbox: VecDeque<Transmission>,
     pacing: bool,
@@ -97,242 +58,61 @@ pub struct Tree<S: Set> {
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Tree<S>>;
 
+// 1 and 2. Items travel along the tree.
 impl<S: Set> Tree<S> {
-    /// Creates the node `me`, which initially holds the items in `set`.
-    ///
-    /// # Errors
-    /// If `config` is invalid.
-    pub fn new(me: PeerId, config: Arc<Config>, set: S) -> Result<Self, Invalid> {
-        config.check()?;
-        let naks = Naks::default();
-        let joined = Joined::default();
-        let counters = Counters::default();
-        let streams = Vec::new();
-        let outbox = VecDeque::new();
-        Ok(Tree {
-            config,
-            me,
-            set,
-            life: 0,
-            streams,
-            outbox,
-            pacing: false,
-            ack_timer_set: false,
-            naks,
-            joined,
-            counters,
-        })
-    }
-
-    /// Stores an item and starts multicasting it. Returns its sequence number in the local stream.
-    pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> u64 {
-        if self.life == 0 {
-            self.life = cx.rng.bits() as u32 | 1;
-        }
-        let key = Key { origin: self.me, life: self.life };
-        let id = S::id(&item);
-        self.set.insert(item);
-        let i = self.open(key);
-        let stream = &mut self.streams[i];
-        let seq = stream.highest() + 1;
-        stream.advance(seq, self.config.window);
-        stream.put(seq, id);
-        stream.hop = 0;
-        stream.dirty = true;
-        self.forward(cx, key, seq, None);
-        self.begin_sessions(cx);
-        self.schedule_acks(cx);
-        seq
-    }
-
-    /// Returns the node's items.
-    pub fn set(&self) -> &S {
-        &self.set
-    }
-
-    /// Returns the node's items for modification by their owner. Items inserted this way are not
-    /// forwarded.
-    pub fn set_mut(&mut self) -> &mut S {
-        &mut self.set
-    }
-
-    /// Returns the ids of the items queued for neighbours, in order, once for each queued
-    /// transmission.
-    pub fn sending(&self) -> impl Iterator<Item = S::Id> {
-        self.outbox.iter().filter_map(|send| self.streams[self.find(send.key)?].get(send.seq))
-    }
-
-    /// Returns the cumulative counters.
-    pub fn counters(&self) -> Counters {
-        self.counters
-    }
-
-    /// Returns the local node's parent in the tree for `origin`, according to the peer table
-    /// `peers`.
-    pub fn parent(&self, peers: &dyn Peers, origin: PeerId) -> Option<PeerId> {
-        self.edges(peers, origin).parent
-    }
-
-    /// Returns the local node's children in the tree for `origin`, according to the peer table
-    /// `peers`.
-    pub fn children(&self, peers: &dyn Peers, origin: PeerId) -> Vec<PeerId> {
-        self.edges(peers, origin).children
-    }
-
-    /// Returns `true` if nothing is waiting to be sent, requested or acknowledged.
-    pub fn is_quiet(&self) -> bool {
-        self.outbox.is_empty()
-            && !self.ack_timer_set
-            && self.naks.is_empty()
-            && self.streams.iter().all(|s| s.session.is_none())
-    }
-
-    /// Returns the number of entries held in memory: window slots, neighbours, queued transmissions
-    /// and requests.
-    pub fn tracked_entries(&self) -> usize {
-        self.streams.iter().map(Stream::tracked_entries).sum::<usize>()
-            + self.outbox.len()
-            + self.naks.len()
-            + self.joined.children.len()
-    }
-
+    /// Returns this node's parent and children in the tree that carries the items of `origin`.
     fn edges(&self, peers: &dyn Peers, origin: PeerId) -> Edges {
         let root = match self.config.build {
             Build::Computed(Root::Origin) => origin,
             Build::Computed(Root::Given(root)) => root,
-            Build::Joined(_) => {
-                return Edges {
-                    parent: self.joined.parent(),
-                    children: self.joined.children.clone(),
-                };
-            }
+            // Extension: each node has asked a parent to accept it.
+            Build::Joined(_) => return self.joined.edges(),
         };
+        // Nodes with the same peers compute the same tree, without any messages.
         SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
     }
 
-    /// Returns the parent and children in the tree for `origin`, other than `except`.
-    fn neighbours(&self, cx: Cx<'_, '_, S>, origin: PeerId, except: Option<PeerId>) -> Vec<PeerId> {
-        let Edges { parent, children } = self.edges(cx.peers, origin);
-        parent.into_iter().chain(children).filter(|peer| Some(*peer) != except).collect()
+    /// Stores an item and starts multicasting it. Returns its sequence number in the local stream.
+    pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> u64 {
+        let i = self.open_own(cx.rng);
+        let seq = self.streams[i].append(S::id(&item), self.config.window);
+        self.set.insert(item);
+        self.forward(cx, self.own(), seq, None);
+        self.begin_sessions(cx); // Only with NAK.
+        self.schedule_acks(cx); // Only with ACK.
+        seq
     }
 
-    /// Returns `true` if all origins share one tree, in which items travel up as well as down.
-    fn is_shared(&self) -> bool {
-        self.config.build != Build::Computed(Root::Origin)
-    }
-
-    fn own(&self) -> Key {
-        Key { origin: self.me, life: self.life }
-    }
-
-    fn find(&self, key: Key) -> Option<usize> {
-        self.streams.iter().position(|stream| stream.key == key)
-    }
-
-    /// Returns the index of a stream, creating the stream if necessary.
-    fn open(&mut self, key: Key) -> usize {
-        if let Some(i) = self.find(key) {
-            return i;
-        }
-        if self.streams.len() == self.config.streams {
-            let own = self.own();
-            // Evict the oldest remote stream. The local stream is evicted only if the limit is a
-            // single stream.
-            let oldest = self.streams.iter().position(|stream| stream.key != own).unwrap_or(0);
-            let gone = self.streams.remove(oldest).key;
-            self.naks.forget(gone);
-            self.outbox.retain(|send| send.key != gone);
-        }
-        self.streams.push(Stream::new(key));
-        self.streams.len() - 1
-    }
-
-    /// Records that a stream extends to `highest`. Returns the stream's index and whether it grew,
-    /// or `None` if the sequence number is rejected as implausible.
-    fn observe_seq(
-        &mut self,
-        cx: Cx<'_, '_, S>,
-        from: Origin,
-        key: Key,
-        highest: u64,
-    ) -> Option<(usize, bool)> {
-        let known = self.find(key).map_or(0, |i| self.streams[i].highest());
-        if key == self.own() && highest > known {
-            cx.reject(from, "a number of mine that I did not give");
-            return None;
-        }
-        if known > 0 && highest > known.saturating_add(MAX_SEQ_JUMP) {
-            cx.reject(from, "a number too far ahead");
-            return None;
-        }
-        let i = self.open(key);
-        self.counters.dropped += self.streams[i].advance(highest.max(known), self.config.window);
-        Some((i, highest > known))
-    }
-
-    fn on_item(
-        &mut self,
-        cx: Cx<'_, '_, S>,
-        from: Origin,
-        (key, seq, hop): (Key, u64, u8),
-        item: S::Item,
-        repair_hops: Option<u8>,
-    ) {
+    /// Handles an item, or its retransmission. A new item is delivered and passed on.
+    fn on_item(&mut self, cx: Cx<'_, '_, S>, from: Origin, header: Header, item: S::Item) {
+        let Header { key, seq, hop, repair_hops } = header;
+        // A number beyond the next one leaves a gap in the stream.
         let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
-        let stream = &mut self.streams[i];
-        let is_new = !stream.has(seq);
-        stream.dirty = true;
-        if let Some(neighbour) = stream
-            .neighbours
-            .iter_mut()
-            .find(|neighbour| Some(neighbour.peer) == from.peer && neighbour.next == seq)
-        {
-            neighbour.next += 1;
-        }
-        if repair_hops.is_none() && key.origin != self.me {
-            stream.hop = hop;
-        }
+        self.note_arrival(i, from.peer, header);
+        let is_new = !self.streams[i].has(seq);
         if is_new {
-            stream.put(seq, S::id(&item));
+            self.streams[i].put(seq, S::id(&item));
             if self.set.insert(item.clone()) {
                 cx.notify(Event::News { item, via: from.peer, hop });
             }
         }
+        // With NAK, this cancels the local request, and a repair also cancels the local repair.
         self.on_item_received(cx, key, seq, repair_hops.is_some());
-        match repair_hops.filter(|left| *left > 0) {
-            Some(left) => {
-                let to = self.neighbours(cx, key.origin, from.peer);
-                for to in to {
-                    self.enqueue(Transmission { to, key, seq, repair_hops: Some(left - 1) });
-                }
-                self.burst(cx);
+        match repair_hops {
+            None if is_new => self.forward(cx, key, seq, from.peer),
+            Some(0) if is_new && self.should_forward_repair(i, seq) => {
+                self.forward(cx, key, seq, from.peer);
             }
-            None if is_new && (repair_hops.is_none() || self.should_forward_repair(i, seq)) => {
-                self.forward(cx, key, seq, from.peer)
-            }
-            None => {}
+            // Extension: a repair may travel more than one hop, as its NAK did.
+            Some(left @ 1..) => self.relay_repair(cx, from, key, seq, left - 1),
+            _ => {}
         }
-        self.request_gaps(cx, i);
-        self.schedule_acks(cx);
+        self.request_gaps(cx, i); // Only with NAK.
+        self.schedule_acks(cx); // Only with ACK.
     }
 
-    fn repairs_group(&self) -> bool {
-        matches!(self.config.repair, Repair::Nak { scope: Scope::Group, .. })
-    }
-
-    /// Returns `true` if an item that was just repaired should be forwarded immediately.
-    fn should_forward_repair(&self, i: usize, seq: u64) -> bool {
-        if matches!(self.config.repair, Repair::Ack { .. }) {
-            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
-            // was down, and its subtree may already have them, so the children are polled instead.
-            return seq + RECENT_ITEMS > self.streams[i].highest();
-        }
-        // A repair sent to the whole group has already reached every node that needs it.
-        !self.repairs_group()
-    }
-
-    /// Forwards an item to the children and, in a shared tree, to the parent, except to the peer
-    /// that it came from.
+    /// Sends an item to the children, except to the peer `via` that it came from. If all origins
+    /// share one tree, the item also travels up to the parent.
     fn forward(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, via: Option<PeerId>) {
         let Edges { parent, children } = self.edges(cx.peers, key.origin);
         let parent = if self.is_shared() { parent } else { None };
@@ -341,56 +121,148 @@ impl<S: Set> Tree<S> {
         }
         self.burst(cx);
     }
+}
 
-    fn enqueue(&mut self, send: Transmission) {
-        if self.outbox.len() < self.config.queue {
-            self.outbox.push_back(send);
-        } else {
-            self.counters.dropped += 1;
+// 3a. Repair by ACK, after RMTP: children report what they have, and the parent retransmits the
+// rest. Unlike in RMTP, a node sends no report if it has received nothing since its last one.
+impl<S: Set> Tree<S> {
+    /// Periodically acknowledges new items to the parent, and polls the children that have not.
+    fn on_ack_timer(&mut self, cx: Cx<'_, '_, S>) {
+        self.ack_timer_set = false;
+        let Repair::Ack { tries, .. } = self.config.repair else { return };
+        let mut awaits_acks = false;
+        for i in 0..self.streams.len() {
+            if self.streams[i].is_fully_acknowledged() {
+                continue; // Computing the node's position in the tree is the most expensive step.
+            }
+            let key = self.streams[i].key;
+            let edges = self.edges(cx.peers, key.origin);
+            let needs_report = std::mem::take(&mut self.streams[i].needs_report);
+            if needs_report && let Some(parent) = edges.parent {
+                let received = self.streams[i].report();
+                self.send_control(cx, parent, Message::Report(key, received, false));
+            }
+            // A child that has lost the last item sends no report unless it is polled.
+            awaits_acks |= self.poll_silent_neighbours(cx, i, &edges, tries);
+        }
+        if awaits_acks {
+            self.schedule_acks(cx);
         }
     }
 
-    fn burst(&mut self, cx: Cx<'_, '_, S>) {
-        if self.pacing || self.outbox.is_empty() {
-            return;
-        }
-        for _ in 0..self.config.pace.burst {
-            let Some(send) = self.outbox.pop_front() else { break };
-            self.send(cx, send);
-        }
-        self.pacing = true;
-        cx.set(Timer::Pace, self.config.pace.every);
-    }
-
-    fn send(
+    /// Handles a child's report, and retransmits the items that it lacks.
+    fn on_report(
         &mut self,
         cx: Cx<'_, '_, S>,
-        Transmission { to, key, seq, repair_hops }: Transmission,
+        from: Origin,
+        key: Key,
+        report: &Report,
+        is_reply: bool,
     ) {
-        let stream = self.find(key).map(|i| &self.streams[i]);
-        let item = stream.and_then(|stream| {
-            Some((stream.hop.saturating_add(1), self.set.get(stream.get(seq)?)?))
-        });
-        let Some((hop, item)) = item else {
-            self.counters.dropped += 1;
+        if !matches!(self.config.repair, Repair::Ack { .. }) {
+            cx.reject(from, "nobody asked for acknowledgements");
             return;
-        };
-        let message = match repair_hops {
-            Some(left) => Message::Repair(key, seq, hop, item, left),
-            None => Message::Data(key, seq, hop, item),
-        };
-        if repair_hops.is_some() {
-            self.counters.repairs += 1;
-        } else {
-            self.counters.data += 1;
         }
-        cx.send(to, message);
+        // Items are sent only to members, regardless of the source of the request.
+        let Some(child) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
+        let Some((i, _)) = self.observe_seq(cx, from, key, report.highest()) else { return };
+        let stream = &mut self.streams[i];
+        // Items that are still in flight are not sent again, and `credit` limits the others.
+        let Allowance { in_flight, credit } = stream.on_report(child, report);
+        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > in_flight);
+        let lost: Vec<u64> = lost.take(credit).collect();
+        self.retransmit(i, child, &lost);
+        if !is_reply {
+            // Extension: the child may have items that this node lacks.
+            self.report_back_if_behind(cx, from, i, report);
+        }
+        self.burst(cx);
+        self.schedule_acks(cx);
+    }
+}
+
+// 3b. Repair by NAK, after SRM: a node requests what it lacks, and any node that has it may answer.
+// Many nodes lack or have the same item, so each waits for a random delay, and holds back if
+// another is first.
+impl<S: Set> Tree<S> {
+    /// Schedules a NAK for each gap in stream `i`. Nodes near the origin tend to be first.
+    fn request_gaps(&mut self, cx: Cx<'_, '_, S>, i: usize) {
+        let Repair::Nak { ask: factors, hop: hop_latency, .. } = self.config.repair else { return };
+        let stream = &self.streams[i];
+        let distance_to_origin = hop_latency * u32::from(stream.hop.max(1));
+        for seq in stream.missing() {
+            if self.naks.has_room_for_request() {
+                let due = cx.now + random_delay(cx.rng, factors, distance_to_origin);
+                self.naks.schedule_request((stream.key, seq), due);
+            }
+        }
+        self.set_delay_timer(cx);
     }
 
-    /// Sends a control message.
-    fn send_control(&mut self, cx: Cx<'_, '_, S>, to: PeerId, message: Message<S::Item>) {
-        self.counters.control += 1;
-        cx.send(to, message);
+    /// Sends the NAKs and repairs whose delay has passed.
+    fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
+        for (key, seq) in self.naks.due_requests(cx.now) {
+            self.send_nak(cx, key, seq);
+        }
+        for (key, seq) in self.naks.due_repairs(cx.now) {
+            self.repair(cx, key, seq);
+        }
+        // The origin announces its highest number, because a lost last item leaves no gap.
+        self.send_session(cx);
+        self.set_delay_timer(cx);
+    }
+
+    /// Requests an item from the neighbours or the whole group, and again after twice the delay.
+    fn send_nak(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
+        let is_missing = self.find(key).is_some_and(|i| !self.streams[i].has(seq));
+        if !is_missing || !self.naks.has_rounds_left((key, seq)) {
+            self.naks.cancel_request((key, seq));
+            return;
+        }
+        self.counters.requests += 1;
+        let hops_left = self.reach().saturating_sub(1);
+        for to in self.scope(cx, key) {
+            self.send_control(cx, to, Message::Nak(key, seq, 1, hops_left));
+        }
+        self.back_off(cx, (key, seq));
+    }
+
+    /// Handles a NAK: schedules a repair, or holds back the local NAK for the same item.
+    fn on_nak(&mut self, cx: Cx<'_, '_, S>, from: Origin, nak: Nak) {
+        let Nak { key, seq, hops, .. } = nak;
+        let Repair::Nak { answer: factors, hop: hop_latency, .. } = self.config.repair else {
+            cx.reject(from, "nobody repairs by request");
+            return;
+        };
+        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
+        // Extension: a NAK may travel more than one hop.
+        self.relay_nak(cx, from, nak);
+        let has_item = self.streams[i].get(seq).is_some();
+        if !has_item {
+            self.request_gaps(cx, i);
+            // The other node's NAK postpones the local one. A child's does not, unless it went to
+            // the whole group, because it has not reached the nodes that could repair this one.
+            if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).parent {
+                self.back_off(cx, (key, seq));
+            }
+        } else if self.naks.may_schedule_repair((key, seq), cx.now) {
+            // If another node's repair arrives during the delay, `on_item` cancels this one.
+            let distance_to_requester = hop_latency * u32::from(hops.clamp(1, MAX_HOPS));
+            let due = cx.now + random_delay(cx.rng, factors, distance_to_requester);
+            self.naks.schedule_repair((key, seq), due);
+        }
+        self.set_delay_timer(cx);
+    }
+
+    /// Retransmits an item to the neighbours or the whole group, and briefly ignores NAKs for it.
+    fn repair(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
+        let Repair::Nak { hop: hop_latency, .. } = self.config.repair else { return };
+        self.naks.suppress_repair((key, seq), cx.now + hop_latency * 3);
+        let repair_hops = Some(self.reach().saturating_sub(1));
+        for to in self.scope(cx, key) {
+            self.enqueue(Transmission { to, key, seq, repair_hops });
+        }
+        self.burst(cx);
     }
 }
 
@@ -404,16 +276,17 @@ impl<S: Set> Protocol for Tree<S> {
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        self.counters.heard +=
-            u64::from(!matches!(message, Message::Data(..) | Message::Repair(..)));
+        if !matches!(message, Message::Data(..) | Message::Repair(..)) {
+            self.counters.heard += 1;
+        }
         match message {
             Message::Data(key, seq, hop, item) => {
                 self.part_from_non_neighbour(cx, from);
-                self.on_item(cx, from, (key, seq, hop), item, None);
+                self.on_item(cx, from, Header { key, seq, hop, repair_hops: None }, item);
             }
             Message::Repair(key, seq, hop, item, left) => {
-                let left = left.min(self.reach().saturating_sub(1));
-                self.on_item(cx, from, (key, seq, hop), item, Some(left));
+                let repair_hops = Some(left.min(self.reach().saturating_sub(1)));
+                self.on_item(cx, from, Header { key, seq, hop, repair_hops }, item);
             }
             Message::Session(key, highest, round, hop) => {
                 self.on_session(cx, from, (key, highest, round), hop)
@@ -421,7 +294,9 @@ impl<S: Set> Protocol for Tree<S> {
             Message::Report(key, report, is_reply) => {
                 self.on_report(cx, from, key, &report, is_reply)
             }
-            Message::Nak(key, seq, hops, left) => self.on_nak(cx, from, (key, seq), hops, left),
+            Message::Nak(key, seq, hops, left) => {
+                self.on_nak(cx, from, Nak { key, seq, hops, left })
+            }
             Message::Join => self.on_join(cx, from),
             Message::Welcome(path) => self.on_welcome(cx, from, path),
             Message::Full(other) => self.on_full(cx, from, other),
@@ -461,3 +336,43 @@ impl<S: Set> Protocol for Tree<S> {
         self.schedule_acks(cx);
     }
 }
+
+/// The timers of [`Tree`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timer {
+    /// Sends the next burst.
+    Pace,
+    /// Sends acknowledgements and polls unresponsive neighbours.
+    Beat,
+    /// Sends the next repair request, repair or session message.
+    Delay,
+    /// Retries a join that no parent has accepted.
+    Join,
+}
+
+/// The events that [`Tree`] emits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event<Item> {
+    /// An item was received for the first time.
+    News {
+        /// The item.
+        item: Item,
+        /// The peer that sent the item, or `None` if its id is unknown.
+        via: Option<PeerId>,
+        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
+        hop: u8,
+    },
+}
+
+/// The fields that accompany an item.
+#[derive(Clone, Copy)]
+struct Header {
+    key: Key,
+    seq: u64,
+    hop: u8,
+    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
+    repair_hops: Option<u8>,
+}
+
+/// The maximum number of hops for any message, even if peer tables disagree along its path.
+const MAX_HOPS: u8 = 64;

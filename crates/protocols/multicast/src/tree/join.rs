@@ -1,7 +1,7 @@
 use super::message::{MAX_PATH, Message};
 use super::{Cx, Timer, Tree};
 use crate::config::{Build, Repair};
-use bruit_kit::Set;
+use bruit_kit::{Edges, Set};
 use bruit_proto::{Duration, Origin, PeerId};
 
 /// How long a node waits for a prospective parent to reply before it starts again from the root.
@@ -20,6 +20,10 @@ pub(super) struct Joined {
 impl Joined {
     pub(super) fn parent(&self) -> Option<PeerId> {
         self.path.first().copied()
+    }
+
+    pub(super) fn edges(&self) -> Edges {
+        Edges { parent: self.parent(), children: self.children.clone() }
     }
 }
 

@@ -1,3 +1,5 @@
+//! The details of repair by NAK: pending requests and repairs, their scope, and session messages.
+
 use super::message::Message;
 use super::stream::{Key, Stream};
 use super::{Config, Cx, MAX_HOPS, Timer, Transmission, Tree};
@@ -9,6 +11,16 @@ use std::collections::BTreeMap;
 /// The number of rounds after which a request is abandoned, until another message reveals the gap
 /// again.
 const MAX_REQUEST_ROUNDS: u32 = 12;
+
+/// A received repair request.
+#[derive(Clone, Copy)]
+pub(super) struct Nak {
+    pub(super) key: Key,
+    pub(super) seq: u64,
+    /// The number of hops that it has travelled, and the number of further hops to forward it.
+    pub(super) hops: u8,
+    pub(super) left: u8,
+}
 
 /// A scheduled repair request.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +61,54 @@ impl Naks {
         self.repairs.retain(|name, _| name.0 != gone);
     }
 
+    pub(super) fn has_room_for_request(&self) -> bool {
+        self.requests.len() < Config::PENDING
+    }
+
+    /// Schedules a request, unless one for the item is pending.
+    pub(super) fn schedule_request(&mut self, item: (Key, u64), due: Time) {
+        let request = PendingRequest { due, round: 0, same_round_until: Time::ZERO };
+        self.requests.entry(item).or_insert(request);
+    }
+
+    pub(super) fn cancel_request(&mut self, item: (Key, u64)) {
+        self.requests.remove(&item);
+    }
+
+    pub(super) fn has_rounds_left(&self, item: (Key, u64)) -> bool {
+        self.requests.get(&item).is_some_and(|request| request.round < MAX_REQUEST_ROUNDS)
+    }
+
+    pub(super) fn due_requests(&self, now: Time) -> Vec<(Key, u64)> {
+        let due = self.requests.iter().filter(|(_, request)| request.due <= now);
+        due.map(|(item, _)| *item).collect()
+    }
+
+    /// Returns `true` if no repair of the item is scheduled or suppressed, and there is room for
+    /// one.
+    pub(super) fn may_schedule_repair(&mut self, item: (Key, u64), now: Time) -> bool {
+        match self.repairs.get(&item) {
+            Some(PendingRepair::Due(_)) => false,
+            Some(PendingRepair::Suppressed(until)) if *until > now => false,
+            _ => self.has_room(now),
+        }
+    }
+
+    pub(super) fn schedule_repair(&mut self, item: (Key, u64), due: Time) {
+        self.repairs.insert(item, PendingRepair::Due(due));
+    }
+
+    /// Cancels any repair of the item, and schedules none until the given time.
+    pub(super) fn suppress_repair(&mut self, item: (Key, u64), until: Time) {
+        self.repairs.insert(item, PendingRepair::Suppressed(until));
+    }
+
+    pub(super) fn due_repairs(&self, now: Time) -> Vec<(Key, u64)> {
+        let is_due =
+            |repair: &PendingRepair| matches!(repair, PendingRepair::Due(due) if *due <= now);
+        self.repairs.iter().filter(|(_, repair)| is_due(repair)).map(|(item, _)| *item).collect()
+    }
+
     /// Returns the earliest time at which a request or repair is due.
     fn next(&self) -> Option<Time> {
         let repairs = self.repairs.values().filter_map(|answer| {
@@ -67,12 +127,10 @@ impl Naks {
 }
 
 /// Draws a delay from U[from d, (from + spread) d].
-fn delay(rng: &mut Rng, [from, spread]: [u32; 2], d: Duration) -> Duration {
+pub(super) fn random_delay(rng: &mut Rng, [from, spread]: [u32; 2], d: Duration) -> Duration {
     rng.between(d * from, d * (from + spread))
 }
 
-/// Repair by any node that has the item, based on SRM: requests and repairs wait for a random
-/// delay, and are suppressed if another node sends them first.
 impl<S: Set> Tree<S> {
     /// Returns the number of hops that a request travels.
     pub(super) fn reach(&self) -> u8 {
@@ -83,26 +141,13 @@ impl<S: Set> Tree<S> {
         }
     }
 
-    /// Schedules a request for each item missing from stream `i`.
-    pub(super) fn request_gaps(&mut self, cx: Cx<'_, '_, S>, i: usize) {
-        let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
-        let stream = &self.streams[i];
-        let d = hop * u32::from(stream.hop.max(1));
-        for name in stream.missing().map(|seq| (stream.key, seq)) {
-            if self.naks.requests.len() < Config::PENDING {
-                let due = cx.now + delay(cx.rng, ask, d);
-                self.naks.requests.entry(name).or_insert(PendingRequest {
-                    due,
-                    round: 0,
-                    same_round_until: Time::ZERO,
-                });
-            }
-        }
-        self.set_delay_timer(cx);
+    /// Returns `true` if requests and repairs go to the whole group.
+    pub(super) fn repairs_group(&self) -> bool {
+        matches!(self.config.repair, Repair::Nak { scope: Scope::Group, .. })
     }
 
     /// Sets the timer to the earliest pending request, repair or session message.
-    fn set_delay_timer(&self, cx: Cx<'_, '_, S>) {
+    pub(super) fn set_delay_timer(&self, cx: Cx<'_, '_, S>) {
         let session = self.find(self.own()).and_then(|i| self.streams[i].session);
         match self.naks.next().into_iter().chain(session).min() {
             Some(due) => cx.set(Timer::Delay, due.since(cx.now)),
@@ -120,48 +165,15 @@ impl<S: Set> Tree<S> {
         is_repair: bool,
     ) {
         let Repair::Nak { hop, .. } = self.config.repair else { return };
-        self.naks.requests.remove(&(key, seq));
+        self.naks.cancel_request((key, seq));
         if is_repair && (self.naks.repairs.contains_key(&(key, seq)) || self.naks.has_room(cx.now))
         {
-            self.naks.repairs.insert((key, seq), PendingRepair::Suppressed(cx.now + hop * 3));
+            self.naks.suppress_repair((key, seq), cx.now + hop * 3);
         }
-    }
-
-    pub(super) fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
-        let now = cx.now;
-        let requests: Vec<_> =
-            self.naks.requests.iter().filter(|(_, ask)| ask.due <= now).map(|x| *x.0).collect();
-        for name in requests {
-            self.ask(cx, name);
-        }
-        let due = |answer: &PendingRepair| matches!(answer, PendingRepair::Due(due) if *due <= now);
-        let repairs: Vec<_> =
-            self.naks.repairs.iter().filter(|(_, answer)| due(answer)).map(|x| *x.0).collect();
-        for name in repairs {
-            self.repair(cx, name);
-        }
-        self.send_session(cx);
-        self.set_delay_timer(cx);
-    }
-
-    fn ask(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
-        let (key, seq) = name;
-        let lacks = self.find(key).is_some_and(|i| !self.streams[i].has(seq));
-        if !lacks || self.naks.requests.get(&name).is_none_or(|ask| ask.round >= MAX_REQUEST_ROUNDS)
-        {
-            self.naks.requests.remove(&name);
-            return;
-        }
-        self.counters.requests += 1;
-        let reach = self.reach();
-        for to in self.scope(cx, key, None) {
-            self.send_control(cx, to, Message::Nak(key, seq, 1, reach.saturating_sub(1)));
-        }
-        self.back_off(cx, name);
     }
 
     /// Records that this round's request was sent, and doubles the delay before the next.
-    fn back_off(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
+    pub(super) fn back_off(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
         let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
         let d = hop * self.find(name.0).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
         let Some(wait) =
@@ -170,34 +182,24 @@ impl<S: Set> Tree<S> {
             return;
         };
         wait.round += 1;
-        let after =
-            Backoff::with_doublings(delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS).delay(wait.round);
+        let after = Backoff::with_doublings(random_delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS)
+            .delay(wait.round);
         wait.due = cx.now + after;
         wait.same_round_until = cx.now + after / 2;
     }
 
     /// Returns the recipients of requests and repairs.
-    fn scope(&self, cx: Cx<'_, '_, S>, key: Key, except: Option<PeerId>) -> Vec<PeerId> {
+    pub(super) fn scope(&self, cx: Cx<'_, '_, S>, key: Key) -> Vec<PeerId> {
         if !self.repairs_group() {
-            return self.neighbours(cx, key.origin, except);
+            return self.neighbours(cx, key.origin, None);
         }
         let all = std::iter::successors(cx.peers.next(self.me), |peer| cx.peers.next(*peer));
         all.take(cx.peers.len().min(Config::GROUP) as usize).collect()
     }
 
-    pub(super) fn on_nak(
-        &mut self,
-        cx: Cx<'_, '_, S>,
-        from: Origin,
-        name: (Key, u64),
-        hops: u8,
-        left: u8,
-    ) {
-        let (key, seq) = name;
-        let Repair::Nak { answer, hop, .. } = self.config.repair else {
-            return cx.reject(from, "nobody repairs by request");
-        };
-        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
+    /// Passes a request on to the other neighbours, if it has hops left.
+    pub(super) fn relay_nak(&mut self, cx: Cx<'_, '_, S>, from: Origin, nak: Nak) {
+        let Nak { key, seq, hops, left } = nak;
         if hops < MAX_HOPS
             && let Some(left) = left.min(self.reach()).checked_sub(1)
         {
@@ -205,34 +207,19 @@ impl<S: Set> Tree<S> {
                 self.send_control(cx, to, Message::Nak(key, seq, hops + 1, left));
             }
         }
-        if self.streams[i].get(seq).is_some() {
-            let suppressed = match self.naks.repairs.get(&name) {
-                Some(PendingRepair::Due(_)) => true,
-                Some(PendingRepair::Suppressed(until)) => *until > cx.now,
-                None => false,
-            };
-            if !suppressed && self.naks.has_room(cx.now) {
-                let due = cx.now + delay(cx.rng, answer, hop * u32::from(hops.clamp(1, MAX_HOPS)));
-                self.naks.repairs.insert(name, PendingRepair::Due(due));
-            }
-        } else {
-            self.request_gaps(cx, i);
-            // With a restricted scope, a child's request did not reach the nodes that could repair
-            // this one, so it does not suppress the local request.
-            if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).parent {
-                self.back_off(cx, name);
-            }
-        }
-        self.set_delay_timer(cx);
     }
 
-    fn repair(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
-        let (key, seq) = name;
-        let Repair::Nak { hop, .. } = self.config.repair else { return };
-        self.naks.repairs.insert(name, PendingRepair::Suppressed(cx.now + hop * 3));
-        let repair_hops = Some(self.reach().saturating_sub(1));
-        for to in self.scope(cx, key, None) {
-            self.enqueue(Transmission { to, key, seq, repair_hops });
+    /// Passes a repair on to the other neighbours, which forward it for `left` further hops.
+    pub(super) fn relay_repair(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        seq: u64,
+        left: u8,
+    ) {
+        for to in self.neighbours(cx, key.origin, from.peer) {
+            self.enqueue(Transmission { to, key, seq, repair_hops: Some(left) });
         }
         self.burst(cx);
     }
@@ -249,7 +236,7 @@ impl<S: Set> Tree<S> {
 
     /// Sends a session message if one is due, and doubles the delay to the next (the variable
     /// heartbeat of Holbrook, Singhal, Cheriton 1995, "Log-based receiver-reliable multicast").
-    fn send_session(&mut self, cx: Cx<'_, '_, S>) {
+    pub(super) fn send_session(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, sessions, .. } = self.config.repair else { return };
         let Some(i) = self.find(self.own()) else { return };
         let stream = &mut self.streams[i];
@@ -299,7 +286,7 @@ impl<S: Set> Tree<S> {
         match self.config.repair {
             Repair::None => {}
             Repair::Ack { .. } => {
-                self.streams[i].dirty = false;
+                self.streams[i].needs_report = false;
                 let report = self.streams[i].report();
                 self.counters.control += 1;
                 cx.reply(from.path, Message::Report(key, report, false));

@@ -138,7 +138,7 @@ pub(crate) struct Stream<Id> {
     /// The item id, if received, for each sequence number from `base` to the highest known.
     window: VecDeque<Option<Id>>,
     /// Whether an item has arrived since the last acknowledgement.
-    pub(crate) dirty: bool,
+    pub(crate) needs_report: bool,
     /// Whether `neighbours` reflects the current membership.
     pub(crate) neighbours_current: bool,
     pub(crate) neighbours: Vec<Neighbour>,
@@ -159,7 +159,7 @@ impl<Id: Copy> Stream<Id> {
             hop: 1,
             base: 1,
             window,
-            dirty: false,
+            needs_report: false,
             neighbours_current: false,
             neighbours,
             round: 0,
@@ -216,6 +216,16 @@ impl<Id: Copy> Stream<Id> {
             self.base += 1;
         }
         lost
+    }
+
+    /// Adds an item that the local node publishes, and returns its sequence number.
+    pub(crate) fn append(&mut self, id: Id, max_len: usize) -> u64 {
+        let seq = self.highest() + 1;
+        self.advance(seq, max_len);
+        self.put(seq, id);
+        self.hop = 0;
+        self.needs_report = true;
+        seq
     }
 
     /// Stores an item's id, if its sequence number is within the window.

@@ -1,0 +1,89 @@
+//! The paced queue in which items wait to be sent. Control messages bypass it.
+
+use super::{Cx, Key, Message, Timer, Tree};
+use crate::config::Repair;
+use bruit_kit::Set;
+use bruit_proto::PeerId;
+
+/// A repaired item among this many newest ones is assumed to have been lost on a link.
+const RECENT_ITEMS: u64 = 8;
+
+/// A queued transmission of one item to one peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Transmission {
+    pub(super) to: PeerId,
+    pub(super) key: Key,
+    pub(super) seq: u64,
+    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
+    pub(super) repair_hops: Option<u8>,
+}
+
+impl<S: Set> Tree<S> {
+    /// Returns `true` if an item that was just repaired should be forwarded immediately.
+    pub(super) fn should_forward_repair(&self, i: usize, seq: u64) -> bool {
+        if matches!(self.config.repair, Repair::Ack { .. }) {
+            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
+            // was down, and its subtree may already have them, so the children are polled instead.
+            return seq + RECENT_ITEMS > self.streams[i].highest();
+        }
+        // A repair sent to the whole group has already reached every node that needs it.
+        !self.repairs_group()
+    }
+
+    pub(super) fn enqueue(&mut self, send: Transmission) {
+        if self.outbox.len() < self.config.queue {
+            self.outbox.push_back(send);
+        } else {
+            self.counters.dropped += 1;
+        }
+    }
+
+    /// Sends the next burst from the queue, unless the last one is too recent.
+    pub(super) fn burst(&mut self, cx: Cx<'_, '_, S>) {
+        if self.pacing || self.outbox.is_empty() {
+            return;
+        }
+        for _ in 0..self.config.pace.burst {
+            let Some(send) = self.outbox.pop_front() else { break };
+            self.send(cx, send);
+        }
+        self.pacing = true;
+        cx.set(Timer::Pace, self.config.pace.every);
+    }
+
+    fn send(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        Transmission { to, key, seq, repair_hops }: Transmission,
+    ) {
+        let stream = self.find(key).map(|i| &self.streams[i]);
+        let item = stream.and_then(|stream| {
+            Some((stream.hop.saturating_add(1), self.set.get(stream.get(seq)?)?))
+        });
+        let Some((hop, item)) = item else {
+            self.counters.dropped += 1;
+            return;
+        };
+        let message = match repair_hops {
+            Some(left) => Message::Repair(key, seq, hop, item, left),
+            None => Message::Data(key, seq, hop, item),
+        };
+        if repair_hops.is_some() {
+            self.counters.repairs += 1;
+        } else {
+            self.counters.data += 1;
+        }
+        cx.send(to, message);
+    }
+
+    /// Sends a control message.
+    pub(super) fn send_control(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        to: PeerId,
+        message: Message<S::Item>,
+    ) {
+        self.counters.control += 1;
+        cx.send(to, message);
+    }
+}
