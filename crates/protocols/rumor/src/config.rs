@@ -24,9 +24,6 @@ pub enum Exchange {
 }
 
 impl Exchange {
-    pub(crate) fn pushes(self) -> bool {
-        matches!(self, Exchange::Push | Exchange::PushPull)
-    }
     pub(crate) fn pulls(self) -> bool {
         self != Exchange::Push
     }

@@ -10,15 +10,15 @@ const MAX_UNANSWERED_CYCLES: u32 = 64;
 pub(crate) struct Hot<Id> {
     pub(crate) id: Id,
     /// The cycle in which the rumor was received.
-    pub(crate) since: u32,
+    pub(crate) received_in: u32,
     /// The number of hops that the rumor took to get here.
     pub(crate) hop: u8,
     /// The counter of [`Stop::Counter`]. The rumor is removed when it reaches `k`.
     pub(crate) counter: u32,
-    /// Whether the rumor was sent to or compared with a peer in this cycle.
-    pub(crate) contacted: bool,
+    /// Whether any contact in this cycle counted against the rumor.
+    pub(crate) had_counted_contact: bool,
     /// Whether the rumor was new to any peer contacted in this cycle.
-    pub(crate) useful: bool,
+    pub(crate) had_useful_contact: bool,
     /// The number of contacts since the last reply.
     pub(crate) unanswered: u32,
     /// The peer that last offered this rumor in a comparison. The reply to that peer's pull omits
@@ -30,14 +30,14 @@ pub(crate) struct Hot<Id> {
 }
 
 impl<Id> Hot<Id> {
-    pub(crate) fn new(id: Id, since: u32, hop: u8) -> Self {
+    pub(crate) fn new(id: Id, received_in: u32, hop: u8) -> Self {
         Hot {
             id,
-            since,
+            received_in,
             hop,
             counter: 0,
-            contacted: false,
-            useful: false,
+            had_counted_contact: false,
+            had_useful_contact: false,
             unanswered: 0,
             offered_by: PeerId::NONE,
             holders: None,
@@ -49,8 +49,9 @@ impl<Id> Hot<Id> {
     }
 
     /// Records that a peer has the rumor, if the stop rule needs that.
-    pub(crate) fn add_holder(&mut self, peer: PeerId, stop: Stop, peers: &dyn Peers) {
+    pub(crate) fn add_holder(&mut self, peer: Option<PeerId>, stop: Stop, peers: &dyn Peers) {
         if stop == Stop::Linked
+            && let Some(peer) = peer
             && let Err(i) = self.holders().binary_search(&peer)
             && self.holders().len() < Config::LINKS
             && peers.contains(peer)
@@ -71,28 +72,14 @@ impl<Id> Hot<Id> {
         self.holders().binary_search(&peer).is_ok()
     }
 
-    /// Applies the outcome of the finished cycle's contacts. Returns `true` if the rumor stays hot.
-    pub(crate) fn stays_hot(&mut self, config: &Config, peers: &dyn Peers) -> bool {
-        if config.stop.needs_feedback()
-            && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts
-        {
-            return false;
-        }
-        let contacted = std::mem::take(&mut self.contacted);
-        let useful = std::mem::take(&mut self.useful);
-        match config.stop {
-            Stop::Counter { k, .. } => {
-                if useful && config.reset {
-                    self.counter = 0;
-                } else if contacted && !useful {
-                    self.counter += 1;
-                }
-                self.counter < k
-            }
-            // The coin was already flipped at each contact.
-            Stop::Coin { .. } => true,
-            Stop::Linked => self.holders().len() < Config::LINKS.min(peers.len() as usize),
-        }
+    /// Returns `true` if all the peers that [`Stop::Linked`] waits for are known to have the rumor.
+    pub(crate) fn is_held_by_all(&self, peers: &dyn Peers) -> bool {
+        self.holders().len() >= Config::LINKS.min(peers.len() as usize)
+    }
+
+    /// Returns `true` if the expected replies have been missing for too long.
+    pub(crate) fn is_undeliverable(&self, config: &Config) -> bool {
+        config.stop.needs_feedback() && self.unanswered >= MAX_UNANSWERED_CYCLES * config.contacts
     }
 
     /// Returns a peer that is not known to have the rumor.

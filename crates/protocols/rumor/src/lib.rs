@@ -19,14 +19,21 @@
 //! received it. Until then, it reports the rumor as new to every peer that sends it.
 
 mod config;
+mod connection_limit;
+mod credit;
 mod deprecated;
+mod event;
+mod flood;
 mod hot;
 mod message;
+mod minimize;
 mod miss;
+mod partners;
 mod rumor;
 mod wire;
 
 pub use bruit_kit::Invalid;
 pub use config::{Config, Exchange, Stop};
+pub use event::{Counters, Event, Timer};
 pub use message::Message;
-pub use rumor::{Counters, Event, Rumor, Timer};
+pub use rumor::Rumor;

@@ -1,0 +1,63 @@
+//! Minimization: two nodes compare the id and the counter of a rumor before they send its item.
+//!
+//! A node offers a rumor with `Have`. A peer that lacks the item replies with `Want`, and receives
+//! it. Otherwise the peer replies with `Known`, and the smaller of the two counters advances, or
+//! both if they are equal.
+
+use crate::hot::Hot;
+use crate::message::Message;
+use crate::rumor::{Cx, Rumor};
+use bruit_kit::Set;
+use bruit_proto::{Origin, PeerId};
+
+impl<Id: Copy> Hot<Id> {
+    /// Offers the rumor by its id, unless `peer` has just offered it to this node.
+    pub(crate) fn offer_id<Item>(&mut self, peer: PeerId, send: impl FnOnce(Message<Id, Item>)) {
+        if std::mem::take(&mut self.offered_by) != peer {
+            send(Message::Have(self.id, self.counter));
+        }
+    }
+}
+
+impl<S: Set> Rumor<S> {
+    /// Handles a peer's offer of a rumor, whose counter there is `theirs`.
+    pub(crate) fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, theirs: u32) {
+        if !self.set.has(id) {
+            cx.reply(from.path, Message::Want(id));
+            return;
+        }
+        let cycle = self.cycle;
+        match self.hot_mut(id) {
+            None => cx.reply(from.path, Message::Known(id, u32::MAX)),
+            Some(hot) if hot.received_in == cycle => cx.reply(from.path, Message::Heard(id, true)),
+            Some(hot) => {
+                hot.offered_by = from.peer.unwrap_or_default();
+                cx.reply(from.path, Message::Known(id, hot.counter));
+                self.compare(id, theirs);
+            }
+        }
+    }
+
+    /// Counts a contact against a rumor that both nodes have, unless the peer's counter is smaller.
+    pub(crate) fn compare(&mut self, id: S::Id, theirs: u32) {
+        if let Some(hot) = self.hot_mut(id) {
+            hot.had_counted_contact |= hot.counter <= theirs;
+            hot.unanswered = 0;
+        }
+    }
+
+    /// Sends the item of an offered rumor to a peer that lacks it.
+    pub(crate) fn on_want(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id) {
+        // The hop count is not kept once a rumor is no longer hot.
+        let mut hop = u8::MAX;
+        if let Some(hot) = self.hot_mut(id) {
+            hot.had_useful_contact = true;
+            hot.unanswered = 0;
+            hop = hot.hop.saturating_add(1);
+        }
+        if let Some(item) = self.set.get(id) {
+            self.counters.told += 1;
+            cx.reply(from.path, Message::Tell(item, hop));
+        }
+    }
+}
