@@ -10,7 +10,7 @@ use crate::pacing::Pacing;
 use crate::pause_check::PauseChecks;
 use crate::persistence::Persistence;
 use crate::port_watch::{PortWatch, Visit};
-use crate::probe::ActiveProbe;
+use crate::probe::SlowProbe;
 use crate::reachability::Reachability;
 use crate::record_check::RecordChecks;
 use crate::relay::PingRelays;
@@ -25,8 +25,7 @@ use bruit_proto::Duration;
 pub(crate) struct ActiveState {
     pub(crate) broadcasts: BroadcastQueue,
     pub(crate) suspicions: Suspicions,
-    /// The probe of a member whose timeout exceeds a period, until its direct ping times out.
-    pub(crate) slow_probe: Option<ActiveProbe>,
+    pub(crate) slow_probe: SlowProbe,
     pub(crate) outage_tolerance: Duration,
     pub(crate) survey: Option<Box<Survey>>,
     pub(crate) port_watch: PortWatch,
@@ -53,7 +52,7 @@ pub(crate) struct ActiveState {
 bruit_kit::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
-    slow_probe: None,
+    slow_probe: SlowProbe::NONE,
     outage_tolerance: Duration::ZERO,
     survey: None,
     port_watch: PortWatch::FRESH,

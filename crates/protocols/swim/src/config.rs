@@ -27,8 +27,9 @@ pub enum Profile {
     Local,
 }
 
-/// The order in which members are probed. Each member is probed once per round-robin cycle (SWIM
-/// section 4.3).
+/// The order in which members are probed. Each member has one turn per round-robin cycle (SWIM
+/// section 4.3). A member whose ping timeout exceeds a period loses its turn if the probe of such a
+/// member is still waiting for its ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Order {
     /// All nodes derive the same order from the wall clock and the ring of ids. Every member is

@@ -497,7 +497,7 @@ impl Protocol for Swim {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::News => self.send_broadcasts(cx),
-            Timer::Indirect => self.ask_helpers(cx),
+            Timer::Indirect => self.on_ping_timeout(cx),
             Timer::Probe => {
                 self.ping_unlisted_neighbours(cx);
                 self.begin_period(cx);

@@ -1,7 +1,7 @@
 use crate::active_state::ActiveState;
 use crate::member::Status;
 use crate::{Config, Event, Message, Swim};
-use bruit_proto::{Context, Duration, Origin, PeerId, Time};
+use bruit_proto::{Context, Duration, Origin, Path, PeerId, Time};
 
 /// The maximum number of dead and left members retained, with their addresses.
 const MAX_TOMBSTONES: usize = 4096;
@@ -117,6 +117,21 @@ impl Swim {
         }
     }
 
+    /// During the stale period, pings the sender of a ping unless it is a live member. Only an ack
+    /// ends that period, and all members that this node probes may have been replaced.
+    pub(crate) fn ping_back_after_pause(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        sender: PeerId,
+        path: Path,
+    ) {
+        if self.is_input_stale(cx.now) && !self.members.status(sender).is_some_and(Status::is_live)
+        {
+            let seq = self.next_seq();
+            cx.reply(path, Message::Ping { seq, digest: self.advertised_digest() });
+        }
+    }
+
     /// Ends the stale period if `seq`, acknowledged by datagram, belongs to a ping sent after the
     /// pause.
     pub(crate) fn note_ack_after_pause(&mut self, now: Time, seq: u32) {
@@ -175,6 +190,15 @@ impl Swim {
         if isolated != self.active.isolation.isolated && (isolated || alone) {
             self.active.isolation.isolated = isolated;
             cx.notify(Event::Isolated(isolated));
+        }
+    }
+
+    /// Clears the isolation state after a peer has responded to a ping, even if late.
+    pub(crate) fn end_isolation(&mut self, cx: &mut Context<'_, Self>) {
+        self.probe.unanswered = 0;
+        if self.active.isolation.isolated {
+            self.active.isolation.isolated = false;
+            cx.notify(Event::Isolated(false));
         }
     }
 

@@ -157,6 +157,20 @@ impl Swim {
         }
     }
 
+    /// Postpones the next period if a probe waits longer than usual for its target.
+    pub(crate) fn extend_period(&self, cx: &mut Context<'_, Self>, timeout: Duration) {
+        if timeout > self.probe_timeout() {
+            cx.set(Timer::Probe, timeout + self.probe_period());
+        }
+    }
+
+    /// Ends the extension of a period once the probe's `target` has answered.
+    pub(crate) fn restore_period(&self, cx: &mut Context<'_, Self>, target: PeerId) {
+        if self.probe_timeout_for(target) > self.probe_timeout() {
+            cx.set(Timer::Probe, self.probe_period());
+        }
+    }
+
     /// Returns the time left for indirect pings after a direct ping has timed out. If far peers
     /// have raised the probe timeout, the period is extended: an indirect ping takes two round
     /// trips, so it gets the increase twice.

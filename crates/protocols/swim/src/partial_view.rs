@@ -206,7 +206,7 @@ impl Swim {
                 cx.reply(from.path, Message::Ack { seq, digest: NO_DIGEST })
             }
             Message::Ack { seq, .. } => {
-                _ = from.peer.is_some_and(|peer| self.complete_user_ping(cx, peer, seq))
+                self.complete_user_ping(cx, from, seq);
             }
             Message::Update(Update::Alive { record, .. }) if record.id() == self.id() => {
                 self.on_own_record(cx.now, &record)

@@ -115,6 +115,13 @@ impl Swim {
         self.active.port_watch = PortWatch { target: Some(record), state, verify_at };
     }
 
+    /// Records that a member has connected to the local port.
+    pub(crate) fn note_visit(&mut self) {
+        if let Some(active) = self.active.get_mut() {
+            active.visit = Visit::Received;
+        }
+    }
+
     /// Counts a period in which the predecessor should have verified the local port.
     pub(crate) fn await_visit(&mut self) {
         if matches!(self.active.visit, Visit::Received) || self.members.has_base() {

@@ -26,7 +26,7 @@
 mod check;
 
 use crate::message::MAX_ACCUSERS;
-use crate::{Message, Swim, pick_live};
+use crate::{Message, Swim, Timer, pick_live};
 use bruit_proto::{Context, Origin, PeerId, Peers, Rng, StreamEvent, StreamId, Time};
 use check::{Check, Stage};
 use std::collections::VecDeque;
@@ -293,6 +293,15 @@ impl Swim {
             self.restore_probe_rate(cx);
         }
         self.schedule_suspicion_timer(cx);
+    }
+
+    /// Undoes the slowdown that dead helpers have caused, and abandons the probe in flight, whose
+    /// helpers may be dead too.
+    fn restore_probe_rate(&mut self, cx: &mut Context<'_, Self>) {
+        self.health.reset();
+        self.active.reachability.got_response = true;
+        self.drop_probe(cx);
+        cx.set(Timer::Probe, self.probe_period());
     }
 
     /// Makes a member that has sent a datagram the next target of the search.

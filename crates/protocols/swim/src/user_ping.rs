@@ -1,5 +1,5 @@
 use crate::{Event, Message, Refused, Swim, Timer, earlier};
-use bruit_proto::{Context, Duration, PeerId, Time};
+use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
 /// The maximum number of [`Swim::ping`] calls in flight. Pinging a thousand members takes four
 /// batches.
@@ -47,7 +47,7 @@ impl Swim {
     pub(crate) fn complete_user_ping(
         &mut self,
         cx: &mut Context<'_, Self>,
-        from: PeerId,
+        from: Origin,
         seq: u32,
     ) -> bool {
         let Some(i) = self
@@ -55,7 +55,7 @@ impl Swim {
             .ping_relays
             .user_pings
             .iter()
-            .position(|ping| (ping.peer, ping.seq) == (from, seq))
+            .position(|ping| Some(ping.peer) == from.peer && ping.seq == seq)
         else {
             return false;
         };

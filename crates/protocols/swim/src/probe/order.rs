@@ -1,0 +1,114 @@
+//! The order in which a node probes the other members: round-robin, shuffled anew for each cycle.
+//!
+//! No list is stored. In period t a node probes the member `offset(t)` positions after itself on
+//! the ring of ids. The offsets of one cycle are a keyed permutation of `0..n-1`, and each cycle
+//! has a new key.
+//!
+//! With [`Order::Shared`], the offset depends only on the period number and the size of the view,
+//! so all nodes use the same one. Every member is therefore probed once in every period, whereas
+//! independent orders miss a fraction e^-1 of them. A crashed member is first probed within one
+//! period, not after one period on average. The period number comes from the wall clock. If clocks
+//! or views differ, the targets are effectively random.
+
+use crate::{Order, Swim};
+use bruit_kit::Permutation;
+use bruit_proto::{Context, PeerId, Wall, mix};
+
+/// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
+/// should not last long after an overload.
+const MAX_CATCH_UP: u64 = 8;
+
+/// A node's position in its probe order.
+#[derive(Default)]
+pub(super) struct ProbeOrder {
+    /// The number of the last period for which a target was selected.
+    period: u64,
+}
+
+impl ProbeOrder {
+    /// Returns the next offset below `others` in an order that only the node `me` follows.
+    pub(super) fn next_own(&mut self, me: PeerId, others: u32) -> u32 {
+        self.period += 1;
+        self.offset(me.0, others)
+    }
+
+    /// Returns the next offset below `others` in the order that all nodes share, given the period
+    /// number of the wall clock.
+    pub(super) fn next_shared(&mut self, clock_period: u64, others: u32) -> u32 {
+        // Catch up on periods missed because poor health lengthened them; otherwise their targets
+        // would wait a whole cycle. Also advance if the clock has stopped or was set back slightly,
+        // so that the same member is not probed repeatedly.
+        let two_cycles = 2 * u64::from(others);
+        let tolerated =
+            if self.is_behind(clock_period) { two_cycles.min(MAX_CATCH_UP) } else { two_cycles };
+        let is_near = clock_period.abs_diff(self.period) <= tolerated;
+        self.period = if is_near { self.period + 1 } else { clock_period };
+        self.offset(0, others)
+    }
+
+    fn is_behind(&self, clock_period: u64) -> bool {
+        self.period < clock_period
+    }
+
+    fn offset(&self, key: u64, others: u32) -> u32 {
+        let length = u64::from(others);
+        let cycle = Permutation::new(mix((self.period / length) ^ key) ^ length, others);
+        cycle.get((self.period % length) as u32)
+    }
+}
+
+impl Swim {
+    /// Returns the number of the current period in the shared schedule.
+    pub(super) fn period_number(&self, wall: Wall) -> u64 {
+        wall.0 / (self.config.probe_every.as_millis() as u64).max(1)
+    }
+
+    /// After a successful probe, sends one more in the same period if the node is behind the shared
+    /// schedule.
+    pub(super) fn catch_up(&mut self, cx: &mut Context<'_, Self>) {
+        let is_behind = self.config.order == Order::Shared
+            && self.probe.order.is_behind(self.period_number(cx.wall));
+        if is_behind && self.excess(self.config.probe_every).is_zero() && !self.is_leaving() {
+            self.start_probe(cx, true);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// SWIM section 4.3: each cycle visits every member once, in a new order.
+    #[test]
+    fn each_cycle_is_a_new_permutation() {
+        let mut own = ProbeOrder { period: 99 };
+        let mut shared = ProbeOrder::default();
+        let own: Vec<u32> = (100..120).map(|_| own.next_own(PeerId(7), 10)).collect();
+        let shared: Vec<u32> = (100..120).map(|period| shared.next_shared(period, 10)).collect();
+        assert_ne!(own, shared);
+        for offsets in [own, shared] {
+            assert_ne!(offsets[..10], offsets[10..]);
+            for cycle in offsets.chunks(10) {
+                assert!((0..10).all(|offset| cycle.contains(&offset)), "{cycle:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn shared_order_advances_by_one_unless_the_clock_is_far_away() {
+        let table = [
+            ("on time", 10, 101, 101),
+            ("catches up", 10, 108, 101),
+            ("too far behind", 10, 109, 109),
+            ("more than two cycles behind", 2, 105, 105),
+            ("clock stopped", 10, 100, 101),
+            ("clock set back by two cycles", 10, 80, 101),
+            ("clock set back further", 10, 79, 79),
+        ];
+        for (name, others, clock_period, expected) in table {
+            let mut order = ProbeOrder { period: 100 };
+            order.next_shared(clock_period, others);
+            assert_eq!(order.period, expected, "{name}");
+        }
+    }
+}
