@@ -32,7 +32,7 @@ impl Commit {
     /// Returns whether followers must take this value for deleted. An older value of the key shows
     /// that it was not, unless that value has a TTL.
     ///
-    /// A newer value counts only until it expires. `docs/reference/database.md`: "A replica that
+    /// A newer value counts only until it expires. `docs/divergence.md`: "A replica that
     /// has missed the purge, even one from a backup, drops each value from up to that time whose
     /// key the cluster lacks."
     pub(crate) fn drops(&self, key: &str, version: Version, now: Duration) -> bool {
