@@ -262,6 +262,7 @@ impl Kv {
     }
 
     /// Keeps the transfer running from a peer that offers its generation, or gives up if none does.
+    /// A readable replica that misses a purge therefore starts its copy again after an outage.
     fn review_donors(&mut self, cx: Cx<'_, '_>) {
         let donors = self.donors();
         if donors.is_empty() && !self.is_copy_interrupted() {

@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A member counts as unresponsive after this many unanswered pings. At 5 % loss each way, the
-/// false positive rate is 1 in 1,000.
+/// false positive rate is 1 in 1,000. A live member behind a full, slow link can also answer too
+/// late, and is then reported as not responding.
 const PING_ATTEMPTS: u32 = 3;
 /// The maximum number of pings in flight for one request, which is half of the node's limit.
 const MAX_CONCURRENT_PINGS: usize = MAX_PINGS / 2;

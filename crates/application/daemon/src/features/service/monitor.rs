@@ -15,7 +15,8 @@ use tracing::{info, warn};
 
 /// The shortest time between two writes that only extend the expiries of TTL checks. Each covers
 /// all checks, so 200 of them in a file of 86 kB write about 0.8 GB a day. A saved expiry is at
-/// least 30 s ahead of its deadline, so it does not pass during this delay.
+/// least 30 s ahead of its deadline, so it does not pass during this delay. A crash within it
+/// restores the deadline of the previous report, so the check may fail early.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What the checks of an agent and the agent tell each other.
