@@ -1,5 +1,5 @@
 //! Sends the same HTTP requests and DNS queries to real Consul and to bruit.
-//! `docs/reference/consul.md` and `docs/reference/dns.md` list what differs.
+//! `docs/reference/consul.md` and `docs/dns.md` list the main differences.
 
 use super::differences::{self, comparable};
 use super::{Api, real};
