@@ -49,8 +49,8 @@
 //! * **[`Schema`]s** restrict the values of a key. Local writes that violate them are refused, and
 //!   received values are dropped.
 //!
-//! `docs/internals/papers/cassandra.md`, `phi.md` and `scuttlebutt.md` give the source of each rule
-//! and the deviations from it.
+//! The notes in this crate's folder `papers`, on Cassandra, phi and Scuttlebutt, give the source of
+//! each rule and the deviations from it.
 
 mod apply;
 mod carried;

@@ -54,8 +54,8 @@
 //!   lists differ, or a count above 2,000 members. It is retransmitted until acknowledged, and
 //!   rerouted to another node closer to the origin if the parent fails.
 //!
-//! [`Relay`] documents the measured cost and latency, and `docs/internals/papers/events.md` cites
-//! the sources.
+//! [`Relay`] documents the measured cost and latency, and this crate's `PAPER.md` cites the
+//! sources.
 
 mod batch;
 mod bitmap;

@@ -36,7 +36,7 @@
 //!   comparison while it knows of entries in flight.
 //! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000
 //!   entries, finding the newest takes 281 bytes in two turns, and finding any other takes 1.2 KB
-//!   in six (`docs/internals/papers/dynamo.md`).
+//!   in six (see this crate's `PAPER.md`).
 //! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all
 //!   versions support. Also, usually only the newest entries differ, and the first turn lists
 //!   sixteen of them.

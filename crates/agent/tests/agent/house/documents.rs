@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 const PAPER_HEADER: [&str; 3] = ["clause", "our function", "our test"];
-/// A lower bound on the number of clauses. Finding fewer means that a table header has changed.
-const MIN_CLAUSES: usize = 30;
+/// A lower bound on the number of clauses. Finding fewer means that a table header has changed, or
+/// that a note has moved.
+const MIN_CLAUSES: usize = 220;
 const HOPS_HEADER: [&str; 4] = ["hop", "file", "function", "what happens"];
 
 /// Returns whether `name` is defined. Only the last segment of a path is checked; for `X::{a, b}`,
@@ -107,14 +108,18 @@ fn every_page_that_code_or_settings_name_exists() {
     assert_none("pages that do not exist", &missing);
 }
 
+/// A crate has one note in `PAPER.md`, or several in `papers/`.
+fn is_note_on_paper(text: &TextFile) -> bool {
+    text.path_in_crate().is_some_and(|path| path == "PAPER.md" || path.starts_with("papers/"))
+}
+
 #[test]
 fn every_paper_clause_names_existing_function_and_test() {
     let code = files_with(&["rs", "txt"]);
     let defined: BTreeSet<&str> = code.iter().flat_map(definitions).collect();
     let mut missing = Vec::new();
     let mut clauses = 0;
-    for paper in files_with(&["md"]).iter().filter(|t| t.path.starts_with("docs/internals/papers/"))
-    {
+    for paper in files_with(&["md"]).iter().filter(|t| is_note_on_paper(t)) {
         for row in table(&paper.text, &PAPER_HEADER) {
             clauses += 1;
             let names = row[1..3].iter().flat_map(|cell| quoted(cell));
@@ -151,11 +156,9 @@ fn page(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
 }
 
-/// Returns README.md and the pages in `docs/`, without the notes on papers.
+/// Returns README.md and the pages in `docs/`.
 fn manual() -> Vec<TextFile> {
-    let is_user_page = |path: &str| {
-        path == "README.md" || (path.starts_with("docs/") && !path.contains("/papers/"))
-    };
+    let is_user_page = |path: &str| path == "README.md" || path.starts_with("docs/");
     files_with(&["md"]).into_iter().filter(|t| is_user_page(&t.path)).collect()
 }
 

@@ -1,5 +1,5 @@
-//! One test per clause of the papers. docs/internals/papers/swim.md and
-//! docs/internals/papers/lifeguard.md map the clauses to the tests.
+//! One test per clause of the papers. This crate's `papers/swim.md` and `papers/lifeguard.md` map
+//! the clauses to the tests.
 
 use crate::common::{Cluster, secs};
 use bruit_proto::{Context, Duration, Origin, Path, PeerId};

@@ -3,8 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-/// A reason for which a deviation is no violation. `docs/internals/invariants.md` has the same
-/// list.
+/// A reason for which a deviation is no violation. This crate's `INVARIANTS.md` has the same list.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Excuse {
     /// The node joined less than 10 s before the event was sent.

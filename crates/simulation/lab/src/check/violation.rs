@@ -4,8 +4,7 @@ use std::time::Duration;
 
 macro_rules! invariants {
     ($($code:ident: $description:literal,)+) => {
-        /// A property that every run must satisfy. `docs/internals/invariants.md` has the same
-        /// table.
+        /// A property that every run must satisfy. This crate's `INVARIANTS.md` has the same table.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Invariant {
             $(#[doc = $description] $code,)+

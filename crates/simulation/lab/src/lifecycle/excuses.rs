@@ -1,7 +1,7 @@
 //! The situations that a node cannot tell from another one, in which its answer would be right, and
 //! the limits in the manual. Nothing else excuses an answer.
 //!
-//! `docs/reference/lifecycle.md` lists the former, and `docs/internals/invariants.md` the latter.
+//! `docs/reference/lifecycle.md` lists the former, and this crate's `INVARIANTS.md` the latter.
 
 use super::truth::{Origin, Truth};
 use super::writes::Write;

@@ -134,7 +134,7 @@ mod violation {
 
     #[test]
     fn every_invariant_is_described_in_output_and_manual() {
-        let manual = include_str!("../../../../../docs/internals/invariants.md");
+        let manual = include_str!("../../INVARIANTS.md");
         for &(invariant, description) in DESCRIPTIONS {
             assert!(
                 Violation {

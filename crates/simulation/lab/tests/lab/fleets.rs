@@ -1,4 +1,4 @@
-//! The stored fleets. `docs/internals/invariants.md` describes their folders and notes.
+//! The stored fleets. This crate's `INVARIANTS.md` describes their folders and notes.
 
 use crate::effort;
 use bruit_lab::lifecycle::fleet::Plan;
