@@ -1,5 +1,5 @@
 //! Distributes jobs by consistent hashing: each job has one owner, and every node computes the same
-//! owner.
+//! owner. Each node publishes the address of its server, at which the others reach it.
 //!
 //! `cargo run -p bruit --features ring --example ring`
 
@@ -8,12 +8,15 @@ use bruit::ring::{Config, RingStatus, Route};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let one = Node::bind("127.0.0.1:0").name("one").ring(Config::default()).start().await?;
+    let config = Config { serves: Some("127.0.0.1:8001".parse()?), ..Config::default() };
+    let one = Node::bind("127.0.0.1:0").name("one").ring(config).start().await?;
     one.ring().set_status(RingStatus::Ready).await?;
     let seeds = [one.local_addr().to_string()];
-    let node =
-        Node::bind("127.0.0.1:0").name("two").seeds(seeds).ring(Config::default()).start().await?;
+
+    let config = Config { serves: Some("127.0.0.1:8002".parse()?), ..Config::default() };
+    let node = Node::bind("127.0.0.1:0").name("two").seeds(seeds).ring(config).start().await?;
     node.ring().set_status(RingStatus::Ready).await?;
+
     let mut rings = node.ring().watch()?;
     while rings
         .next()
@@ -24,7 +27,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     for job in ["user-17", "user-18", "user-19", "user-20"] {
         match node.ring().route(job)? {
             Route::Here => println!("{job} belongs to this node"),
-            Route::To(member) => println!("{job} belongs to {}", member.name()),
+            Route::To(owner) => {
+                let address = owner.serves.ok_or("the owner has no address")?;
+                println!("{job} belongs to {} at {address}", owner.name());
+            }
         }
     }
     Ok(())

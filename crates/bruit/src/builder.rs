@@ -72,6 +72,14 @@ impl Builder {
     /// number](crate::EVENT_QUEUE_CAPACITY) of events. Beyond that it has room for a full window of
     /// user events, which is the most that a restarted node catches up on.
     ///
+    /// | Stream | If it is created after the start |
+    /// |---|---|
+    /// | [`Node::events`], and the events of a custom protocol | Earlier events are lost. |
+    /// | [`Node::inbox`] | Earlier messages are refused, and their senders get an error. |
+    /// | [`Node::handle_queries`] | Earlier queries and requests have the outcome `NoHandler`. |
+    /// | watches of members, their keys, the ring, services and aggregates | Nothing is lost. |
+    /// | watches of the key-value store | Nothing is lost with `Some(Cursor::default())`. |
+    ///
     /// `subscribe` may [spawn](Node::spawn) tasks, but must not block on a call to the node.
     ///
     /// # Errors

@@ -58,9 +58,13 @@
     doc = "With the feature `state`, each can also publish keys, which `State::watch` follows."
 )]
 //!
-//! **Seeds.** In production, pass the addresses of a few members to [`Builder::seeds`].
-//! [`Builder::start`] does not wait for them; the node retries in the background until it has a
-//! peer.
+//! **Seeds.** In production, pass the addresses of members to [`Builder::seeds`]. One seed that
+//! answers is enough to join a running cluster, but **a new cluster forms only once every seed has
+//! answered**, or once you call [`Node::init`]. [`Builder::start`] does not wait for the seeds:
+//! the node retries in the background, and [`Node::wait_for_cluster`] waits for the result.
+//!
+//! **Lost events.** A program that derives state from events, such as a cache that they invalidate,
+//! must rebuild that state after [`Event::Missed`] and [`Event::Lagged`].
 //!
 //! **Encryption.** A node on a non-loopback address needs the cluster's key, set with
 //! [`Builder::key_file`], and encrypts all traffic with it. [`Builder::key_rotation`] lets
@@ -127,6 +131,9 @@
 //! Start with [`Node`], [`Builder`] and [`Event`], and then the module of each feature that you
 //! use. The re-exports below are former names, apart from [`proto`] and [`stacks`]. They keep
 //! earlier programs working, and new ones need none of them.
+
+// Marks each item with the Cargo feature that it needs. Only a nightly rustdoc supports this.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The layers, from the bottom up. Each imports only from those before it.
 mod types;

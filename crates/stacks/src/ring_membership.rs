@@ -43,8 +43,9 @@ pub struct Config {
     /// which survive a restart of the whole cluster if the nodes have the key-value store and a
     /// data directory.
     pub on_crash: OnCrash,
-    /// The address at which this node serves requests for its keys, published as
-    /// [`RingMember::serves`]. An unspecified IP address stands for the node's advertised one.
+    /// The address of your own server on this node, to which other members send the requests for
+    /// its keys. They read it from [`RingMember::serves`]. Each node sets its own address, and the
+    /// ring does not listen on it. An unspecified IP address stands for the node's advertised one.
     pub serves: Option<SocketAddr>,
 }
 
@@ -94,7 +95,11 @@ pub struct RingMember {
     /// The member's ring status.
     #[cfg_attr(feature = "serde", serde(rename = "status"))]
     pub standing: RingStatus,
-    /// The address at which the member serves requests for its keys, if it has published one.
+    /// The address to which to send requests for the member's keys: its [`Config::serves`]. It is
+    /// `None` if the member has set none, or is down while its slots are [held](RingMember::held).
+    ///
+    /// The address is published together with the ring status. One from another source, such as a
+    /// watch of the members' keys, changes at a different moment than the ring.
     pub serves: Option<SocketAddr>,
     /// Whether the member's slots are [held](OnCrash::Hold) for it, because it has crashed or
     /// stopped, or has returned and is not ready yet. Such a member serves no requests.

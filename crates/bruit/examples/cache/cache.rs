@@ -1,6 +1,6 @@
 //! A cache that is sharded over the hash ring. A key's value never changes, as with a content hash.
 //! Entries survive any joins and graceful shutdowns, also concurrent ones. A crash loses the
-//! entries that only that node had.
+//! entries that only that node had. To reach owners by address instead of name, see `ring.rs`.
 
 use bruit::query::{Answer, Handler, IncomingQuery, Outcome, Query};
 use bruit::ring::{self, RingSnapshot, RingStatus, Route};

@@ -55,6 +55,8 @@ impl Builder {
     /// announce the same name. Without endpoint state its peers are all members, including those
     /// that do not run it. A node has at most one custom protocol;
     /// [`proto::compose!`](bruit_proto::compose) combines several into one.
+    ///
+    /// Use message tags from 128 upwards.
     pub fn custom_protocol<P: Stack<Event: Clone>>(
         mut self,
         name: impl Into<Arc<str>>,

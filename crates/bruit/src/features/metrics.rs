@@ -30,6 +30,10 @@ impl Node {
     /// the node does not run are left out. Every name starts with `bruit_`, so the text can be
     /// appended to the program's own metrics.
     ///
+    /// Only agents export the metrics of HTTP, DNS, TLS, service checks, handlers, forwarding,
+    /// standing aggregates and the log, and the check `clock`. The dashboard's panels for CPU and
+    /// memory need the standard `process_*` metrics from your program.
+    ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
     ///

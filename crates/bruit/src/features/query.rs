@@ -221,6 +221,9 @@ impl Node {
     /// Sends a query to the member with exactly this name, which may be this node, and waits at
     /// most `timeout` for its answer. Requests to one member share a connection.
     ///
+    /// A node keeps up to 64 such connections and accepts 256. Beyond that, each message opens its
+    /// own.
+    ///
     /// # Errors
     /// Returns [`QueryError::Unsuccessful`] with any outcome other than success, and
     /// [`QueryError::Truncated`] if the answer is too large. Otherwise fails like [`Node::query`].

@@ -5,19 +5,23 @@
 //! lookup needs no network round trip. Enable it with [`Builder::ring`](crate::Builder::ring) and
 //! use it through [`Node::ring`].
 //!
+//! To reach a key's owner, give each node the address of its server in [`Config::serves`], and
+//! connect to the owner's [`RingMember::serves`].
+//!
 //! ```
 //! use bruit::Node;
 //! use bruit::ring::{Config, RingStatus, Route};
 //!
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let node = Node::bind("127.0.0.1:0").ring(Config::default()).start().await?;
+//! let config = Config { serves: Some("127.0.0.1:8000".parse()?), ..Config::default() };
+//! let node = Node::bind("127.0.0.1:0").ring(config).start().await?;
 //! // A node owns no keys until it is ready.
 //! node.ring().set_status(RingStatus::Ready).await?;
 //!
 //! match node.ring().route("user-17")? {
 //!     Route::Here => println!("this node owns the key"),
-//!     Route::To(owner) => println!("{} owns the key", owner.record.name()),
+//!     Route::To(owner) => println!("{} serves the key at {:?}", owner.name(), owner.serves),
 //! }
 //! # Ok(()) }
 //! ```
@@ -112,7 +116,7 @@ impl RingHandle<'_> {
     }
 
     /// Returns the member that should handle a request for `key`, according to this node's
-    /// snapshot.
+    /// snapshot. Its address is in [`RingMember::serves`].
     ///
     /// Ownership is not a lock: for some milliseconds during a change, and throughout a partition,
     /// two nodes may both route a key to themselves.

@@ -64,7 +64,13 @@ impl Builder {
     ///
     /// The node stores the keys of a rotation in the file `keyring` of its
     /// [data directory](Builder::data_dir), so protect that like a key file. At the next start they
-    /// take the place of the configured key that they have replaced.
+    /// take the place of the configured key that they have replaced. [`Node::key_status`], the log
+    /// and the metric `bruit_key_file_outdated` then report the old key, until you restart with the
+    /// new one or pass it to [`Node::set_encryption`].
+    ///
+    /// A node without this setting ignores the stored keys, so configure the current key before you
+    /// remove it. If the file is damaged, the start fails with
+    /// [`StartError::StoredKeys`](crate::StartError::StoredKeys).
     ///
     /// The start fails without a data directory, an encryption key or full membership.
     pub fn key_rotation(mut self) -> Builder {

@@ -25,7 +25,8 @@ impl Node {
     }
 
     /// Returns all known members, starting with this node and including those that are dead or have
-    /// left.
+    /// left. A member that has left stays listed for a day, unless it is
+    /// [pruned](Node::prune_left).
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

@@ -55,12 +55,23 @@ impl fmt::Display for RefusedCluster {
 }
 
 impl Node {
-    /// Creates a cluster, which the nodes that wait for one then join. Call it once, on one node,
-    /// when an operator asks for it: a program that calls it at every start loses the protection
-    /// of [manual bootstrap](crate::Builder::bootstrap).
+    /// Creates a cluster, which the nodes that wait for one then join.
     ///
     /// Every seed must confirm that it belongs to no cluster. With `force`, seeds that are silent
     /// or do not resolve are skipped. This takes up to about 10 s, or 40 s with the WAN profile.
+    ///
+    /// # When to call it
+    /// * With [manual bootstrap](crate::Builder::bootstrap), call `init(false)` once, on one node,
+    ///   when an operator asks for it. A program that calls it at every start loses the protection
+    ///   of that mode.
+    /// * In either mode, call `init(true)` on one node if a first start waits for [a seed that is
+    ///   down](crate::Builder::seeds), and you know that no cluster is running. If the seed is only
+    ///   unreachable, this creates a second cluster, which owns the whole ring and lacks the keys
+    ///   and services of the first.
+    /// * A program that can tolerate that, such as a cache without a disk, may call `init(true)` on
+    ///   every node on which [`wait_for_cluster`](Node::wait_for_cluster) fails with
+    ///   [`Wait::Seeds`](crate::lifecycle::Wait::Seeds). Of the nodes that reach a common seed, at
+    ///   most one succeeds. The others get an error, and should wait for the cluster again.
     ///
     /// # Errors
     /// Returns [`InitError`] with the reason.

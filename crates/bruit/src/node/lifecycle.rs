@@ -116,6 +116,9 @@ impl Node {
     /// then leaves even if that failed. [`try_leave`](Node::try_leave) keeps the node running
     /// instead. The rest is as in [`leave_now`](Node::leave_now).
     ///
+    /// This does not move the data that your program holds for its ring slots. Call
+    /// `ring().hand_over` or `ring().leave` first, which leave only the ring.
+    ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped without a handover, before or during this call.
     /// Events that only this node had are then lost, and so are such writes without a data

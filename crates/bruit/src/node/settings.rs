@@ -68,6 +68,16 @@ impl Builder {
     ///
     /// The node retries its seeds for as long as it has no peers, and resolves names again every
     /// minute. The list may include the node's own address.
+    ///
+    /// # A first start needs every seed
+    /// To join a running cluster, one seed that answers is enough. **New nodes form a cluster only
+    /// once every seed has answered**, because a silent seed may belong to a cluster that already
+    /// exists. Until then they may list each other, but [`Node::wait_for_cluster`] fails with
+    /// [`Wait::Seeds`](crate::lifecycle::Wait::Seeds), and they own no ring slots. Without a
+    /// [data directory](Builder::data_dir), this applies whenever all nodes have stopped.
+    ///
+    /// So list only seeds that start with the cluster, or use a DNS name that lists the running
+    /// nodes. To start although a seed is down, call [`Node::init`] with `force`.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         for text in seeds {
             self.seeds.extend(address::seeds(&text.into()));
@@ -80,7 +90,8 @@ impl Builder {
         self.seeds(seeds.into_iter().map(|address| address.to_string()))
     }
 
-    /// Sets who creates the cluster. By default, nodes that find no cluster form one.
+    /// Sets who creates the cluster. By default, new nodes form one themselves, once [every seed
+    /// has answered](Builder::seeds) and none belongs to a cluster.
     ///
     /// With [`Bootstrap::Manual`], only [`Node::init`] does, and the node exchanges nothing with
     /// another cluster. That requires a [data directory](Builder::data_dir), the key-value store
@@ -96,7 +107,8 @@ impl Builder {
     /// resume alone, until [`force_leave_unlisted`](crate::Node::force_leave_unlisted) is called.
     ///
     /// This keeps a node that has lost its disk from starting a second cluster while it cannot
-    /// reach the first. It requires full membership.
+    /// reach the first. It requires full membership. It adds to the rule that a first start needs
+    /// [every seed](Builder::seeds), and does not replace it.
     pub fn bootstrap_expect(mut self, nodes: u32) -> Builder {
         self.bootstrap_expect = nodes;
         self

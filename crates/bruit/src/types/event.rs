@@ -28,8 +28,11 @@ pub enum Event {
     Refuted(Member),
     /// A member was declared dead.
     Down(Member),
-    /// A member left gracefully or was removed by an operator. Under partial membership, this is
-    /// also emitted when a member stops being a neighbour.
+    /// A member left the cluster gracefully or was removed by an operator. Under partial
+    /// membership, this is also emitted when a member stops being a neighbour.
+    ///
+    /// A member that only gives up its ring slots stays in the cluster, and does not cause this
+    /// event. Its ring status becomes `RingStatus::Left`.
     Left(Member),
     /// A member's tags or addresses changed.
     Changed(Member),
@@ -55,6 +58,10 @@ pub enum Event {
     },
     /// This many events were sent while this node was a member, and peers no longer had them when
     /// it could have received them. The count includes events addressed to other members only.
+    ///
+    /// The node was down or cut off for too long, and these events will never arrive. Rebuild any
+    /// state that depends on them, as after [`Lagged`](Event::Lagged): a cache drops all its
+    /// entries. The example `invalidation` shows this.
     Missed(u64),
     /// This node stopped gossiping the event, and will send it again only to a peer that turns out
     /// to lack it. In epidemic terms, the node went from infective to removed.
@@ -151,5 +158,8 @@ pub enum Event {
     Ring(bruit_stacks::ring::control::Health),
     /// This many events were dropped because the subscriber fell behind. Read
     /// [`Node::members`](crate::Node::members) again to resynchronise.
+    ///
+    /// The dropped events may include user events, which are not delivered again. Handle that like
+    /// [`Missed`](Event::Missed).
     Lagged(u64),
 }

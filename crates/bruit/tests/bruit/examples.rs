@@ -39,6 +39,12 @@ fn custom_protocol() {
     );
 }
 
+#[test]
+fn invalidation() {
+    let lines = [r#"after the invalidation: {"user-18": "bob"}"#, "after a missed event: {}"];
+    assert_prints("invalidation", &lines);
+}
+
 #[cfg(feature = "ring")]
 #[test]
 fn ring() {

@@ -17,7 +17,9 @@ pub enum RingStatus {
     Ready,
     /// It owns its slots until it has handed them over.
     Leaving,
-    /// It has handed its slots over and owns nothing.
+    /// It has left the ring: it has handed its slots over and owns nothing. It is still a member of
+    /// the cluster, and can become `Ready` again. `Event::Left` reports a member that has left the
+    /// cluster instead.
     Left,
 }
 

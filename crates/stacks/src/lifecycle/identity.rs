@@ -24,7 +24,8 @@ const MAX_ALIASES: usize = 16;
     serde(rename_all = "snake_case")
 )]
 pub enum Bootstrap {
-    /// Nodes that find no cluster form one, and clusters that meet become one.
+    /// New nodes form a cluster once every seed has answered and none belongs to one. Clusters that
+    /// meet become one.
     #[default]
     Auto,
     /// Only the operator creates a cluster, which then exchanges nothing with any other. This needs

@@ -68,7 +68,8 @@ pub enum Wait {
     /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the
     /// node without that seed.
     Lookup,
-    /// A seed has not answered. Start it, or restart the node without that seed.
+    /// A seed has not answered. Start it, or restart the node without that seed. If no cluster is
+    /// running, a forced `init` creates one without it.
     Seeds,
     /// The seeds have answered, but have not found their cluster themselves. End their wait.
     SeedsSearching,

@@ -59,9 +59,12 @@ impl RingHandle<'_> {
         Ok(is_in_time)
     }
 
-    /// Like [`hand_over`](RingHandle::hand_over), but runs `hand_over` only once. Its snapshot
-    /// accounts for members that began to leave at the same time, but not for later changes.
-    /// Returns whether `hand_over` completed in time.
+    /// Leaves the ring, but not the cluster: the node keeps running until you call
+    /// [`Node::leave`](crate::Node::leave).
+    ///
+    /// This is like [`hand_over`](RingHandle::hand_over), but runs `hand_over` only once. Its
+    /// snapshot accounts for members that began to leave at the same time, but not for later
+    /// changes. Returns whether `hand_over` completed in time.
     ///
     /// # Errors
     /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.

@@ -24,8 +24,9 @@ impl FeatureSettings {
 }
 
 impl Builder {
-    /// Enables the hash ring, [`Node::ring`], with these settings, which must be the same on all
-    /// nodes.
+    /// Enables the hash ring, [`Node::ring`], with these settings. [`zone`](Config::zone) and
+    /// [`on_crash`](Config::on_crash) must be the same on all nodes. [`serves`](Config::serves)
+    /// differs on each: it is the address at which the others reach this node's server.
     ///
     /// The node owns no keys until its status is [`Ready`](crate::ring::RingStatus::Ready). This
     /// also enables [`state`](Builder::state), in which nodes publish their ring status.

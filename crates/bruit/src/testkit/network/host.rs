@@ -131,7 +131,8 @@ impl Host {
     /// nodes count the suspend as elapsed time, so their TTLs run out meanwhile.
     ///
     /// All hosts share tokio's clock, so your own timers also count the suspend. On a real Linux or
-    /// macOS machine, they do not.
+    /// macOS machine, they do not. The other hosts are simulated throughout, so a suspend of many
+    /// hours can take minutes of real time.
     #[track_caller]
     pub fn suspend(&self) {
         self.pause();
