@@ -24,8 +24,8 @@
 //! 4. Second and third owners are chosen by the same rule, from zones that the slot does not use
 //!    yet.
 //!
-//! `docs/reference/ring.md` specifies the algorithm for implementations in other languages, with
-//! test vectors.
+//! `docs/ring.md` specifies the algorithm for implementations in other languages, with test
+//! vectors.
 
 pub mod agreement;
 mod assign;
