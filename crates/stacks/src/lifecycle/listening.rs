@@ -1,4 +1,15 @@
 //! How long a node gives its cluster to reach it before it decides anything on its own.
+//!
+//! A new node waits for [`LISTEN_TIME`], with these exceptions:
+//!
+//! | case | it waits for |
+//! |---|---|
+//! | the system chose its port | no time |
+//! | the `wan` profile, in which members take longer to miss a seed | 10 s |
+//! | a packet for an earlier process at its address arrives | another 6 s, or 30 s with `wan` |
+//! | a seed's name leads to itself or does not exist | 4 s, or longer after a slow lookup |
+//! | its first peer comes late | another 2 s, or 750 ms if a member confirms it |
+//! | a member confirms it late, and others are missing | 750 ms, in which it pings those |
 
 use super::{CALL_INTERVAL, LISTEN_TIME, MIN_LOOKUP_INTERVAL};
 use bruit_proto::{Duration, PeerId, Time};
