@@ -268,8 +268,7 @@ pages! {
     http_api "docs/reference/http-api.md" 7 ("needs curl")
     access "docs/access.md" 25 ("needs curl and openssl")
     simulator "docs/reference/simulator.md" 8
-    sweeps "docs/reference/sweeps.md" 15
-    invariants "docs/internals/invariants.md" 16
+    invariants "crates/simulation/lab/INVARIANTS.md" 16
     wire "docs/internals/wire.md" 18
     reproductions "docs/internals/reproductions.md" 9
 }
