@@ -9,9 +9,9 @@ use bruit_stacks::{CoreConfig, Full};
 use std::time::Duration;
 
 const NODES: u32 = 5;
-/// The node that crashes. The others survive.
-const CRASHED: u32 = NODES - 1;
-const KEYS: u32 = 12;
+const CRASHED: u32 = 1;
+const SURVIVORS: [u32; 4] = [0, 2, 3, 4];
+const KEYS: u32 = 16;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const INTRODUCTION: &[&str] = &[
@@ -39,19 +39,21 @@ pub fn paper(seeds: Seeds) -> Paper {
     let before = ring(&world, 0);
     world.kill(CRASHED);
     world.run_until(TIMEOUT, |world| {
-        (0..CRASHED).all(|node| !world.protocol(node).swim().contains(id(CRASHED)))
+        SURVIVORS.iter().all(|node| !world.protocol(*node).swim().contains(id(CRASHED)))
     });
     let after = ring(&world, 0);
 
-    let mut drawing = vec![format!("key       slot  owner  after the crash of {}", name(CRASHED))];
+    let mut drawing =
+        vec![format!("key       slot  owner     after the crash of {}", name(CRASHED))];
     for key in (1..=KEYS).map(|i| format!("user:{i}")) {
         let slot = slot(&key);
         let [old, new] = [&before, &after].map(|ring| owner_name(ring.owner(slot)));
         let remark = if old == new { "" } else { "  moved" };
-        drawing.push(format!("{key:<8}{slot:>6}  {old:<5}  {new}{remark}"));
+        drawing.push(format!("{key:<8}{slot:>6}  {old:<8}  {new}{remark}"));
     }
 
-    let agreeing = (0..CRASHED).filter(|node| ring(&world, *node).hash() == after.hash()).count();
+    let agreeing =
+        SURVIVORS.iter().filter(|node| ring(&world, **node).hash() == after.hash()).count();
     let (orphaned, taken): (Vec<u16>, Vec<u16>) = (0..SLOTS)
         .filter(|slot| before.owner(*slot) != after.owner(*slot))
         .partition(|slot| before.owner(*slot) == Some(id(CRASHED)));
@@ -60,11 +62,15 @@ pub fn paper(seeds: Seeds) -> Paper {
     // A member owns at most 5 % more than its fair share. That limit can move a few other slots.
     let slack = 0.05 * fair;
     let verdicts = vec![
-        Verdict::exactly("survivors that compute the same owners", agreeing as u64, CRASHED.into()),
+        Verdict::exactly(
+            "survivors that compute the same owners",
+            agreeing as u64,
+            SURVIVORS.len() as u64,
+        ),
         Verdict::range(
             "slots that move from the crashed node",
             share(orphaned),
-            fair - f64::from(CRASHED) * slack,
+            fair - f64::from(NODES - 1) * slack,
             fair + slack,
         )
         .published(fair)
