@@ -31,8 +31,8 @@ pub(crate) enum Keys {
     /// again on any member. It exits 5 and names the members that are dead, too old or unable to
     /// persist the key.
     ///
-    /// This does not cure a leaked key, whose holder would receive the new one. SECURITY.md has the
-    /// procedure for that.
+    /// This does not cure a leaked key, whose holder would receive the new one. The manual's
+    /// encryption.md has the procedure for that.
     Rotate(RotateOptions),
 }
 

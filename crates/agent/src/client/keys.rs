@@ -216,19 +216,15 @@ fn print_outcome(outcome: &Outcome, options: &RotateOptions) {
             if outcome.members == 1 { "" } else { "s" }
         );
     }
-    if let Some(path) = &options.out
-        && outcome.key.is_some()
-    {
+    let written = outcome.key.as_ref().and(options.out.as_ref());
+    if let Some(path) = written {
         println!("the key {key} is in {}", path.display());
     }
     if !outcome.outdated_key_files.is_empty() {
         let count = outcome.outdated_key_files.len();
-        let source = options
-            .out
-            .as_ref()
-            .map_or("`keyring` from a member's data directory".into(), |path| {
-                path.display().to_string()
-            });
+        let source = written.map_or("`keyring` from a member's data directory".into(), |path| {
+            path.display().to_string()
+        });
         eprintln!(
             "bruit: warning: the key file is outdated on {count} member{}, so a new or rebuilt \
              agent cannot join with it: replace it with {source} on each machine, and reload",
