@@ -172,7 +172,15 @@ fn papers_are_listed() {
         "rounds",
         "multicast",
     ];
-    let overlays = ["demers-spatial", "averaging", "hyparview", "plumtree", "ring"];
+    let overlays = [
+        "demers-spatial",
+        "aggregates",
+        "averaging",
+        "hyparview",
+        "plumtree",
+        "key-owners",
+        "ring",
+    ];
     let more =
         ["pushes-uiuc", "swim-detection", "swim-false-positives", "gupta-2001", "swim-infection"];
     let remaining = ["lifeguard", "serf-convergence", "mp1", "beat-demers", "beat-lifeguard"];

@@ -55,7 +55,7 @@ pub(super) const CROSSOVER: Claim = Claim {
                 f64::INFINITY,
             ),
             Verdict::range(
-                "updates per cycle at which both cost the same, bounds from tables 1 and 3",
+                "updates per cycle at which both cost the same",
                 measured,
                 crossover(2.0 * ROUNDING_ERROR),
                 crossover(-2.0 * ROUNDING_ERROR),

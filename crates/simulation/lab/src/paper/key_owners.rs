@@ -18,7 +18,8 @@ const INTRODUCTION: &[&str] = &[
     "Five nodes form a cluster. Each hashes a key to one of 16,384 slots, and computes the slot's \
      owner from its own member list, without asking any other node. Then one node crashes. Once \
      SWIM has removed it from their lists, the survivors agree again. They share the keys of the \
-     crashed node, and keep their own.",
+     crashed node. Almost no other key moves: a few do, because no node may own over 5 % more \
+     than its fair share.",
 ];
 
 /// Returns the ring that a node computes from its own member list.
