@@ -294,7 +294,12 @@ impl Order {
             Some(last) if last.stamp < new.stamp => *last = new,
             Some(last) => last.replayed = last.replayed.max(Some(new.stamp)),
             None => {
-                processes.drain(..processes.len().saturating_sub(MAX_PROCESSES - 1));
+                // Forget the oldest process, not the first one seen. A backlog can bring many old
+                // processes after an event of the current one.
+                if processes.len() >= MAX_PROCESSES {
+                    processes.sort_by_key(|last| last.stamp);
+                    processes.remove(0);
+                }
                 processes.push(new);
             }
         }

@@ -78,6 +78,29 @@ fn wait_is_bounded_and_the_missing_event_is_then_marked_as_late() {
     assert_eq!(late_events(&cluster, 3, &delivered), ["v1"]);
 }
 
+/// The backlog holds events of more processes of the sender than the receiver remembers.
+#[test]
+fn late_event_is_marked_after_a_backlog_of_many_earlier_processes() {
+    let mut cluster = Cluster::new(3, 1, 0);
+    cluster.run(3);
+    cluster.isolate(3);
+    for session in 10..16 {
+        cluster.publish(1, "earlier");
+        cluster.run(1);
+        cluster.restart(1, session);
+        cluster.run(3);
+    }
+    cluster.publish(1, "v1");
+    cluster.publish(1, "v2");
+    relay(&mut cluster, "v2");
+    cluster.net.run(MAX_ORDER_WAIT + Duration::from_millis(1));
+    cluster.net.heal();
+    cluster.run(10);
+    let delivered = cluster.deliveries(3);
+    assert_eq!((names(&delivered)[0], names(&delivered)[7]), ("v2", "v1"));
+    assert_eq!(late_events(&cluster, 3, &delivered), names(&delivered[1..]));
+}
+
 #[test]
 fn event_of_a_sender_that_has_lost_its_clock_is_not_late() {
     let mut cluster = Cluster::new(3, 1, 0);
