@@ -7,7 +7,7 @@ use crate::message::{Message, Priority};
 use crate::requests::Request;
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
 use bruit_kit::Backoff;
-use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time, mutant};
+use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time};
 
 /// An entry of the active view.
 #[derive(Debug)]
@@ -97,17 +97,6 @@ impl HyParView {
         }
     }
 
-    /// Removes a neighbour that has failed.
-    pub(crate) fn fail(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        if mutant("failed neighbour kept") {
-            return;
-        }
-        if let Some(descriptor) = self.unlink(cx, peer, Change::Down) {
-            self.counters.failed += 1;
-            self.add_lost(cx, descriptor);
-        }
-    }
-
     /// Adds an unresponsive peer to the lost list, evicting a random entry if the list is full.
     pub(crate) fn add_lost(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor) {
         self.lost.retain(|lost| lost.id() != descriptor.id());
@@ -117,7 +106,12 @@ impl HyParView {
         self.lost.push(descriptor);
     }
 
-    fn unlink(&mut self, cx: Cx<'_, '_>, peer: PeerId, change: Change) -> Option<PeerDescriptor> {
+    pub(crate) fn unlink(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        change: Change,
+    ) -> Option<PeerDescriptor> {
         let link = self.links.remove(self.find(peer).ok()?);
         self.seed_watch.on_link_change(peer, false);
         self.track_temporary_address(cx, peer);
@@ -125,63 +119,6 @@ impl HyParView {
         self.retry_at = cx.now;
         self.notify_change(cx, peer, change);
         Some(link.descriptor)
-    }
-
-    /// Sends one neighbour request per free slot: "It selects a random node q from its passive
-    /// view."
-    ///
-    /// A node without neighbours or candidates falls back to its lost peers and then to its
-    /// contacts.
-    pub(crate) fn refill(&mut self, cx: Cx<'_, '_>) {
-        if cx.now < self.retry_at {
-            return;
-        }
-        while self.links.len() + self.requests.awaited().len() < self.config.active {
-            let Some(descriptor) = self
-                .candidate(cx)
-                .or_else(|| if self.links.is_empty() { self.lost.pop() } else { None })
-            else {
-                break;
-            };
-            self.request_link(cx, &descriptor, false);
-        }
-        if self.links.is_empty() && self.requests.awaited().is_empty() {
-            self.send_join(cx);
-        } else if self.links.len() + self.requests.awaited().len() < self.config.active
-            && self.shuffled.is_empty()
-        {
-            // A shuffle finds more candidates, unless the cluster is too small to have any.
-            self.back_off(cx);
-            self.send_shuffle(cx);
-        }
-    }
-
-    /// Picks a random member of the passive view to which no request is pending.
-    fn candidate(&self, cx: Cx<'_, '_>) -> Option<PeerDescriptor> {
-        self.passive.pick(cx.rng, false, |id| self.has_request_to(id)).cloned()
-    }
-
-    /// Sends a neighbour request: "p sends to q a NEIGHBOR request with its own identifier and a
-    /// priority level". The priority is high if the active view is empty.
-    pub(crate) fn request_link(
-        &mut self,
-        cx: Cx<'_, '_>,
-        descriptor: &PeerDescriptor,
-        may_evict: bool,
-    ) {
-        if descriptor.id() == self.id()
-            || self.is_linked(descriptor.id())
-            || self.has_request_to(descriptor.id())
-        {
-            return;
-        }
-        self.add_temporary_address(cx, descriptor);
-        let priority = if self.links.is_empty() { Priority::High } else { Priority::Low };
-        cx.send(
-            descriptor.id(),
-            Message::Neighbour { card: self.descriptor.clone(), priority, room: None },
-        );
-        self.track_request(cx, descriptor.id(), may_evict, None);
     }
 
     /// Swaps a link with `peer` of another island, replying on the path of its message. Two links
@@ -202,7 +139,7 @@ impl HyParView {
     pub(crate) fn swap_random_link(&mut self, cx: Cx<'_, '_>) {
         let Some(remaining) = self.swaps_left.checked_sub(1) else { return };
         self.swaps_left = remaining;
-        if let Some(descriptor) = self.candidate(cx)
+        if let Some(descriptor) = self.random_candidate(cx)
             && let Some(request) = self.begin_swap(cx, descriptor.id())
         {
             self.add_temporary_address(cx, &descriptor);
@@ -255,11 +192,11 @@ impl HyParView {
         }
     }
 
-    /// Handles timed-out requests, acceptances and pings.
+    /// Handles timed-out requests and acceptances.
     ///
     /// "If the connection fails to establish, node q is considered failed and removed from p's
     /// passive view; another node q' is selected at random and a new attempt is made."
-    pub(crate) fn on_timeout(&mut self, cx: Cx<'_, '_>) {
+    pub(crate) fn expire_requests(&mut self, cx: Cx<'_, '_>) {
         let now = cx.now;
         self.accepted.retain(|accepted| accepted.sent + self.config.max_silence() > now);
         while let Some(overdue) = self.requests.next_overdue(now, &self.config) {
@@ -274,9 +211,6 @@ impl HyParView {
                 self.add_lost(cx, descriptor);
             }
         }
-        self.retry_pings(cx);
-        self.refill(cx);
-        self.schedule_timeout(cx);
     }
 
     /// Removes and returns the request that `peer` is answering. A contact replies under its real
@@ -525,7 +459,7 @@ impl HyParView {
 
     fn insert_alternatives(&mut self, cx: Cx<'_, '_>, others: Vec<PeerDescriptor>) {
         for descriptor in others.into_iter().take(MAX_ALTERNATIVES) {
-            self.insert_passive(cx, descriptor, false, &[]);
+            self.add_to_passive_view(cx, descriptor);
         }
     }
 

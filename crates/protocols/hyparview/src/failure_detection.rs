@@ -1,11 +1,11 @@
-//! Detection of failed neighbours, and of islands: parts of the overlay that are disconnected from
-//! each other.
+//! Pings, which detect failed neighbours and islands: parts of the overlay that are disconnected
+//! from each other.
 
 use crate::active_view::{INITIAL_SWAPS, Neighbour};
 use crate::census::is_after;
 use crate::message::{Mark, Message};
-use crate::{Cx, HyParView, Timer};
-use bruit_proto::{Origin, PeerId, Time, mutant};
+use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
+use bruit_proto::{CloseReason, Origin, PeerId, Time, mutant};
 
 /// The number of ticks between two probes of nodes outside the active view.
 const OUTSIDE_PROBE_TICKS: u32 = 10;
@@ -61,7 +61,7 @@ impl HyParView {
     }
 
     /// Pings the neighbours that match `which`.
-    fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
+    pub(crate) fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
         let mark = self.mark(cx.now, true);
         let due = cx.now + self.config.answer;
         for link in self.links.iter_mut().filter(|link| which(link)) {
@@ -70,23 +70,6 @@ impl HyParView {
             cx.send(link.descriptor.id(), Message::Ping(mark));
         }
         self.schedule_timeout(cx);
-    }
-
-    /// Pings again the neighbours whose ping has timed out, and fails those that have reached the
-    /// limit.
-    pub(crate) fn retry_pings(&mut self, cx: Cx<'_, '_>) {
-        let now = cx.now;
-        let max = self.config.pings;
-        let late = |link: &Neighbour| link.pings > 0 && link.due <= now;
-        let failed = self
-            .links
-            .iter()
-            .filter(|link| late(link) && link.pings >= max)
-            .map(|link| link.descriptor.id());
-        for peer in failed.collect::<Vec<PeerId>>() {
-            self.fail(cx, peer);
-        }
-        self.ping(cx, late);
     }
 
     /// Pings the idle neighbours when a request is refused for lack of space, to verify that they
@@ -134,6 +117,49 @@ impl HyParView {
         self.on_join_probe_ack(cx, from, peer, mark);
         if !self.update_degree(peer, mark) {
             self.on_outside_ack(cx, from, peer, mark);
+        }
+    }
+
+    /// Starts to ping the `contacts` that a node with neighbours was asked to join.
+    pub(crate) fn begin_join_probes(&mut self, cx: Cx<'_, '_>, contacts: &[PeerId]) {
+        let deadline = cx.now + self.config.max_silence();
+        self.join_probes.retain(|(contact, _)| !contacts.contains(contact));
+        self.join_probes.extend(contacts.iter().map(|contact| (*contact, deadline)));
+        self.join_probes.truncate(MAX_SEEDS);
+        self.probe_join_contacts(cx);
+    }
+
+    /// Pings the contacts that a node with neighbours was asked to join, and reports those that
+    /// have stayed silent.
+    fn probe_join_contacts(&mut self, cx: Cx<'_, '_>) {
+        let now = cx.now;
+        for (contact, _) in self.join_probes.extract_if(.., |(_, deadline)| *deadline <= now) {
+            cx.notify(Event::JoinFailed { contact, why: CloseReason::Late });
+        }
+        for (contact, _) in &self.join_probes {
+            cx.send(*contact, Message::Ping(self.mark(now, false)));
+        }
+    }
+
+    /// Reports a join if an ack comes from one of those contacts. If its census differs, it may be
+    /// on another island, and the two link at once.
+    fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+        let is_outside = !self.is_linked(peer);
+        let is_answered = |contact: PeerId| match from.path.contact() {
+            Some(source) => source == contact,
+            // An ack that nothing else explains comes from another address of a contact.
+            None => is_outside && self.outside_probe != Some(peer),
+        };
+        let Some(i) = self.join_probes.iter().position(|(contact, _)| is_answered(*contact)) else {
+            return;
+        };
+        let (contact, _) = self.join_probes.remove(i);
+        cx.notify(Event::Joined { contact });
+        if is_outside {
+            self.outside_probe = Some(contact);
+            if (mark.epoch, mark.digest) != (self.census.epoch, self.census.digest()) {
+                self.bridge_islands(cx, from, peer);
+            }
         }
     }
 

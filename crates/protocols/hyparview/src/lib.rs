@@ -38,8 +38,8 @@
 //! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that
 //!   have answered (`passive_view`).
 //!
-//! `active_view` manages the neighbours, `walks` implements joins and shuffles, and
-//! `failure_detection` detects failures and islands.
+//! `active_view` manages the neighbours, `walks` implements joins, shuffles and the replacement of
+//! failed neighbours, and `failure_detection` sends the pings that detect failures and islands.
 
 mod active_view;
 mod census;
