@@ -5,11 +5,10 @@
 //! 2. The window gives the probability P that a gap is longer than the current silence, assuming an
 //!    exponential distribution (`phi_exponential`) or a normal one (`phi_normal`).
 //! 3. Phi is -log10 P. It is 1 if one gap in ten is that long, and 2 if one in a hundred is.
-//! 4. The caller treats the peer as dead once phi exceeds a threshold, 8 by default (`evaluate_phi`
-//!    in `crates/protocols/endpoint-state/src/detect.rs`).
 //!
 //! Unlike a fixed timeout, the detector adapts: a peer whose heartbeats are usually far apart is
-//! given more time.
+//! given more time. The detector only reports phi, and its caller chooses the threshold, as
+//! `evaluate_phi` in `crates/protocols/endpoint-state/src/detect.rs` does.
 
 use bruit_proto::{Duration, Time};
 use std::collections::VecDeque;
@@ -23,10 +22,26 @@ use std::num::NonZero;
 /// sums for each block. This takes 40 bytes per peer, plus 320 once the window is full, so a node
 /// can monitor thousands. Gaps are whole microseconds and squares are added in a fixed order, so
 /// the result is the same on every machine.
+///
+/// The caller treats the peer as dead once phi exceeds a threshold, which is 8 in Cassandra:
+///
+/// ```
+/// # use bruit_kit::ArrivalWindow;
+/// # use bruit_proto::{Duration, Time};
+/// let second = Duration::from_secs(1);
+/// let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
+/// for i in 1..=10 {
+///     arrivals.record(Time::ZERO + second * i, second, second * 2); // A heartbeat per second.
+/// }
+/// let is_dead = |now| arrivals.phi_exponential(now) > 8.0;
+/// assert!(!is_dead(Time::ZERO + second * 28)); // After 18 s of silence, phi is 7.8.
+/// assert!(is_dead(Time::ZERO + second * 29)); // After 19 s, it is 8.3.
+/// ```
 #[derive(Clone, Debug)]
 pub struct ArrivalWindow {
     /// The time of the last heartbeat, if there was one.
     last: Time,
+    /// The sum of the gaps in the window, and the sum of their squares.
     sum: u64,
     squares: f64,
     /// The completed blocks, oldest first. Gaps of the current block are counted only in the
@@ -36,6 +51,7 @@ pub struct ArrivalWindow {
         reason = "8 bytes until a block is complete, where a VecDeque takes 32"
     )]
     blocks: Option<Box<VecDeque<Block>>>,
+    /// The number of gaps in the window, and its maximum.
     len: u16,
     window: NonZero<u16>,
 }
@@ -81,24 +97,57 @@ impl ArrivalWindow {
         self.last = now;
     }
 
+    /// Returns phi for exponentially distributed gaps, as in Cassandra. A gap outlasts the silence
+    /// with probability P = e^(-silence / mean), so phi = -log10 P = silence / mean x log10(e).
+    ///
+    /// A threshold of 8 is reached after 18.42 mean gaps. Returns zero before the first heartbeat.
+    pub fn phi_exponential(&self, now: Time) -> f64 {
+        let mean = self.mean_micros();
+        if mean == 0.0 { 0.0 } else { self.silence(now).as_micros() as f64 / mean * LOG10_E }
+    }
+
+    /// Returns phi for normally distributed gaps, as in the paper: -log10 of the probability that
+    /// the next heartbeat arrives later than `now`. Returns zero before the first heartbeat.
+    pub fn phi_normal(&self, now: Time) -> f64 {
+        let mean = self.mean_micros();
+        if mean == 0.0 {
+            return 0.0;
+        }
+        let variance = self.squares / f64::from(self.len) - mean * mean;
+        let deviation = variance.max(0.0).sqrt().max(mean * MIN_DEVIATION);
+        // The silence exceeds the mean gap by z standard deviations.
+        let z = (self.silence(now).as_micros() as f64 - mean) / deviation;
+        normal_tail_phi(z)
+    }
+
+    /// Adds a gap to the window. A full window first drops its oldest block.
     fn push_gap(&mut self, gap: u32) {
-        let block = self.block_len();
+        let block_len = self.block_len();
         if self.len == self.window.get()
-            && let Some(old) = self.blocks.as_mut().and_then(|blocks| blocks.pop_front())
+            && let Some(oldest) = self.blocks.as_mut().and_then(|blocks| blocks.pop_front())
         {
-            self.len -= block;
-            self.sum -= old.sum;
-            self.squares -= old.squares;
+            self.len -= block_len;
+            self.sum -= oldest.sum;
+            self.squares -= oldest.squares;
         }
         self.len += 1;
         self.sum += u64::from(gap);
         self.squares += f64::from(gap) * f64::from(gap);
-        if self.len.is_multiple_of(block) {
-            let blocks = self.blocks.get_or_insert_default();
-            let sum = self.sum - blocks.iter().map(|b| b.sum).sum::<u64>();
-            let squares = self.squares - blocks.iter().map(|b| b.squares).sum::<f64>();
-            blocks.push_back(Block { sum, squares });
+        if self.len.is_multiple_of(block_len) {
+            self.complete_block();
         }
+    }
+
+    /// Stores the sums of the newest gaps as a block, so that they can be subtracted when it is the
+    /// oldest. They are the part of the window's totals that no earlier block accounts for.
+    fn complete_block(&mut self) {
+        let blocks = self.blocks.get_or_insert_default();
+        let earlier_sum: u64 = blocks.iter().map(|block| block.sum).sum();
+        let earlier_squares: f64 = blocks.iter().map(|block| block.squares).sum();
+        blocks.push_back(Block {
+            sum: self.sum - earlier_sum,
+            squares: self.squares - earlier_squares,
+        });
     }
 
     /// Returns the number of gaps in a block.
@@ -136,25 +185,6 @@ impl ArrivalWindow {
         self.len == 0
     }
 
-    /// Returns phi for exponentially distributed gaps, as in Cassandra: silence / mean x log10(e).
-    /// A threshold of 8 is reached after 18.42 mean gaps. Returns zero before the first heartbeat.
-    pub fn phi_exponential(&self, now: Time) -> f64 {
-        let mean = self.mean_micros();
-        if mean == 0.0 { 0.0 } else { self.silence(now).as_micros() as f64 / mean * LOG10_E }
-    }
-
-    /// Returns phi for normally distributed gaps, as in the paper: -log10 of the probability that
-    /// the next heartbeat arrives later than `now`. Returns zero before the first heartbeat.
-    pub fn phi_normal(&self, now: Time) -> f64 {
-        let mean = self.mean_micros();
-        if mean == 0.0 {
-            return 0.0;
-        }
-        let variance = self.squares / f64::from(self.len) - mean * mean;
-        let deviation = variance.max(0.0).sqrt().max(mean * MIN_DEVIATION);
-        normal_tail_phi((self.silence(now).as_micros() as f64 - mean) / deviation)
-    }
-
     fn mean_micros(&self) -> f64 {
         if self.is_empty() { 0.0 } else { self.sum as f64 / f64::from(self.len) }
     }
@@ -163,6 +193,7 @@ impl ArrivalWindow {
 /// Returns -log10 P(X > z) for the standard normal distribution.
 fn normal_tail_phi(z: f64) -> f64 {
     if z < 30.0 {
+        // P = erfc(z / sqrt(2)) / 2, where erfc is the complementary error function.
         return -libm::log10(libm::erfc(z * std::f64::consts::FRAC_1_SQRT_2) / 2.0);
     }
     // P underflows for larger z, so use Mills' ratio: P = e^(-z^2/2) / (z sqrt(2 pi)), with a
