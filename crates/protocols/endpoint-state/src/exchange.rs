@@ -12,6 +12,7 @@
 //!
 //! Calls marked "Extension" are not part of Cassandra's exchange, and a first reading can skip
 //! them. Without heartbeats, an exchange starts only if checksums differ (`checksums.rs`).
+//! The merge of a single delta into a copy is `apply_delta` in `apply.rs`.
 
 use crate::delta::{Delta, fit};
 use crate::digest::{Digest, Verdict};
@@ -223,6 +224,7 @@ impl<S: Spread> State<S> {
             .iter()
             .filter_map(|(node, above)| self.table.delta(*node, *above, cx.now))
             .collect();
+        // Generations are encoded as offsets from the lowest one, so the sizes depend on it.
         let base = base(wants, &all);
         let count = all.len();
         let size =
@@ -241,7 +243,9 @@ impl<S: Spread> State<S> {
         deltas: &[Delta],
         more: bool,
     ) -> bool {
-        let is_new = self.apply_deltas(cx, from, deltas, false);
+        let push_to_others = false; // Extension: only state that was pushed here is pushed on.
+        // A later generation replaces the copy. Within a generation, the higher version wins.
+        let is_new = self.apply_deltas(cx, from, deltas, push_to_others);
         if more && is_new {
             self.note_transfer(cx.now, from, deltas); // Extension: repair has not stalled.
         }

@@ -23,9 +23,10 @@ pub struct Candidates<'a> {
 /// The rule for selecting the peers of a gossip round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round {
-    /// The number of live peers per round: 1, 2 or 3, contacted at even intervals. Contacting all
-    /// three at the start would delay their updates until the next round: a value would reach 64
-    /// nodes in 2.0 s instead of 1.4 s.
+    /// The number of live peers per round: 1, 2 or 3. [`Round::pick`] draws one, and is called this
+    /// many times at even intervals, with `others` off after the first. An update received in
+    /// mid-round is thus passed on sooner: with three peers, it reaches 64 nodes in 1.4 s, against
+    /// 2.0 s if all three were contacted at the start.
     pub live: u32,
     /// Whether a round may also contact an unreachable peer and a seed, as in Cassandra but not in
     /// Dynamo.
