@@ -79,7 +79,8 @@ impl<S: Set> Rumor<S> {
         if is_new {
             self.counters.news += 1;
         }
-        // The feedback shows the sender whether its contact was useful.
+        // The feedback shows the sender whether its contact was useful. Extension: with
+        // `minimize`, the nodes have already compared ids, which serves as the feedback.
         if self.config.stop.needs_feedback() && !self.config.minimize {
             cx.reply(from.path, Message::Heard(id, is_new));
         }
@@ -299,8 +300,8 @@ impl<S: Set> Protocol for Rumor<S> {
 /// any pull to a few packets.
 pub(crate) const MAX_RUMORS_PER_CONTACT: usize = 64;
 
-/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of a
-/// turn's limit. The rest wait.
+/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of
+/// [`MAX_PER_TURN`], the limit on the messages and events of one handler call. The rest wait.
 pub(crate) const MAX_RUMORS_PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
 
 // Construction, accessors and helpers.
