@@ -2,18 +2,17 @@
 //!
 //! 1. In each period, a node pings the next member in a shuffled order (`begin_period`,
 //!    `next_target`). The member replies with an ack (`on_ping`), which ends the probe (`on_ack`).
-//! 2. If no ack arrives in time, the node asks k other members to ping the target, and also tries
-//!    TCP (`ask_helpers`). These helpers (`relay.rs`) relay the ack, or send a nack (`on_nack`).
-//! 3. If there is no ack by the end of the period, the target becomes a *suspect* (`probe_failed`),
-//!    and the suspicion spreads by gossip (`accuse` in `suspicion.rs`).
-//! 4. A suspect that is running refutes the suspicion with a higher incarnation number
-//!    (`on_update_about_self` in `updates.rs`).
-//! 5. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
-//!    `suspicion/timer.rs`). `deadline.rs` decides when. It happens sooner if the host refuses
-//!    connections (`port_watch.rs`).
+//! 2. If no ack arrives in time, the node asks k other members to ping the target (`ask_helpers`).
+//! 3. Each of these *helpers* pings the target (`on_ping_req`). It relays the ack (`relay_ack`), or
+//!    sends a nack if there is none (`nack_relays`, `on_nack`).
+//! 4. If there is no ack by the end of the period, the target becomes a *suspect* (`probe_failed`).
 //!
 //! A call that is marked "Extension" is not part of the paper, and can be skipped on first reading.
+//! "Lifeguard" is a later paper that makes SWIM suspect fewer healthy members.
+//!
+//! This file ends at the suspicion. For its spread, refutation and timeout, see `suspicion.rs`.
 
+mod control;
 mod hooks;
 mod indirect;
 mod order;
@@ -22,8 +21,9 @@ mod start_time;
 
 pub(crate) use slow::SlowProbe;
 
+use crate::relay::Relay;
 use crate::{Message, Order, Swim, Timer};
-use bruit_proto::{Context, Duration, Origin, PeerId, Wall, mutant};
+use bruit_proto::{Context, Origin, Path, PeerId, Wall};
 use indirect::Indirect;
 use order::ProbeOrder;
 use start_time::StartTime;
@@ -35,18 +35,21 @@ pub(crate) struct Probe {
     /// The sequence number of the last ping.
     seq: u32,
     current: Option<ActiveProbe>,
-    /// The number of consecutive probes that failed without a sign that the local network works.
+    /// Extension: the number of consecutive probes that failed without a sign that the local
+    /// network works.
     pub(crate) unanswered: u32,
 }
 
 /// A probe in flight.
 struct ActiveProbe {
     target: PeerId,
-    /// The target's incarnation at the start. A failure says nothing about a later one.
+    /// The target's incarnation at the start: a number that the target raises to refute a
+    /// suspicion. A failure says nothing about a later incarnation.
     incarnation: u64,
     seq: u32,
     started: StartTime,
-    /// Whether this is a catch-up probe, the second of its period. There is never a third.
+    /// Extension: whether this is the second probe of its period, which a node sends to catch up
+    /// when it is behind schedule. There is never a third.
     is_catch_up: bool,
     /// The helpers and their nacks. Set once the direct ping has timed out.
     indirect: Option<Box<Indirect>>,
@@ -54,7 +57,7 @@ struct ActiveProbe {
 
 impl Swim {
     /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next
-    /// one.
+    /// one. `Timer::Probe` calls this.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() {
             return;
@@ -67,19 +70,21 @@ impl Swim {
         cx.set(Timer::Probe, self.probe_period());
         // Extension: periodic work that has no timer of its own.
         self.run_periodic_work(cx);
+        let is_catch_up = false;
         // Extension: a slow member's probe that has timed out continues in place of a new one.
         match self.take_overdue_slow_probe(cx.now) {
             Some(probe) => self.ask_helpers(cx, probe),
-            None => self.start_probe(cx, false),
+            None => self.start_probe(cx, is_catch_up),
         }
         // Extension: also ping the members that have lately answered only over TCP.
         self.ping_watched(cx);
     }
 
-    /// Pings the next member, and sets the timeout for its ack.
+    /// Pings the next member, and sets the timeout for its ack (`Timer::Indirect`).
     fn start_probe(&mut self, cx: &mut Context<'_, Self>, is_catch_up: bool) {
         let Some(target) = self.next_target(cx.wall) else {
-            // Without peers no probe can succeed or fail, so let the local health recover.
+            // `health` is Lifeguard's score of this node's own trouble: 0 is healthy, and a higher
+            // score lengthens its timeouts. Without peers no probe can fail, so let it recover.
             self.health.lower();
             self.probe.unanswered = 0;
             return;
@@ -102,13 +107,11 @@ impl Swim {
     /// member are therefore at most 2N-1 periods apart. Its probes can be further apart if it is
     /// slow: while one slow probe waits, the next slow target loses its turn (`probe/slow.rs`).
     fn next_target(&mut self, wall: Wall) -> Option<PeerId> {
-        let mut others = self.members.live_count();
-        if others > 1 && mutant("probe order skips the last slot") {
-            others -= 1;
-        }
+        let others = order::cycle_length(self.members.live_count());
         if others == 0 {
             return None;
         }
+        // The offset is a position among the other live members, counted from this node.
         let offset = match self.config.order {
             Order::Own => self.probe.order.next_own(self.id(), others),
             // Extension: all nodes follow one schedule, so each member is probed in every period.
@@ -133,6 +136,8 @@ impl Swim {
     }
 
     /// Answers a ping with an ack that has the same sequence number.
+    ///
+    /// Extension: pings and acks carry a `digest`, a hash of the sender's member list.
     pub(crate) fn on_ping(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -140,7 +145,7 @@ impl Swim {
         seq: u32,
         digest: u32,
     ) {
-        cx.reply(from.path, Message::Ack { seq, digest: self.advertised_digest() });
+        self.send_ack(cx, from.path, seq);
         // Extension: other mechanisms learn from the ping, such as whether the member lists differ.
         self.note_ping(cx, from, digest);
     }
@@ -179,13 +184,14 @@ impl Swim {
         // Extension: undo `extend_period`.
         self.restore_period(cx, probe.target);
         cx.cancel(Timer::Indirect);
+        // Extension: end the ping over TCP, if there is one.
         probe.close_stream(cx);
         self.health.lower();
         // Extension: measure the round trip, and catch up with the shared schedule.
         self.note_success(cx, &probe, from, digest);
     }
 
-    /// Handles the timeout of a direct ping.
+    /// Handles the timeout of a direct ping (`Timer::Indirect`).
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context<'_, Self>) {
         match self.probe.current.take_if(|probe| probe.indirect.is_none()) {
             Some(probe) => self.ask_helpers(cx, probe),
@@ -197,6 +203,7 @@ impl Swim {
     /// Asks k random members, the helpers, to ping the target and relay its ack (SWIM section 3.1).
     fn ask_helpers(&mut self, cx: &mut Context<'_, Self>, mut probe: ActiveProbe) {
         let target = probe.target;
+        // The record of this phase: its sequence number, its helpers and their nacks.
         let mut indirect = self.begin_indirect_phase(cx.now, &probe);
         // Extension: repeat the direct ping, in case it was lost.
         self.send_second_ping(cx, target, &mut indirect);
@@ -207,10 +214,63 @@ impl Swim {
             cx.send(*helper, Message::PingReq { seq: indirect.seq, target });
         }
         indirect.set_helpers(cx.now, helpers);
-        // Extension: memberlist's fallback for hosts that lose only datagrams.
+        // Extension: also try TCP, as memberlist does, for hosts that lose only datagrams.
         self.ping_over_tcp(cx, target, &mut indirect, time_left);
         probe.indirect = Some(indirect);
         self.probe.current = Some(probe);
+    }
+
+    /// Acts as a helper: pings `target` for the requester, and remembers where to relay the ack.
+    pub(crate) fn on_ping_req(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        requester_seq: u32,
+        target: PeerId,
+    ) {
+        if target == self.id() {
+            self.send_ack(cx, from.path, requester_seq);
+            return;
+        }
+        // Extension: a helper may decline, for example if it has too many pings in flight.
+        if !self.admit_relay(cx.now, target) {
+            return;
+        }
+        let seq = self.next_seq();
+        let deadline = self.nack_deadline(cx.now, target);
+        let relay = Relay { seq, requester: from.path, requester_seq, deadline };
+        // `active` holds the state that an idle node does not need.
+        self.active.ping_relays.relays.push(relay);
+        // An unknown target cannot be pinged, so the requester will get a nack.
+        if self.members.status(target).is_some() {
+            self.send_ping(cx, target, seq);
+        }
+        // The timer calls `nack_relays` at the earliest deadline.
+        self.schedule_relay_timer(cx);
+    }
+
+    /// Passes an ack on to the member that asked for the ping. Returns `false` if none did.
+    pub(crate) fn relay_ack(&mut self, cx: &mut Context<'_, Self>, seq: u32) -> bool {
+        let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) else {
+            return false;
+        };
+        let relay = self.active.ping_relays.relays.swap_remove(i);
+        self.send_ack(cx, relay.requester, relay.requester_seq);
+        true
+    }
+
+    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the
+    /// helper is reachable.
+    pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
+        let now = cx.now;
+        self.active.ping_relays.relays.retain(|relay| {
+            let is_pending = relay.deadline > now;
+            if !is_pending {
+                cx.reply(relay.requester, Message::Nack { seq: relay.requester_seq });
+            }
+            is_pending
+        });
+        self.schedule_relay_timer(cx);
     }
 
     /// Handles a helper's report that the target did not answer it either (Lifeguard section IV-A).
@@ -244,90 +304,41 @@ impl Swim {
             accusers.extend(indirect.nacks);
         }
         if self.members.get(target).is_some_and(|m| m.is_live() && m.incarnation == incarnation) {
-            self.accuse(cx, target, incarnation, &accusers, None);
+            // Mark the target as a suspect, and gossip that. Unless the target refutes it in time
+            // with a higher incarnation, it is declared dead.
+            let received_from = None;
+            self.accuse(cx, target, incarnation, &accusers, received_from);
+            // Extension: record the probe's steps, so that an operator can see why it failed.
             self.active.suspicions.log.probed(target, indirect.steps, health_before);
         }
     }
 
-    /// Sends a ping. A ping to a suspect also carries the suspicion (Lifeguard section IV-C, the
-    /// buddy system).
+    /// Sends a ping. A ping to a suspect also carries the suspicion, so that the suspect can
+    /// refute it at once (Lifeguard section IV-C, the buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
         cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
         if self.config.buddy
             && let Some(accusation) = self.active.suspicions.as_update(target)
         {
             cx.send(target, Message::Update(accusation));
+            // Extension: record when the suspect was first told.
             self.active.suspicions.note_ping(target, cx.now);
         }
+    }
+
+    fn send_ack(&self, cx: &mut Context<'_, Self>, to: Path, seq: u32) {
+        cx.reply(to, Message::Ack { seq, digest: self.advertised_digest() });
     }
 
     pub(crate) fn next_seq(&mut self) -> u32 {
         self.probe.seq = self.probe.seq.wrapping_add(1);
         self.probe.seq
     }
-
-    /// Returns the sequence number of the last ping.
-    pub(crate) fn last_seq(&self) -> u32 {
-        self.probe.seq
-    }
-
-    /// Schedules the first probe at a random time in the first period, so that nodes started
-    /// together do not probe in step.
-    pub(crate) fn start_probing(&mut self, cx: &mut Context<'_, Self>) {
-        self.probe.seq = cx.rng.below(1 << 14);
-        let wait = cx.rng.between(Duration::ZERO, self.config.probe_every);
-        cx.set(Timer::Probe, wait);
-    }
-
-    /// Abandons the probes and the relayed pings in flight. After a local pause, missing acks are
-    /// no evidence of failure.
-    pub(crate) fn restart_probing(&mut self, cx: &mut Context<'_, Self>) {
-        self.drop_probe(cx);
-        self.cancel_survey(cx);
-        if let Some(active) = self.active.get_mut() {
-            active.slow_probe.clear();
-            active.ping_relays.relays.clear();
-        }
-        cx.cancel(Timer::Relay);
-        cx.set(Timer::Probe, self.config.probe_every);
-    }
-
-    /// Abandons a probe of `peer` after it restarted or was removed. The missing ack concerns only
-    /// the previous process.
-    pub(crate) fn cease_probing(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.probe.target() == Some(peer) {
-            self.drop_probe(cx);
-        }
-    }
-
-    /// Abandons the probe in flight, if there is one.
-    pub(crate) fn drop_probe(&mut self, cx: &mut Context<'_, Self>) {
-        cx.cancel(Timer::Indirect);
-        if let Some(probe) = self.probe.current.take() {
-            probe.close_stream(cx);
-        }
-    }
-}
-
-impl Probe {
-    /// Returns the target of the probe in flight.
-    pub(crate) fn target(&self) -> Option<PeerId> {
-        self.current.as_ref().map(|current| current.target)
-    }
-
-    fn indirect_mut(&mut self) -> Option<&mut Indirect> {
-        self.current.as_mut()?.indirect.as_deref_mut()
-    }
 }
 
 impl ActiveProbe {
+    /// Returns whether `seq` is that of the direct ping or of the indirect phase.
     fn is_answered_by(&self, seq: u32) -> bool {
         seq == self.seq || self.indirect.as_ref().is_some_and(|indirect| seq == indirect.seq)
-    }
-
-    fn close_stream(&self, cx: &mut Context<'_, Swim>) {
-        if let Some(stream) = self.indirect.as_ref().and_then(|indirect| indirect.stream) {
-            cx.close(stream);
-        }
     }
 }

@@ -1,4 +1,11 @@
 //! Starts suspicions, counts their accusers, and declares members dead.
+//!
+//! 1. A failed probe (`probe.rs`) starts a suspicion, which spreads by gossip (`accuse`).
+//! 2. A suspect that is running refutes the suspicion with a higher incarnation number
+//!    (`on_update_about_self` in `updates.rs`).
+//! 3. Otherwise the suspicion times out, and the member is declared *dead* (`end_suspicions` in
+//!    `suspicion/timer.rs`). `deadline.rs` decides when. It happens sooner if the host refuses
+//!    connections (`port_watch.rs`).
 
 mod timer;
 

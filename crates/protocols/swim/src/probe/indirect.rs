@@ -3,7 +3,7 @@
 //! SWIM only asks helpers. This implementation tries two more paths in parallel: it repeats the
 //! direct ping, and it pings over TCP.
 
-use super::ActiveProbe;
+use super::{ActiveProbe, Probe};
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::{Message, Swim, Timer};
 use bruit_proto::{Class, CloseReason, Context, Duration, PeerId, StreamEvent, StreamId, Time};
@@ -99,6 +99,20 @@ impl Indirect {
 
     fn log(&mut self, at: Time, action: ProbeAction) {
         step(&mut self.steps, at, action);
+    }
+}
+
+impl Probe {
+    pub(super) fn indirect_mut(&mut self) -> Option<&mut Indirect> {
+        self.current.as_mut()?.indirect.as_deref_mut()
+    }
+}
+
+impl ActiveProbe {
+    pub(super) fn close_stream(&self, cx: &mut Context<'_, Swim>) {
+        if let Some(stream) = self.indirect.as_ref().and_then(|indirect| indirect.stream) {
+            cx.close(stream);
+        }
     }
 }
 

@@ -12,11 +12,16 @@
 
 use crate::{Order, Swim};
 use bruit_kit::Permutation;
-use bruit_proto::{Context, PeerId, Wall, mix};
+use bruit_proto::{Context, PeerId, Wall, mix, mutant};
 
 /// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
 /// should not last long after an overload.
 const MAX_CATCH_UP: u64 = 8;
+
+/// Returns the number of turns in a cycle: one for each of the `others`, the other live members.
+pub(super) fn cycle_length(others: u32) -> u32 {
+    if others > 1 && mutant("probe order skips the last slot") { others - 1 } else { others }
+}
 
 /// A node's position in its probe order.
 #[derive(Default)]
