@@ -1,5 +1,4 @@
-use crate::assign::Offer;
-use crate::ring::{Member, SLOTS};
+use crate::ring::{Member, Offer, SLOTS};
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 

@@ -28,11 +28,11 @@
 //! vectors.
 
 pub mod agreement;
-mod assign;
 mod candidates;
 pub mod control;
 mod deprecated;
 mod moves;
+mod owners;
 mod ring;
 mod status;
 
