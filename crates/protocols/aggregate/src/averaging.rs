@@ -1,19 +1,19 @@
 //! Gossip-based averaging, without a tree.
 //!
-//! 1. Each node has a value and an estimate of the average of all values, which starts as its own
-//!    value ([`Method::new`]).
-//! 2. Once per cycle it contacts a random peer ([`Averaging::contact`], [`Method::open`]). In
-//!    Push-Sum, it sends half of its *sum* and half of its *weight*, which start as its value and
-//!    1.
-//! 3. The peer moves its estimate towards the sender's ([`Method::hear`]). In Push-Sum, it adds
-//!    both halves to its own, and its estimate is the sum divided by the weight.
-//! 4. An exchange does not change the total over all nodes, so every estimate converges to the
-//!    average ([`Averaging::estimate`]).
+//! The simplest protocol is Push-Sum ([`Mass`]):
+//!
+//! 1. Each node has a *sum*, which starts as its value, and a *weight*, which starts as 1
+//!    ([`Method::new`]).
+//! 2. Once per cycle it sends half of both to a random peer ([`Method::open`], called by
+//!    [`Averaging::contact`]).
+//! 3. The peer adds both halves to its own ([`Method::hear`]).
+//! 4. A node's estimate is its sum divided by its weight ([`Method::estimate`]). An exchange does
+//!    not change the totals over all nodes, so every estimate converges to the average.
 //!
 //! Agents use [`Aggregate`](crate::Aggregate) instead, which computes exact sums, averages and
 //! maxima along a tree.
 //!
-//! The protocols differ in their [`Method`], each of which has a file in `averaging/`:
+//! Two more protocols, in `averaging/`, differ from Push-Sum only in their [`Method`]:
 //!
 //! | protocol | message content | effect of a lost message |
 //! |---|---|---|
@@ -29,7 +29,6 @@ mod push_sum;
 pub use crate::deprecated::MOST;
 pub use flow_updating::{Flow, Flows};
 pub use push_pull::{Exchange, Half};
-pub use push_sum::Mass;
 
 use bruit_kit::Invalid;
 use bruit_proto::{
@@ -37,19 +36,64 @@ use bruit_proto::{
 };
 use std::fmt::Debug;
 
-/// Push-Sum, by Kempe, Dobra, Gehrke 2003: *Gossip-Based Computation of Aggregate Information*.
-pub type PushSum = Averaging<Mass>;
-/// Push-pull averaging, by Jelasity, Montresor, Babaoglu 2005: *Gossip-Based Aggregation in Large
-/// Dynamic Networks*.
-pub type PushPull = Averaging<Exchange>;
-/// Flow Updating, by Jesus, Baquero, Almeida 2009: *Fault-Tolerant Aggregation by Flow Updating*.
-pub type FlowUpdating = Averaging<Flows>;
+/// The minimum weight that a node still splits, reached after 332 cycles without receiving
+/// anything. Far below it, the sum and weight would lose precision.
+const MIN_WEIGHT: f64 = 1e-100;
 
-/// The maximum absolute value of a node.
-pub const MAX_VALUE: f64 = 1e100;
-/// The maximum absolute number accepted from a peer. Estimates may leave the range of the values
-/// while exchanges overlap.
-const MAX_ACCEPTED: f64 = 1e3 * MAX_VALUE;
+/// The state and the message of Push-Sum: a share of the sum of all values, and the weight of that
+/// share.
+///
+/// Following Kempe, Dobra, Gehrke 2003, a node starts with its value and a weight of 1. Each round
+/// it keeps half of both and sends the other half to a random node, which adds them to its own. The
+/// estimate is the sum divided by the weight. The total mass on the nodes and in flight is
+/// conserved, unless a message is lost.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Mass {
+    /// The share of the sum of all values.
+    pub sum: f64,
+    /// The share of the node count. Always positive.
+    pub weight: f64,
+}
+
+/// Push-Sum. [`Averaging`] calls `open` once per cycle, and `hear` for each message that arrives.
+impl Method for Mass {
+    type Message = Mass;
+
+    /// Over all nodes, the sums add up to the total of the values, and the weights to the number of
+    /// nodes.
+    fn new(value: f64) -> Mass {
+        Mass { sum: value, weight: 1.0 }
+    }
+
+    /// Keeps half of the mass, and returns the other half with the random peer to send it to.
+    fn open(&mut self, _value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Mass)> {
+        if self.weight < MIN_WEIGHT {
+            return None;
+        }
+        let skip_nobody = |_| false;
+        let peer = peers.one(rng, &skip_nobody)?;
+        let half = Mass { sum: self.sum / 2.0, weight: self.weight / 2.0 };
+        *self = half;
+        Some((peer, half))
+    }
+
+    /// Adds the half that a peer has sent, so both totals stay the same. There is no reply.
+    fn hear(
+        &mut self,
+        _value: f64,
+        _from: Option<PeerId>,
+        received: Mass,
+    ) -> Result<Option<Mass>, &'static str> {
+        self.sum += received.sum;
+        self.weight += received.weight;
+        Ok(None)
+    }
+
+    /// As the shares mix, this ratio approaches the ratio of the two totals, which is the average.
+    fn estimate(&self, _value: f64) -> f64 {
+        self.sum / self.weight
+    }
+}
 
 /// An averaging algorithm: the state behind a node's estimate, and the rule by which two nodes
 /// update theirs.
@@ -59,8 +103,6 @@ pub trait Method: Debug + Sized {
 
     /// Returns the initial state of a node with this value.
     fn new(value: f64) -> Self;
-    /// Returns the current estimate of the average, given the node's own value.
-    fn estimate(&self, value: f64) -> f64;
     /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer
     /// or nothing to send.
     fn open(
@@ -79,9 +121,25 @@ pub trait Method: Debug + Sized {
         from: Option<PeerId>,
         message: Self::Message,
     ) -> Result<Option<Self::Message>, &'static str>;
+    /// Returns the current estimate of the average, given the node's own value.
+    fn estimate(&self, value: f64) -> f64;
     /// Discards any state for a peer that has failed or left.
     fn forget(&mut self, _peer: PeerId) {}
 }
+
+/// Push-Sum, by Kempe, Dobra, Gehrke 2003: *Gossip-Based Computation of Aggregate Information*.
+pub type PushSum = Averaging<Mass>;
+/// Push-pull averaging, by Jelasity, Montresor, Babaoglu 2005: *Gossip-Based Aggregation in Large
+/// Dynamic Networks*.
+pub type PushPull = Averaging<Exchange>;
+/// Flow Updating, by Jesus, Baquero, Almeida 2009: *Fault-Tolerant Aggregation by Flow Updating*.
+pub type FlowUpdating = Averaging<Flows>;
+
+/// The maximum absolute value of a node.
+pub const MAX_VALUE: f64 = 1e100;
+/// The maximum absolute number accepted from a peer. Estimates may leave the range of the values
+/// while exchanges overlap.
+const MAX_ACCEPTED: f64 = 1e3 * MAX_VALUE;
 
 /// The timers of [`Averaging`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,9 +156,11 @@ pub enum Event {}
 /// The averaging protocol on one node, using the method `M`.
 #[derive(Debug)]
 pub struct Averaging<M> {
+    /// The length of a cycle.
     every: Duration,
     value: f64,
     method: M,
+    /// The number of messages sent.
     sent: u64,
 }
 
