@@ -2,7 +2,7 @@
 //!
 //! 1. The origin stores the item and queues it ([`Mail::send`]).
 //! 2. It sends a copy to one peer after another (`send_next`), at a limited rate (`burst`).
-//! 3. A receiver stores the item, and does not forward it (`on_message`).
+//! 3. A receiver stores the item, and does not forward it (`on_item`).
 //! 4. With [`Config::ack`], receivers acknowledge the item (`on_ack`). The origin sends it again to
 //!    those that have not, for up to [`Ack::tries`] further rounds (`end_round`).
 //!
@@ -17,6 +17,291 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The maximum number of times that the delay between rounds doubles.
+const MAX_DOUBLINGS: u32 = 4;
+/// The retransmissions earned per acknowledgement, and the most that can be accumulated. If the
+/// sender's own link causes the loss, retransmitting more would only make it worse.
+const CREDIT_PER_ACK: usize = 2;
+const MAX_RETRANSMIT_CREDIT: usize = 256;
+/// An id below that of every peer, from which a round starts.
+const BEFORE_FIRST_PEER: PeerId = PeerId::NONE;
+
+/// Direct mail for the items of `S`: the origin sends an item to every peer, and receivers do not
+/// forward it.
+#[derive(Debug)]
+pub struct Mail<S: Set> {
+    config: Arc<Config>,
+    /// The items that this node has.
+    set: S,
+    outgoing: VecDeque<Outgoing<S::Id>>,
+    /// Whether the next burst must wait for `Timer::Pace`.
+    pacing: bool,
+    /// The number of retransmissions currently allowed.
+    retransmit_credit: usize,
+    counters: Counters,
+}
+
+/// An item in flight. A *round* is one pass over the peers that still need it.
+#[derive(Debug)]
+struct Outgoing<Id> {
+    id: Id,
+    /// The last peer served in this round. Rounds proceed in id order, so a change to the peer
+    /// table causes no duplicates.
+    last_peer: PeerId,
+    /// The number of completed rounds.
+    rounds: u32,
+    /// The number of ticks of `Timer::Again` until the next round. Zero while a round is in
+    /// progress.
+    wait_ticks: u32,
+    /// The peers that have not acknowledged.
+    waiting: BTreeSet<PeerId>,
+}
+
+type Cx<'a, 'b, S> = &'a mut Context<'b, Mail<S>>;
+
+impl<S: Set> Mail<S> {
+    // 1. The origin queues the item.
+
+    /// Stores an item and starts sending it to all peers. Returns `false`, without sending, if the
+    /// queue is full.
+    pub fn send(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
+        let id = S::id(&item);
+        self.set.insert(item);
+        if self.outgoing.len() == self.config.queue {
+            self.counters.dropped += 1;
+            return false;
+        }
+        self.outgoing.push_back(Outgoing {
+            id,
+            last_peer: BEFORE_FIRST_PEER,
+            rounds: 0,
+            wait_ticks: 0,
+            waiting: BTreeSet::new(),
+        });
+        self.burst(cx);
+        true
+    }
+
+    // 2. It sends a copy to one peer after another.
+
+    /// Sends a limited number of copies. `Timer::Pace` then calls this again.
+    fn burst(&mut self, cx: Cx<'_, '_, S>) {
+        if self.pacing {
+            return;
+        }
+        for _ in 0..self.config.pace.burst {
+            if !self.send_next(cx) {
+                return;
+            }
+            if !self.pacing {
+                self.pacing = true;
+                cx.set(Timer::Pace, self.config.pace.every);
+            }
+        }
+    }
+
+    /// Sends the oldest item with a round in progress to its next peer. Returns `false` if there is
+    /// nothing to send.
+    fn send_next(&mut self, cx: Cx<'_, '_, S>) -> bool {
+        while let Some(i) = self.outgoing.iter().position(|entry| entry.wait_ticks == 0) {
+            let entry = &mut self.outgoing[i];
+            let next = entry.next_peer(cx).and_then(|peer| Some((peer, self.set.get(entry.id)?)));
+            let Some((peer, item)) = next else {
+                // The round is complete, so the next one starts from the first peer again.
+                entry.last_peer = BEFORE_FIRST_PEER;
+                self.end_round(cx, i);
+                continue;
+            };
+            if entry.rounds == 0 {
+                self.counters.data += 1;
+                self.await_ack(i, peer);
+            } else if self.retransmit_credit > 0 {
+                self.retransmit_credit -= 1;
+                self.counters.repairs += 1;
+            } else {
+                // Out of credit. The next round continues with the peers that this one skips.
+                self.end_round(cx, i);
+                continue;
+            }
+            self.outgoing[i].last_peer = peer;
+            let wants_ack = self.config.ack.is_some();
+            cx.send(peer, Message::Item(item, wants_ack));
+            return true;
+        }
+        false
+    }
+
+    // 3. A receiver stores the item.
+
+    /// Acknowledges an item on request, and delivers it if it is new.
+    fn on_item(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, wants_ack: bool) {
+        if wants_ack {
+            self.counters.control += 1;
+            cx.reply(from.path, Message::Got(S::id(&item)));
+        }
+        if self.set.insert(item.clone()) {
+            cx.notify(Event::News { item, via: from.peer, hop: 1 });
+        }
+    }
+
+    // 4. With acknowledgements, the origin repeats the item for the peers that have sent none.
+
+    /// Records that `peer` must acknowledge item `i`, unless too many peers are awaited already.
+    fn await_ack(&mut self, i: usize, peer: PeerId) {
+        let Some(ack) = self.config.ack else { return };
+        let waiting = &mut self.outgoing[i].waiting;
+        if waiting.len() < ack.audience {
+            waiting.insert(peer);
+        } else {
+            self.counters.dropped += 1;
+        }
+    }
+
+    /// Stops waiting for the sender. Between rounds, the last acknowledgement finishes the item.
+    fn on_ack(&mut self, from: Origin, id: S::Id) {
+        self.counters.heard += 1;
+        self.retransmit_credit =
+            (self.retransmit_credit + CREDIT_PER_ACK).min(MAX_RETRANSMIT_CREDIT);
+        let Some(i) = self.outgoing.iter().position(|entry| entry.id == id) else { return };
+        let entry = &mut self.outgoing[i];
+        if let Some(peer) = from.peer {
+            entry.waiting.remove(&peer);
+        }
+        if entry.wait_ticks > 0 && entry.waiting.is_empty() {
+            self.outgoing.remove(i);
+        }
+    }
+
+    /// Schedules another round of item `i`, or drops the item if no peer is awaited or no tries are
+    /// left.
+    fn end_round(&mut self, cx: Cx<'_, '_, S>, i: usize) {
+        let entry = &self.outgoing[i];
+        let ack =
+            self.config.ack.filter(|ack| entry.rounds < ack.tries && !entry.waiting.is_empty());
+        let Some(ack) = ack else {
+            self.counters.dropped += entry.waiting.len() as u64;
+            self.outgoing.remove(i);
+            return;
+        };
+        let timer_running = self.outgoing.iter().any(|entry| entry.wait_ticks > 0);
+        if !timer_running {
+            cx.set(Timer::Again, ack.every);
+        }
+        let entry = &mut self.outgoing[i];
+        entry.wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds);
+        if timer_running {
+            // The next tick comes too early to count as a full interval.
+            entry.wait_ticks += 1;
+        }
+        entry.rounds += 1;
+    }
+}
+
+impl<Id: Copy> Outgoing<Id> {
+    /// Returns the next peer in id order: of all peers in the first round, and of those that have
+    /// not acknowledged in later ones.
+    fn next_peer<S: Set>(&self, cx: &Context<'_, Mail<S>>) -> Option<PeerId> {
+        if self.rounds == 0 {
+            cx.peers.next(self.last_peer).filter(|peer| *peer > self.last_peer)
+        } else {
+            self.waiting.range((Excluded(self.last_peer), Unbounded)).next().copied()
+        }
+    }
+}
+
+impl<S: Set> Protocol for Mail<S> {
+    type Message = Message<S::Id, S::Item>;
+    type Timer = Timer;
+    type Event = Event<S::Item>;
+
+    fn on_start(&mut self, _: &mut Context<'_, Self>) {}
+
+    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
+        match message {
+            Message::Item(item, wants_ack) => self.on_item(cx, from, item, wants_ack),
+            Message::Got(id) => self.on_ack(from, id),
+        }
+    }
+
+    fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
+        match timer {
+            Timer::Pace => self.pacing = false,
+            Timer::Again => {
+                // Each tick allows one burst of retransmissions, even if no peer acknowledges.
+                self.retransmit_credit =
+                    self.retransmit_credit.max(self.config.pace.burst as usize);
+                for entry in self.outgoing.iter_mut() {
+                    entry.wait_ticks = entry.wait_ticks.saturating_sub(1);
+                }
+                if let Some(ack) = self.config.ack
+                    && self.outgoing.iter().any(|entry| entry.wait_ticks > 0)
+                {
+                    cx.set(Timer::Again, ack.every);
+                }
+            }
+        }
+        self.burst(cx);
+    }
+
+    fn on_peer(&mut self, _: &mut Context<'_, Self>, peer: PeerId, change: Change) {
+        if matches!(change, Change::Down | Change::Left) {
+            for entry in &mut self.outgoing {
+                entry.waiting.remove(&peer);
+            }
+        }
+    }
+}
+
+impl<S: Set> Mail<S> {
+    /// Creates a node that initially holds the items in `set`.
+    ///
+    /// # Errors
+    /// If `config` is invalid.
+    pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
+        config.check()?;
+        Ok(Mail {
+            config,
+            set,
+            outgoing: VecDeque::new(),
+            pacing: false,
+            retransmit_credit: MAX_RETRANSMIT_CREDIT,
+            counters: Counters::default(),
+        })
+    }
+
+    /// Returns the node's items.
+    pub fn set(&self) -> &S {
+        &self.set
+    }
+
+    /// Returns the node's items for modification by their owner. Items inserted this way are not
+    /// sent.
+    pub fn set_mut(&mut self) -> &mut S {
+        &mut self.set
+    }
+
+    /// Returns the ids of the items in flight, oldest first: those not yet sent to every peer, or
+    /// awaiting acknowledgements.
+    pub fn sending(&self) -> impl Iterator<Item = S::Id> {
+        self.outgoing.iter().map(|entry| entry.id)
+    }
+
+    /// Returns the number of items in flight.
+    pub fn queued(&self) -> usize {
+        self.outgoing.len()
+    }
+
+    /// Returns the number of outstanding acknowledgements, summed over all items.
+    pub fn waiting(&self) -> usize {
+        self.outgoing.iter().map(|entry| entry.waiting.len()).sum()
+    }
+
+    /// Returns the cumulative counters.
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
+}
 
 /// The retransmission settings for acknowledged mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,12 +367,6 @@ pub enum Message<Id, Item> {
     Got(Id),
 }
 
-/// The maximum number of times that the delay between rounds doubles.
-const MAX_DOUBLINGS: u32 = 4;
-/// The retransmissions earned per acknowledgement, and the most that can be accumulated. If the
-/// sender's own link causes the loss, retransmitting more would only make it worse.
-const CREDIT_PER_ACK: usize = 2;
-const MAX_RETRANSMIT_CREDIT: usize = 256;
 const ITEM: u8 = 0;
 const ITEM_WITH_ACK: u8 = 1;
 const ACK: u8 = 2;
@@ -145,258 +424,4 @@ pub enum Event<Item> {
         /// The hop count, which is always 1 for direct mail.
         hop: u8,
     },
-}
-
-/// An item in flight.
-#[derive(Debug)]
-struct Outgoing<Id> {
-    id: Id,
-    /// The last peer served in this round. Rounds proceed in id order, so a change to the peer
-    /// table causes no duplicates.
-    last_peer: PeerId,
-    /// The number of completed rounds.
-    rounds: u32,
-    /// The number of retransmission timer ticks until the next round. Zero while a round is in
-    /// progress.
-    wait_ticks: u32,
-    /// The peers that have not acknowledged.
-    waiting: BTreeSet<PeerId>,
-}
-
-/// Direct mail for the items of `S`: the origin sends an item to every peer, and receivers do not
-/// forward it.
-#[derive(Debug)]
-pub struct Mail<S: Set> {
-    config: Arc<Config>,
-    set: S,
-    outgoing: VecDeque<Outgoing<S::Id>>,
-    pacing: bool,
-    /// The number of retransmissions currently allowed.
-    retransmit_credit: usize,
-    counters: Counters,
-}
-
-type Cx<'a, 'b, S> = &'a mut Context<'b, Mail<S>>;
-
-impl<S: Set> Mail<S> {
-    /// Creates a node that initially holds the items in `set`.
-    ///
-    /// # Errors
-    /// If `config` is invalid.
-    pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
-        config.check()?;
-        Ok(Mail {
-            config,
-            set,
-            outgoing: VecDeque::new(),
-            pacing: false,
-            retransmit_credit: MAX_RETRANSMIT_CREDIT,
-            counters: Counters::default(),
-        })
-    }
-
-    /// Stores an item and starts sending it to all peers. Returns `false`, without sending, if the
-    /// queue is full.
-    pub fn send(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> bool {
-        let id = S::id(&item);
-        self.set.insert(item);
-        if self.outgoing.len() == self.config.queue {
-            self.counters.dropped += 1;
-            return false;
-        }
-        self.outgoing.push_back(Outgoing {
-            id,
-            last_peer: PeerId::NONE,
-            rounds: 0,
-            wait_ticks: 0,
-            waiting: BTreeSet::new(),
-        });
-        self.burst(cx);
-        true
-    }
-
-    /// Returns the node's items.
-    pub fn set(&self) -> &S {
-        &self.set
-    }
-
-    /// Returns the node's items for modification by their owner. Items inserted this way are not
-    /// sent.
-    pub fn set_mut(&mut self) -> &mut S {
-        &mut self.set
-    }
-
-    /// Returns the ids of the items in flight, oldest first: those not yet sent to every peer, or
-    /// awaiting acknowledgements.
-    pub fn sending(&self) -> impl Iterator<Item = S::Id> {
-        self.outgoing.iter().map(|entry| entry.id)
-    }
-
-    /// Returns the number of items in flight.
-    pub fn queued(&self) -> usize {
-        self.outgoing.len()
-    }
-
-    /// Returns the number of outstanding acknowledgements, summed over all items.
-    pub fn waiting(&self) -> usize {
-        self.outgoing.iter().map(|entry| entry.waiting.len()).sum()
-    }
-
-    /// Returns the cumulative counters.
-    pub fn counters(&self) -> Counters {
-        self.counters
-    }
-
-    fn burst(&mut self, cx: Cx<'_, '_, S>) {
-        if self.pacing {
-            return;
-        }
-        for _ in 0..self.config.pace.burst {
-            if !self.send_next(cx) {
-                return;
-            }
-            if !self.pacing {
-                self.pacing = true;
-                cx.set(Timer::Pace, self.config.pace.every);
-            }
-        }
-    }
-
-    /// Sends the oldest item with a round in progress to its next peer. Returns `false` if there is
-    /// nothing to send.
-    fn send_next(&mut self, cx: Cx<'_, '_, S>) -> bool {
-        while let Some(i) = self.outgoing.iter().position(|entry| entry.wait_ticks == 0) {
-            let entry = &mut self.outgoing[i];
-            let Some((peer, item)) =
-                entry.next(cx).and_then(|peer| Some((peer, self.set.get(entry.id)?)))
-            else {
-                self.end_round(cx, i, PeerId::NONE);
-                continue;
-            };
-            let first = entry.rounds == 0;
-            if !first && self.retransmit_credit == 0 {
-                // Out of credit. The next round continues with the peers that this one skips.
-                let last_peer = entry.last_peer;
-                self.end_round(cx, i, last_peer);
-                continue;
-            }
-            entry.last_peer = peer;
-            self.retransmit_credit -= usize::from(!first);
-            if first && let Some(ack) = self.config.ack {
-                if entry.waiting.len() < ack.audience {
-                    entry.waiting.insert(peer);
-                } else {
-                    self.counters.dropped += 1;
-                }
-            }
-            if first {
-                self.counters.data += 1;
-            } else {
-                self.counters.repairs += 1;
-            }
-            cx.send(peer, Message::Item(item, self.config.ack.is_some()));
-            return true;
-        }
-        false
-    }
-
-    /// Ends the current round of item `i`. Its next round, if any, starts after the peer
-    /// `last_peer`.
-    fn end_round(&mut self, cx: Cx<'_, '_, S>, i: usize, last_peer: PeerId) {
-        let entry = &self.outgoing[i];
-        let ack =
-            self.config.ack.filter(|ack| entry.rounds < ack.tries && !entry.waiting.is_empty());
-        let Some(ack) = ack else {
-            self.counters.dropped += entry.waiting.len() as u64;
-            self.outgoing.remove(i);
-            return;
-        };
-        // If the timer is already running, its next tick comes too early to count as a full
-        // interval.
-        let timer_running = self.outgoing.iter().any(|entry| entry.wait_ticks > 0);
-        if !timer_running {
-            cx.set(Timer::Again, ack.every);
-        }
-        let entry = &mut self.outgoing[i];
-        let wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds)
-            + u32::from(timer_running);
-        entry.last_peer = last_peer;
-        entry.wait_ticks = wait_ticks;
-        entry.rounds += 1;
-    }
-
-    fn on_ack(&mut self, from: Origin, id: S::Id) {
-        self.counters.heard += 1;
-        self.retransmit_credit =
-            (self.retransmit_credit + CREDIT_PER_ACK).min(MAX_RETRANSMIT_CREDIT);
-        let Some(i) = self.outgoing.iter().position(|entry| entry.id == id) else { return };
-        let entry = &mut self.outgoing[i];
-        if let Some(peer) = from.peer {
-            entry.waiting.remove(&peer);
-        }
-        if entry.wait_ticks > 0 && entry.waiting.is_empty() {
-            self.outgoing.remove(i);
-        }
-    }
-}
-
-impl<Id: Copy> Outgoing<Id> {
-    /// Returns the next peer to serve in this round.
-    fn next<S: Set>(&self, cx: &Context<'_, Mail<S>>) -> Option<PeerId> {
-        if self.rounds == 0 {
-            cx.peers.next(self.last_peer).filter(|peer| *peer > self.last_peer)
-        } else {
-            self.waiting.range((Excluded(self.last_peer), Unbounded)).next().copied()
-        }
-    }
-}
-
-impl<S: Set> Protocol for Mail<S> {
-    type Message = Message<S::Id, S::Item>;
-    type Timer = Timer;
-    type Event = Event<S::Item>;
-
-    fn on_start(&mut self, _: &mut Context<'_, Self>) {}
-
-    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        match message {
-            Message::Item(item, wants_ack) => {
-                if wants_ack {
-                    self.counters.control += 1;
-                    cx.reply(from.path, Message::Got(S::id(&item)));
-                }
-                if self.set.insert(item.clone()) {
-                    cx.notify(Event::News { item, via: from.peer, hop: 1 });
-                }
-            }
-            Message::Got(id) => self.on_ack(from, id),
-        }
-    }
-
-    fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        match timer {
-            Timer::Pace => self.pacing = false,
-            Timer::Again => {
-                self.retransmit_credit =
-                    self.retransmit_credit.max(self.config.pace.burst as usize);
-                for entry in self.outgoing.iter_mut() {
-                    entry.wait_ticks = entry.wait_ticks.saturating_sub(1);
-                }
-                if let Some(ack) = self.config.ack
-                    && self.outgoing.iter().any(|entry| entry.wait_ticks > 0)
-                {
-                    cx.set(Timer::Again, ack.every);
-                }
-            }
-        }
-        self.burst(cx);
-    }
-
-    fn on_peer(&mut self, _: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        if matches!(change, Change::Down | Change::Left) {
-            for entry in &mut self.outgoing {
-                entry.waiting.remove(&peer);
-            }
-        }
-    }
 }
