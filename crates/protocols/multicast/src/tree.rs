@@ -1,16 +1,16 @@
 //! Multicast along a spanning tree, with repair by ACK or NAK.
 //!
-//! 1. Each node has a parent and children (`edges`), which it computes from its peer table or
-//!    obtains by joining the tree.
-//! 2. The origin gives an item the next sequence number of its *stream* ([`Tree::publish`]). Each
-//!    node that receives a new item passes it on along the tree (`on_item`, `forward`).
+//! 1. The origin numbers its items consecutively ([`Tree::publish`]). They form its *stream*.
+//! 2. Each node that receives a new item passes it on to its children (`on_item`, `forward`).
 //! 3. One lost message leaves a whole subtree without the item. There are two ways to repair that:
 //!    * **ACK:** a child periodically reports the numbers that it has (`on_ack_timer`), and its
 //!      parent retransmits the others (`on_report`).
 //!    * **NAK:** a node that finds a gap in the numbers requests the item (`request_gaps`,
 //!      `send_nak`), and any node that has it may retransmit it (`on_nak`, `repair`). Both wait for
-//!      a random delay, and hold back if another node sends first. The origin announces its latest
-//!      number, so that the loss of the last item shows too.
+//!      a random delay, and hold back if another node sends first. The origin announces its highest
+//!      number in *session messages*, so that the loss of the last item shows too.
+//!
+//! This file takes the tree as given: [`SpanningTree`] computes it, or `join.rs` negotiates it.
 
 mod ack;
 mod config;
@@ -46,49 +46,52 @@ pub struct Tree<S: Set> {
     set: S,
     /// The generation of the local stream. Zero until the node first publishes.
     life: u32,
-    /// The known streams, oldest first. Each records which numbers of one origin have arrived.
+    /// The known streams, oldest first. Each has a slot for every recent number of one origin,
+    /// which is empty until the item arrives. Messages name a stream by its `Key`.
     streams: Vec<Stream<S::Id>>,
+    /// The items to send. `enqueue` adds one, and `burst` sends them at a limited rate.
     outbox: VecDeque<Transmission>,
     pacing: bool,
     ack_timer_set: bool,
+    /// The requests and repairs that wait for their random delay.
     naks: Naks,
+    /// The parent and children, if the tree is negotiated instead of computed.
     joined: Joined,
     counters: Counters,
+}
+
+/// The fields that accompany an item.
+#[derive(Clone, Copy)]
+struct Header {
+    key: Key,
+    seq: u64,
+    /// The number of hops from the origin.
+    hop: u8,
+    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
+    repair_hops: Option<u8>,
 }
 
 type Cx<'a, 'b, S> = &'a mut Context<'b, Tree<S>>;
 
 // 1 and 2. Items travel along the tree.
 impl<S: Set> Tree<S> {
-    /// Returns this node's parent and children in the tree that carries the items of `origin`.
-    fn edges(&self, peers: &dyn Peers, origin: PeerId) -> Edges {
-        let root = match self.config.build {
-            Build::Computed(Root::Origin) => origin,
-            Build::Computed(Root::Given(root)) => root,
-            // Extension: each node has asked a parent to accept it.
-            Build::Joined(_) => return self.joined.edges(),
-        };
-        // Nodes with the same peers compute the same tree, without any messages.
-        SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
-    }
-
     /// Stores an item and starts multicasting it. Returns its sequence number in the local stream.
     pub fn publish(&mut self, cx: &mut Context<'_, Self>, item: S::Item) -> u64 {
-        let i = self.open_own(cx.rng);
+        let i = self.open_own_stream(cx.rng);
         let seq = self.streams[i].append(S::id(&item), self.config.window);
         self.set.insert(item);
         self.forward(cx, self.own(), seq, None);
-        self.begin_sessions(cx); // Only with NAK.
-        self.schedule_acks(cx); // Only with ACK.
+        self.schedule_session_messages(cx); // Only with NAK: they will announce `seq`.
+        self.schedule_acks(cx); // Only with ACK: starts the timer of `on_ack_timer`.
         seq
     }
 
     /// Handles an item, or its retransmission. A new item is delivered and passed on.
     fn on_item(&mut self, cx: Cx<'_, '_, S>, from: Origin, header: Header, item: S::Item) {
         let Header { key, seq, hop, repair_hops } = header;
-        // A number beyond the next one leaves a gap in the stream.
-        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
-        self.note_arrival(i, from.peer, header);
+        // Stream `i` gets an empty slot for each new number up to `seq`. Those left empty are gaps.
+        let Some(i) = self.extend_stream(cx, from, key, seq) else { return };
+        self.note_arrival(i, from.peer, header); // Sets the stream's `needs_report` and `hop`.
         let is_new = !self.streams[i].has(seq);
         if is_new {
             self.streams[i].put(seq, S::id(&item));
@@ -96,16 +99,15 @@ impl<S: Set> Tree<S> {
                 cx.notify(Event::News { item, via: from.peer, hop });
             }
         }
-        // With NAK, this cancels the local request, and a repair also cancels the local repair.
-        self.on_item_received(cx, key, seq, repair_hops.is_some());
-        match repair_hops {
-            None if is_new => self.forward(cx, key, seq, from.peer),
-            Some(0) if is_new && self.should_forward_repair(i, seq) => {
-                self.forward(cx, key, seq, from.peer);
-            }
+        let is_repair = repair_hops.is_some();
+        // With NAK, the item cancels this node's request. Another node's repair cancels its repair.
+        self.cancel_pending(cx, key, seq, is_repair);
+        if let Some(left @ 1..) = repair_hops {
             // Extension: a repair may travel more than one hop, as its NAK did.
-            Some(left @ 1..) => self.relay_repair(cx, from, key, seq, left - 1),
-            _ => {}
+            self.relay_repair(cx, from, key, seq, left - 1);
+        } else if is_new && (!is_repair || self.subtree_likely_lacks(i, seq)) {
+            // A repair goes down the tree too, if the children have probably missed the same item.
+            self.forward(cx, key, seq, from.peer);
         }
         self.request_gaps(cx, i); // Only with NAK.
         self.schedule_acks(cx); // Only with ACK.
@@ -120,6 +122,19 @@ impl<S: Set> Tree<S> {
             self.enqueue(Transmission { to, key, seq, repair_hops: None });
         }
         self.burst(cx);
+    }
+
+    /// Returns this node's parent and children in the tree that carries the items of `origin`.
+    fn edges(&self, peers: &dyn Peers, origin: PeerId) -> Edges {
+        let root = match self.config.build {
+            Build::Computed(Root::Origin) => origin,
+            Build::Computed(Root::Given(root)) => root,
+            // Extension: each node has asked a parent to accept it.
+            Build::Joined(_) => return self.joined.edges(),
+        };
+        // The sorted ids are split into `fan_out` ranges. The first node of each is a child of the
+        // root, and splits its range in turn. Nodes with the same peers thus agree on the tree.
+        SpanningTree { peers, me: self.me, root, fan_out: self.config.fan_out }.edges()
     }
 }
 
@@ -140,7 +155,8 @@ impl<S: Set> Tree<S> {
             let needs_report = std::mem::take(&mut self.streams[i].needs_report);
             if needs_report && let Some(parent) = edges.parent {
                 let received = self.streams[i].report();
-                self.send_control(cx, parent, Message::Report(key, received, false));
+                let is_reply = false;
+                self.send_control(cx, parent, Message::Report(key, received, is_reply));
             }
             // A child that has lost the last item sends no report unless it is polled.
             awaits_acks |= self.poll_silent_neighbours(cx, i, &edges, tries);
@@ -165,12 +181,12 @@ impl<S: Set> Tree<S> {
         }
         // Items are sent only to members, regardless of the source of the request.
         let Some(child) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
-        let Some((i, _)) = self.observe_seq(cx, from, key, report.highest()) else { return };
+        let Some(i) = self.extend_stream(cx, from, key, report.highest()) else { return };
         let stream = &mut self.streams[i];
-        // Items that are still in flight are not sent again, and `credit` limits the others.
-        let Allowance { in_flight, credit } = stream.on_report(child, report);
-        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > in_flight);
-        let lost: Vec<u64> = lost.take(credit).collect();
+        // Repairs up to the number `resent_upto` may still be on their way, and are not repeated.
+        let Allowance { resent_upto, max_repairs } = stream.on_report(child, report);
+        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > resent_upto);
+        let lost: Vec<u64> = lost.take(max_repairs).collect();
         self.retransmit(i, child, &lost);
         if !is_reply {
             // Extension: the child may have items that this node lacks.
@@ -185,21 +201,24 @@ impl<S: Set> Tree<S> {
 // Many nodes lack or have the same item, so each waits for a random delay, and holds back if
 // another is first.
 impl<S: Set> Tree<S> {
-    /// Schedules a NAK for each gap in stream `i`. Nodes near the origin tend to be first.
+    /// Schedules a NAK for each gap in stream `i`. The delay is a random multiple, within
+    /// `delay_range`, of the distance to the origin, so nodes near the origin tend to be first.
     fn request_gaps(&mut self, cx: Cx<'_, '_, S>, i: usize) {
-        let Repair::Nak { ask: factors, hop: hop_latency, .. } = self.config.repair else { return };
+        let Repair::Nak { ask: delay_range, hop: hop_latency, .. } = self.config.repair else {
+            return;
+        };
         let stream = &self.streams[i];
         let distance_to_origin = hop_latency * u32::from(stream.hop.max(1));
         for seq in stream.missing() {
             if self.naks.has_room_for_request() {
-                let due = cx.now + random_delay(cx.rng, factors, distance_to_origin);
+                let due = cx.now + random_delay(cx.rng, delay_range, distance_to_origin);
                 self.naks.schedule_request((stream.key, seq), due);
             }
         }
         self.set_delay_timer(cx);
     }
 
-    /// Sends the NAKs and repairs whose delay has passed.
+    /// Sends the NAKs and repairs whose delay has passed. `set_delay_timer` schedules this call.
     fn on_delay(&mut self, cx: Cx<'_, '_, S>) {
         for (key, seq) in self.naks.due_requests(cx.now) {
             self.send_nak(cx, key, seq);
@@ -207,8 +226,9 @@ impl<S: Set> Tree<S> {
         for (key, seq) in self.naks.due_repairs(cx.now) {
             self.repair(cx, key, seq);
         }
-        // The origin announces its highest number, because a lost last item leaves no gap.
-        self.send_session(cx);
+        // A lost last item leaves no gap, so the origin announces its highest number in a session
+        // message. The receivers extend their streams to it, and call `request_gaps`.
+        self.send_session_message(cx);
         self.set_delay_timer(cx);
     }
 
@@ -220,9 +240,10 @@ impl<S: Set> Tree<S> {
             return;
         }
         self.counters.requests += 1;
-        let hops_left = self.reach().saturating_sub(1);
-        for to in self.scope(cx, key) {
-            self.send_control(cx, to, Message::Nak(key, seq, 1, hops_left));
+        let hops_travelled = 1;
+        let hops_left = self.relay_hops(); // Zero by default: the recipients do not relay it.
+        for to in self.neighbours_or_group(cx, key) {
+            self.send_control(cx, to, Message::Nak(key, seq, hops_travelled, hops_left));
         }
         self.back_off(cx, (key, seq));
     }
@@ -230,11 +251,11 @@ impl<S: Set> Tree<S> {
     /// Handles a NAK: schedules a repair, or holds back the local NAK for the same item.
     fn on_nak(&mut self, cx: Cx<'_, '_, S>, from: Origin, nak: Nak) {
         let Nak { key, seq, hops, .. } = nak;
-        let Repair::Nak { answer: factors, hop: hop_latency, .. } = self.config.repair else {
+        let Repair::Nak { answer: delay_range, hop: hop_latency, .. } = self.config.repair else {
             cx.reject(from, "nobody repairs by request");
             return;
         };
-        let Some((i, _)) = self.observe_seq(cx, from, key, seq) else { return };
+        let Some(i) = self.extend_stream(cx, from, key, seq) else { return };
         // Extension: a NAK may travel more than one hop.
         self.relay_nak(cx, from, nak);
         let has_item = self.streams[i].get(seq).is_some();
@@ -242,13 +263,13 @@ impl<S: Set> Tree<S> {
             self.request_gaps(cx, i);
             // The other node's NAK postpones the local one. A child's does not, unless it went to
             // the whole group, because it has not reached the nodes that could repair this one.
-            if self.repairs_group() || from.peer == self.edges(cx.peers, key.origin).parent {
+            if self.naks_go_to_group() || from.peer == self.edges(cx.peers, key.origin).parent {
                 self.back_off(cx, (key, seq));
             }
         } else if self.naks.may_schedule_repair((key, seq), cx.now) {
             // If another node's repair arrives during the delay, `on_item` cancels this one.
             let distance_to_requester = hop_latency * u32::from(hops.clamp(1, MAX_HOPS));
-            let due = cx.now + random_delay(cx.rng, factors, distance_to_requester);
+            let due = cx.now + random_delay(cx.rng, delay_range, distance_to_requester);
             self.naks.schedule_repair((key, seq), due);
         }
         self.set_delay_timer(cx);
@@ -257,9 +278,10 @@ impl<S: Set> Tree<S> {
     /// Retransmits an item to the neighbours or the whole group, and briefly ignores NAKs for it.
     fn repair(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
         let Repair::Nak { hop: hop_latency, .. } = self.config.repair else { return };
+        // NAKs that arrive within three hops' time were probably sent before this repair arrived.
         self.naks.suppress_repair((key, seq), cx.now + hop_latency * 3);
-        let repair_hops = Some(self.reach().saturating_sub(1));
-        for to in self.scope(cx, key) {
+        let repair_hops = Some(self.relay_hops());
+        for to in self.neighbours_or_group(cx, key) {
             self.enqueue(Transmission { to, key, seq, repair_hops });
         }
         self.burst(cx);
@@ -272,7 +294,7 @@ impl<S: Set> Protocol for Tree<S> {
     type Event = Event<S::Item>;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.join(cx);
+        self.join(cx); // Only in a negotiated tree.
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
@@ -281,11 +303,12 @@ impl<S: Set> Protocol for Tree<S> {
         }
         match message {
             Message::Data(key, seq, hop, item) => {
+                // Extension: in a negotiated tree, a sender that is no neighbour is told so.
                 self.part_from_non_neighbour(cx, from);
                 self.on_item(cx, from, Header { key, seq, hop, repair_hops: None }, item);
             }
             Message::Repair(key, seq, hop, item, left) => {
-                let repair_hops = Some(left.min(self.reach().saturating_sub(1)));
+                let repair_hops = Some(left.min(self.relay_hops()));
                 self.on_item(cx, from, Header { key, seq, hop, repair_hops }, item);
             }
             Message::Session(key, highest, round, hop) => {
@@ -297,6 +320,7 @@ impl<S: Set> Protocol for Tree<S> {
             Message::Nak(key, seq, hops, left) => {
                 self.on_nak(cx, from, Nak { key, seq, hops, left })
             }
+            // Extension: the messages that negotiate a tree.
             Message::Join => self.on_join(cx, from),
             Message::Welcome(path) => self.on_welcome(cx, from, path),
             Message::Full(other) => self.on_full(cx, from, other),
@@ -328,11 +352,12 @@ impl<S: Set> Protocol for Tree<S> {
         if change != Change::Up {
             self.outbox.retain(|send| send.to != peer);
             self.on_peer_lost(cx, peer);
+            // With NAK, the others send a last session message on behalf of a lost origin.
             self.announce_for_origin(cx, peer);
         } else if self.joined.parent().is_none() {
             self.join(cx);
         }
-        self.begin_sessions(cx);
+        self.schedule_session_messages(cx);
         self.schedule_acks(cx);
     }
 }
@@ -362,16 +387,6 @@ pub enum Event<Item> {
         /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
         hop: u8,
     },
-}
-
-/// The fields that accompany an item.
-#[derive(Clone, Copy)]
-struct Header {
-    key: Key,
-    seq: u64,
-    hop: u8,
-    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
-    repair_hops: Option<u8>,
 }
 
 /// The maximum number of hops for any message, even if peer tables disagree along its path.

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 /// The repairs that a neighbour may be sent.
 pub(super) struct Allowance {
     /// The sequence number up to which repairs are considered still in flight.
-    pub(super) in_flight: u64,
+    pub(super) resent_upto: u64,
     /// The maximum number of further repairs.
-    pub(super) credit: usize,
+    pub(super) max_repairs: usize,
 }
 
 impl<S: Set> Tree<S> {
@@ -105,8 +105,8 @@ impl<Id: Copy> super::Stream<Id> {
     /// Records a peer's report, and returns the repairs that it may be sent.
     pub(super) fn on_report(&mut self, peer: PeerId, report: &Report) -> Allowance {
         let neighbour = self.neighbour(peer);
-        let in_flight = neighbour.on_report(report);
-        Allowance { in_flight, credit: neighbour.credit }
+        let resent_upto = neighbour.on_report(report);
+        Allowance { resent_upto, max_repairs: neighbour.credit }
     }
 
     /// Returns a peer's state. A peer that is not a neighbour but reports as one gets a temporary

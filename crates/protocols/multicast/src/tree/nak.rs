@@ -133,7 +133,7 @@ pub(super) fn random_delay(rng: &mut Rng, [from, spread]: [u32; 2], d: Duration)
 
 impl<S: Set> Tree<S> {
     /// Returns the number of hops that a request travels.
-    pub(super) fn reach(&self) -> u8 {
+    fn reach(&self) -> u8 {
         if let Repair::Nak { scope: Scope::Hops(hops), .. } = self.config.repair {
             hops.min(MAX_HOPS)
         } else {
@@ -141,8 +141,13 @@ impl<S: Set> Tree<S> {
         }
     }
 
+    /// Returns the number of times that a request or repair is relayed after its first hop.
+    pub(super) fn relay_hops(&self) -> u8 {
+        self.reach().saturating_sub(1)
+    }
+
     /// Returns `true` if requests and repairs go to the whole group.
-    pub(super) fn repairs_group(&self) -> bool {
+    pub(super) fn naks_go_to_group(&self) -> bool {
         matches!(self.config.repair, Repair::Nak { scope: Scope::Group, .. })
     }
 
@@ -157,7 +162,7 @@ impl<S: Set> Tree<S> {
 
     /// Cancels the request for a received item. If it arrived as a repair, also suppresses local
     /// repairs of it.
-    pub(super) fn on_item_received(
+    pub(super) fn cancel_pending(
         &mut self,
         cx: Cx<'_, '_, S>,
         key: Key,
@@ -189,8 +194,8 @@ impl<S: Set> Tree<S> {
     }
 
     /// Returns the recipients of requests and repairs.
-    pub(super) fn scope(&self, cx: Cx<'_, '_, S>, key: Key) -> Vec<PeerId> {
-        if !self.repairs_group() {
+    pub(super) fn neighbours_or_group(&self, cx: Cx<'_, '_, S>, key: Key) -> Vec<PeerId> {
+        if !self.naks_go_to_group() {
             return self.neighbours(cx, key.origin, None);
         }
         let all = std::iter::successors(cx.peers.next(self.me), |peer| cx.peers.next(*peer));
@@ -225,7 +230,7 @@ impl<S: Set> Tree<S> {
     }
 
     /// Restarts the session messages of the local stream, after a new item or a change to the tree.
-    pub(super) fn begin_sessions(&mut self, cx: Cx<'_, '_, S>) {
+    pub(super) fn schedule_session_messages(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, .. } = self.config.repair else { return };
         if let Some(i) = self.find(self.own()) {
             self.streams[i].sessions_sent = 0;
@@ -236,7 +241,7 @@ impl<S: Set> Tree<S> {
 
     /// Sends a session message if one is due, and doubles the delay to the next (the variable
     /// heartbeat of Holbrook, Singhal, Cheriton 1995, "Log-based receiver-reliable multicast").
-    pub(super) fn send_session(&mut self, cx: Cx<'_, '_, S>) {
+    pub(super) fn send_session_message(&mut self, cx: Cx<'_, '_, S>) {
         let Repair::Nak { session, sessions, .. } = self.config.repair else { return };
         let Some(i) = self.find(self.own()) else { return };
         let stream = &mut self.streams[i];
@@ -282,7 +287,8 @@ impl<S: Set> Tree<S> {
         hop: u8,
     ) {
         let own = self.own();
-        let Some((i, is_new)) = self.observe_seq(cx, from, key, highest) else { return };
+        let is_new = highest > self.highest_known(key);
+        let Some(i) = self.extend_stream(cx, from, key, highest) else { return };
         match self.config.repair {
             Repair::None => {}
             Repair::Ack { .. } => {

@@ -19,15 +19,15 @@ pub(super) struct Transmission {
 }
 
 impl<S: Set> Tree<S> {
-    /// Returns `true` if an item that was just repaired should be forwarded immediately.
-    pub(super) fn should_forward_repair(&self, i: usize, seq: u64) -> bool {
+    /// Returns `true` if the subtree probably also lacks an item that was just repaired.
+    pub(super) fn subtree_likely_lacks(&self, i: usize, seq: u64) -> bool {
         if matches!(self.config.repair, Repair::Ack { .. }) {
             // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
             // was down, and its subtree may already have them, so the children are polled instead.
             return seq + RECENT_ITEMS > self.streams[i].highest();
         }
         // A repair sent to the whole group has already reached every node that needs it.
-        !self.repairs_group()
+        !self.naks_go_to_group()
     }
 
     pub(super) fn enqueue(&mut self, send: Transmission) {

@@ -131,16 +131,21 @@ impl<S: Set> Tree<S> {
         self.streams.len() - 1
     }
 
-    /// Records that a stream extends to `highest`. Returns the stream's index and whether it grew,
-    /// or `None` if the sequence number is rejected as implausible.
-    pub(super) fn observe_seq(
+    /// Returns the highest known sequence number of a stream, or zero if the stream is unknown.
+    pub(super) fn highest_known(&self, key: Key) -> u64 {
+        self.find(key).map_or(0, |i| self.streams[i].highest())
+    }
+
+    /// Records that a stream extends to `highest`. Returns the stream's index, or `None` if the
+    /// sequence number is rejected as implausible.
+    pub(super) fn extend_stream(
         &mut self,
         cx: Cx<'_, '_, S>,
         from: Origin,
         key: Key,
         highest: u64,
-    ) -> Option<(usize, bool)> {
-        let known = self.find(key).map_or(0, |i| self.streams[i].highest());
+    ) -> Option<usize> {
+        let known = self.highest_known(key);
         if key == self.own() && highest > known {
             cx.reject(from, "a number of mine that I did not give");
             return None;
@@ -151,11 +156,11 @@ impl<S: Set> Tree<S> {
         }
         let i = self.open(key);
         self.counters.dropped += self.streams[i].advance(highest.max(known), self.config.window);
-        Some((i, highest > known))
+        Some(i)
     }
 
     /// Returns the index of the local stream. The first call draws its generation.
-    pub(super) fn open_own(&mut self, rng: &mut Rng) -> usize {
+    pub(super) fn open_own_stream(&mut self, rng: &mut Rng) -> usize {
         if self.life == 0 {
             self.life = rng.bits() as u32 | 1;
         }
