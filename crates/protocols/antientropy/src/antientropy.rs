@@ -255,7 +255,7 @@ where
                 Message::Check { flow, how, upto, sum } => {
                     this.on_check(turn, flow, how, upto, sum)
                 }
-                Message::Heard { flow, since } => this.list_recent(turn, flow.reversed(), since),
+                Message::Heard { flow, since } => this.on_heard(turn, flow, since),
                 Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
                 Message::Sketch { flow, sum, counts, cells } => {
                     this.on_sketch(turn, flow, sum, &counts, &cells)

@@ -44,6 +44,7 @@ mod listing;
 mod message;
 mod pace;
 mod part;
+mod peel;
 mod reconcile;
 mod session;
 mod sketching;

@@ -2,8 +2,7 @@
 //! a turn. The last message of a turn tells the peer how to continue.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, Message, NextStep};
-use crate::reconcile::checksum_before;
+use crate::message::{Flow, Message};
 use crate::turn::Turn;
 use crate::wire::LIST_OVERHEAD;
 use bruit_kit::{Ledger, Order, Position, Span, Version};
@@ -14,44 +13,18 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Lists as much of a span as the turn's budget allows. The span wraps around if its end is not
-    /// after its start.
-    pub(crate) fn list_span(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
-        order: Order,
-        Span { from, upto: stop }: Span,
-    ) {
-        let wraps = stop != Position::EDGE && stop <= from;
-        let first = Span { from, upto: if wraps { Position::EDGE } else { stop } };
-        let second = wraps.then_some(Span { from: Position::EDGE, upto: stop });
-        for range in std::iter::once(first).chain(second) {
-            let mut rest = range;
-            loop {
-                let (versions, upto) = self.first_batch(order, rest);
-                let ends = upto == range.upto;
-                let span = Span { upto, ..rest };
-                let then = if (ends && upto == stop) || turn.fits(2 * self.config.packet) {
-                    NextStep::Stop
-                } else {
-                    NextStep::Next(stop)
-                };
-                turn.send(Message::List { flow, order, span, versions, then });
-                if let NextStep::Next(_) = then {
-                    return;
-                }
-                if ends {
-                    break;
-                }
-                rest.from = upto;
-            }
-        }
+    /// Returns `true` if the turn's budget allows the next packet of a list, and one after it.
+    pub(crate) fn has_room_for_two_packets(&self, turn: &Turn<'_, '_, L>) -> bool {
+        turn.fits(2 * self.config.packet)
     }
 
     /// Returns the first versions of a span that fit in one message, and their end. Versions at one
     /// position are never split.
-    fn first_batch(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
+    pub(crate) fn first_packet(
+        &self,
+        order: Order,
+        span: Span,
+    ) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.from;
@@ -68,39 +41,9 @@ where
         (versions, span.upto)
     }
 
-    /// Lists a time span backwards from its end, in at most `bytes`. `then` chooses the next step
-    /// from the position reached, unless the list has reached the start of time, so that nothing is
-    /// left to compare.
-    pub(crate) fn list_back(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
-        range: Span,
-        bytes: usize,
-        then: impl Fn(&L, Position) -> NextStep,
-    ) {
-        let order = Order::Time;
-        let mut upto = range.upto;
-        let mut left = bytes;
-        loop {
-            let (versions, from) = self.last_batch(Span { upto, ..range });
-            left = left.saturating_sub(self.config.packet);
-            let ends = from == range.from
-                || left < self.config.packet
-                || !turn.fits(2 * self.config.packet);
-            let continues = ends && from != Position::EDGE;
-            let then = if continues { then(&self.ledger, from) } else { NextStep::Stop };
-            turn.send(Message::List { flow, order, span: Span { from, upto }, versions, then });
-            if ends {
-                return;
-            }
-            upto = from;
-        }
-    }
-
     /// Returns the last versions of a time span that fit in one message, and the position at which
     /// they start.
-    fn last_batch(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
+    pub(crate) fn newest_packet(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.upto;
@@ -115,35 +58,6 @@ where
             versions.push(version);
         }
         (versions, span.from)
-    }
-
-    /// Performs the step that a peer's list requested.
-    pub(crate) fn on_next_step(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
-        order: Order,
-        span: Span,
-        then: NextStep,
-    ) {
-        let mine = flow.reversed();
-        match then {
-            NextStep::Stop => {}
-            NextStep::Next(stop) => {
-                turn.send(Message::More {
-                    flow: mine,
-                    order,
-                    span: Span { from: span.upto, upto: stop },
-                });
-            }
-            NextStep::Heard => {
-                turn.send(Message::Heard { flow: mine, since: span.from });
-            }
-            NextStep::Peel(sum, _) if checksum_before(&self.ledger, span.from) == sum => {
-                self.counters.equal += 1
-            }
-            NextStep::Peel(_, step) => self.peel(turn, mine, span.from, step.saturating_add(1)),
-        }
     }
 
     /// Sends the items that the peer lacks in `span`. If the budget runs out, asks the peer to list
@@ -178,4 +92,12 @@ where
             self.counters.given += 1;
         }
     }
+}
+
+/// Splits a span in two if it wraps around, which it does if its end is not after its start.
+pub(crate) fn split_at_edge(Span { from, upto }: Span) -> impl Iterator<Item = Span> {
+    let wraps = upto != Position::EDGE && upto <= from;
+    let first = Span { from, upto: if wraps { Position::EDGE } else { upto } };
+    let second = wraps.then_some(Span { from: Position::EDGE, upto });
+    std::iter::once(first).chain(second)
 }

@@ -9,9 +9,9 @@
 //!      If that differs, a full exchange follows (`list_recent`).
 //!    * **Merkle tree:** the nodes compare the checksums of 16 ranges of keys, and split each range
 //!      that differs until it is small enough to list (`send_checksums`, `on_checksums`).
-//!    * **Peel-back:** the newest first, until the checksums of the rest match (`peel`).
-//! 4. The receiver of a list requests the items that it lacks, sends those that the peer lacks, or
-//!    does both (`on_list`).
+//! 4. The node sends the list (`list_span`, `list_back`).
+//! 5. Its receiver requests the items that it lacks, sends those that the peer lacks, or does both
+//!    (`on_list`).
 //!
 //! Each step responds to one message and depends only on that message and the local data.
 //!
@@ -20,20 +20,21 @@
 //! | `ledger` | the local data. A *version* is an item's key and timestamp, without its value |
 //! | [`Order`] | versions are sorted by `Time`, or by `Place`, which is the hash of their key |
 //! | [`Span`] | a range in one of those orders. [`Position::EDGE`] stands for either end |
-//! | [`Flow`] | whether a message's sender pushes (`gives`), pulls (`takes`), or does both |
+//! | [`Flow`] | whether a node pushes (`gives`), pulls (`takes`), or does both |
+//! | `flow`, `peer_flow` | this node's flow, and the peer's, which is its reverse |
 //! | [`Turn`] | sends messages to the peer, within a budget |
+//!
+//! Two further methods are extensions: [peel-back](crate::peel) and [sketches](crate::sketching).
 
 use crate::antientropy::{AntiEntropy, Event};
 use crate::config::Compare;
+use crate::listing::split_at_edge;
 use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
-use crate::sketching::total_checksum;
 use crate::turn::{Destination, Turn};
 use bruit_kit::{Checksum, Hlc, Ledger, MergeOutcome, Order, Position, Span, Version};
 use bruit_proto::{Context, Duration, PeerId, Wall, Wire};
 
-/// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
-const MAX_DOUBLINGS: u8 = 20;
 /// An upper bound on the items that one turn can send.
 const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
 /// As the end of a time span, includes the newest versions.
@@ -50,8 +51,8 @@ where
 
     /// Starts the periodic exchange with a random peer.
     pub(crate) fn on_cycle(&mut self, cx: &mut Context<'_, Self>) {
-        // Extension: cycles are skipped while the data is unchanged and has matched a peer's.
-        if !self.pace.next(total_checksum(&self.ledger).prints, self.config.rest) {
+        // Extension: `pace` skips cycles while the data is unchanged and has matched a peer's.
+        if !self.pace.next(checksum(&self.ledger, Order::Place, Span::ALL), self.config.rest) {
             return;
         }
         let skip_none = |_| false;
@@ -74,8 +75,8 @@ where
             Compare::Full => this.list_all(turn, flow),
             Compare::Recent { .. } => this.list_recent(turn, flow, END_OF_TIME),
             Compare::Merkle => this.check(turn, flow, NextMethod::Merkle, END_OF_TIME),
+            // Extensions: peel-back lists the newest versions first, and a sketch needs no lists.
             Compare::PeelBack => this.check(turn, flow, NextMethod::PeelBack, END_OF_TIME),
-            // Extension: a sketch finds the difference without lists.
             Compare::Sketch => this.begin_with_sketch(turn, flow),
         });
     }
@@ -98,7 +99,7 @@ where
     pub(crate) fn on_check(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
+        peer_flow: Flow,
         how: NextMethod,
         upto: Position,
         sum: u64,
@@ -108,14 +109,15 @@ where
             self.pace.agreed(upto == END_OF_TIME, sum);
             return;
         }
-        // This node sends the next message, so the peer's push is its pull.
-        let flow = flow.reversed();
+        // The peer's push is this node's pull, and vice versa.
+        let flow = peer_flow.reversed();
         match how {
             NextMethod::Full => {
                 self.counters.full += 1;
                 self.list_all(turn, flow);
             }
             NextMethod::Merkle => self.send_checksums(turn, flow, Part::ALL),
+            // Extensions.
             NextMethod::PeelBack => self.peel(turn, flow, upto, 0),
             NextMethod::Sketch => self.answer_with_sketch(turn, flow),
         }
@@ -134,9 +136,7 @@ where
 
     /// Lists the recent versions, newest first, and then sends the checksum of the older ones. New
     /// updates that are still spreading therefore do not cause a full exchange.
-    ///
-    /// The peer acknowledges each burst with `Heard`, which calls this again with the time that the
-    /// list has reached as `upto`.
+    /// The versions from `upto` on have been listed already.
     pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position) {
         let recent_from = match self.config.compare {
             Compare::Recent { within } => recent_start(turn.cx.wall, within),
@@ -151,6 +151,16 @@ where
         }
     }
 
+    /// Handles `Heard`, by which the peer acknowledges the recent list back to the time `since`.
+    pub(crate) fn on_heard(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        peer_flow: Flow,
+        since: Position,
+    ) {
+        self.list_recent(turn, peer_flow.reversed(), since);
+    }
+
     // 3c. Merkle tree. Each of its nodes is a `Part`: a range of key hashes, with 16 subranges as
     // children. The two sides take turns, and each message descends one level.
 
@@ -158,7 +168,7 @@ where
     pub(crate) fn send_checksums(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, parent: Part) {
         let mut sums = [0; FANOUT];
         for (sum, child) in sums.iter_mut().zip(parent.parts()) {
-            *sum = self.ledger.checksum(Order::Place, child.span()).prints;
+            *sum = checksum(&self.ledger, Order::Place, child.span());
         }
         turn.send(Message::Sums { flow, part: parent, sums });
     }
@@ -167,70 +177,144 @@ where
     pub(crate) fn on_checksums(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
+        peer_flow: Flow,
         parent: Part,
         peer_sums: &[u64; FANOUT],
     ) {
+        let flow = peer_flow.reversed();
         for (child, &peer_sum) in parent.parts().zip(peer_sums) {
             let span = child.span();
+            // The sum of the fingerprints of the local versions in this range, and their number.
             let Checksum { prints: local_sum, count } = self.ledger.checksum(Order::Place, span);
             if local_sum == peer_sum {
                 continue;
             }
+            // A range is listed if it has few versions, or is one key hash and cannot be split.
             let is_leaf = count <= u64::from(self.config.leaf) || child.is_single();
             if peer_sum == EMPTY_CHECKSUM {
-                // The peer has nothing in this range, so its list would be empty.
-                self.on_list(turn, flow, Order::Place, span, Vec::new());
+                // The peer has nothing in this range, so proceed as if it had sent an empty list.
+                self.on_list(turn, peer_flow, Order::Place, span, Vec::new());
             } else if is_leaf {
-                self.list_span(turn, flow.reversed(), Order::Place, span);
+                self.list_span(turn, flow, Order::Place, span);
             } else {
-                self.send_checksums(turn, flow.reversed(), child);
+                self.send_checksums(turn, flow, child);
             }
         }
     }
 
-    // 3d. Peel-back.
+    // 4. Each of these methods ends in a list of versions, which is sent one packet at a time.
 
-    /// Lists the newest versions before `upto`, and sends the checksum of the rest. If that differs
-    /// too, the peer performs the next `step`, which lists twice as much.
-    pub(crate) fn peel(
+    /// Lists the versions in `whole`. If the turn's budget runs out, `NextStep::Next` makes the
+    /// peer request the rest.
+    pub(crate) fn list_span(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
         flow: Flow,
-        upto: Position,
-        step: u8,
+        order: Order,
+        whole: Span,
     ) {
-        let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
-        self.list_back(turn, flow, before(upto), bytes, |ledger, reached| {
-            NextStep::Peel(checksum_before(ledger, reached), step)
-        });
+        // A span that wraps around the ring is listed as two.
+        for mut rest in split_at_edge(whole) {
+            loop {
+                let (versions, upto) = self.first_packet(order, rest);
+                let is_last = upto == rest.upto && upto == whole.upto;
+                let must_pause = !is_last && !self.has_room_for_two_packets(turn);
+                let then = if must_pause { NextStep::Next(whole.upto) } else { NextStep::Stop };
+                turn.send(Message::List {
+                    flow,
+                    order,
+                    span: Span { upto, ..rest },
+                    versions,
+                    then,
+                });
+                if must_pause {
+                    return;
+                }
+                if upto == rest.upto {
+                    break;
+                }
+                rest.from = upto;
+            }
+        }
     }
 
-    // 4. Each of these methods ends in lists of versions, whose receiver repairs the differences.
+    /// Lists a time `range` newest first, in at most `bytes`. The last packet asks the peer for the
+    /// `next_step`, unless the list has reached the start of time and nothing is left.
+    pub(crate) fn list_back(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        range: Span,
+        mut bytes: usize,
+        next_step: impl Fn(&L, Position) -> NextStep,
+    ) {
+        let mut upto = range.upto;
+        loop {
+            let (versions, from) = self.newest_packet(Span { upto, ..range });
+            bytes = bytes.saturating_sub(self.config.packet);
+            let is_last = from == range.from
+                || bytes < self.config.packet
+                || !self.has_room_for_two_packets(turn);
+            let continues = is_last && from != Position::EDGE;
+            let then = if continues { next_step(&self.ledger, from) } else { NextStep::Stop };
+            let span = Span { from, upto };
+            turn.send(Message::List { flow, order: Order::Time, span, versions, then });
+            if is_last {
+                return;
+            }
+            upto = from;
+        }
+    }
+
+    // 5. The receiver of a list repairs the differences.
 
     /// Handles the list of all versions that the peer has in `span`.
     pub(crate) fn on_list(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
+        peer_flow: Flow,
         order: Order,
         span: Span,
         mut listed: Vec<Version<L::Key>>,
     ) {
-        if flow.gives {
+        if peer_flow.gives {
             // Request the items that are missing or outdated here.
             for version in listed.iter().filter(|version| !self.ledger.has(**version)) {
-                self.findings.missing.push(L::key_hash(version.key));
+                self.findings.missing.push(L::key_hash(version.key)); // For progress reports.
                 turn.send(Message::Want(*version));
             }
         }
-        if flow.takes {
+        if peer_flow.takes {
             // Send the items that are missing or outdated there.
             listed.sort_unstable_by_key(|version| version.key);
             let local = self.ledger.versions(order, span);
             let lacking = local.filter(|version| peer_lacks(&listed, version));
             let lacking = lacking.take(MAX_ITEMS_PER_TURN).collect();
-            self.send_items(turn, flow.reversed(), order, span, lacking);
+            self.send_items(turn, peer_flow.reversed(), order, span, lacking);
+        }
+    }
+
+    /// After `on_list`, takes the step that the list of `span` has asked for.
+    pub(crate) fn on_next_step(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        peer_flow: Flow,
+        order: Order,
+        span: Span,
+        then: NextStep,
+    ) {
+        let flow = peer_flow.reversed();
+        match then {
+            NextStep::Stop => {}
+            NextStep::Next(end) => {
+                // The peer answers `More` by calling `list_span`.
+                turn.send(Message::More { flow, order, span: Span { from: span.upto, upto: end } });
+            }
+            NextStep::Heard => {
+                turn.send(Message::Heard { flow, since: span.from });
+            }
+            // Extension: peel-back.
+            NextStep::Peel(sum, step) => self.on_peel(turn, flow, span.from, sum, step),
         }
     }
 
@@ -248,7 +332,9 @@ where
                 self.counters.news += 1;
                 cx.notify(Event::NewItem(item));
             }
-            MergeOutcome::Known => self.counters.vain += 1,
+            MergeOutcome::Known => self.counters.vain += 1, // The item was sent in vain.
+            // Extension: the item has been deleted. Its death certificate (a tombstone) had stopped
+            // spreading, and now spreads again to remove this obsolete copy.
             MergeOutcome::Reactivated(certificate) => {
                 self.counters.awakened += 1;
                 cx.notify(Event::NewItem(certificate));
@@ -274,11 +360,16 @@ fn recent_start(wall: Wall, within: Duration) -> Position {
 }
 
 /// Returns the time span before `upto`, or all of time if `upto` is [`END_OF_TIME`].
-fn before(upto: Position) -> Span {
+pub(crate) fn before(upto: Position) -> Span {
     Span { from: Position::EDGE, upto }
 }
 
 /// Returns the checksum of the versions older than `upto`.
 pub(crate) fn checksum_before<L: Ledger>(ledger: &L, upto: Position) -> u64 {
-    ledger.checksum(Order::Time, before(upto)).prints
+    checksum(ledger, Order::Time, before(upto))
+}
+
+/// Returns the checksum of the versions in `span`: the sum of their hashes, or fingerprints.
+fn checksum<L: Ledger>(ledger: &L, order: Order, span: Span) -> u64 {
+    ledger.checksum(order, span).prints
 }
