@@ -8,6 +8,7 @@ mod confirm;
 mod contacts;
 mod discovery;
 mod dispatch;
+mod dissemination;
 mod divergence;
 mod downtime;
 mod early_sync;
@@ -35,12 +36,12 @@ mod write;
 pub use acks::Durability;
 pub use discovery::MergeEffect;
 pub use handover::HandoverState;
-pub(crate) use replicate::wins_over;
 pub use write::{Accepted, Ack, Expected, Mutation};
 
 use self::acks::Acks;
 use self::contacts::Contacts;
 use self::discovery::Discovery;
+use self::dissemination::Dissemination;
 use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::follower::Follower;
@@ -48,7 +49,6 @@ use self::handover::Handover;
 use self::progress::Progress;
 use self::purge::Scan;
 use self::purger::Purger;
-use self::replicate::Dissemination;
 use self::survey::CheckedGenerations;
 use crate::catch_up::CatchUp;
 use crate::changes::Cursor;
@@ -295,6 +295,17 @@ impl Kv {
         f: impl FnOnce(&mut AntiEntropy<Table>, &mut Context<'_, AntiEntropy<Table>>) -> R,
     ) -> R {
         self.in_repair_among(cx, PeerSelection::Active, f)
+    }
+
+    /// Returns the replicas with which a periodic comparison may start. It opens with a summary, so
+    /// a peer that is only presumed to be a replica may be chosen. Data follows only after a
+    /// handshake.
+    fn repair_candidates(&self) -> PeerSelection<'static> {
+        if self.state().is_readable() {
+            PeerSelection::ActiveAndPresumed
+        } else {
+            PeerSelection::Active
+        }
     }
 
     /// Runs `f` on anti-entropy.

@@ -21,7 +21,6 @@ use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::keys::KeyIndex;
-use crate::kv::wins_over;
 use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unconfirmed::Unconfirmed;
@@ -536,6 +535,13 @@ impl Set for Table {
         // The TTL audit needs duplicates, whatever their generation.
         (self.passes_horizon(&item) || self.has(item.version())) && self.store(item)
     }
+}
+
+/// Last writer wins: the later timestamp, and in a tie the greater writer id. `insert`
+/// applies this rule to updates from the tree and from anti-entropy alike, so replicas converge in
+/// any order of arrival.
+fn wins_over(update: Version, stored: Version) -> bool {
+    (update.at, update.by) > (stored.at, stored.by)
 }
 
 impl Ledger for Table {

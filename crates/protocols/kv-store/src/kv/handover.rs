@@ -122,6 +122,14 @@ impl Kv {
         })
     }
 
+    /// Records that a writer counts on this replica's copy, although the replica is incomplete and
+    /// would otherwise leave without a handover.
+    pub(super) fn mark_copy_as_needed(&mut self) {
+        if !self.state().is_readable() {
+            self.saver.set_unreplicated_writes(true);
+        }
+    }
+
     /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a
     /// barrier restarts its own handover.
     pub(super) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {

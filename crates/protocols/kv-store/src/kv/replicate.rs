@@ -4,8 +4,7 @@
 //!    replica (`accept`). A delete writes a *tombstone*.
 //! 2. It sends the update to its children in a broadcast tree (`publish`, `send_to_children`).
 //! 3. Each replica stores the update and relays it to its own children (`on_updates`), unless it
-//!    has a later version of the key. The last writer therefore wins, in any order of arrival
-//!    (`wins_over`).
+//!    has a later version of the key. The last writer therefore wins, in any order of arrival.
 //! 4. A writer that wants more than one copy asks replicas to acknowledge the write
 //!    (`advance_writes`). They do so once it is on their disks (`answer_requests`).
 //! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
@@ -13,19 +12,15 @@
 //!
 //! A first reading can skip the extensions: [receipts](super::confirm) for lost datagrams,
 //! [streams](super::push) for large updates, [early anti-entropy](super::early_sync) and the
-//! [audit of TTLs](super::expiry).
+//! [audit of TTLs](super::expiry). The [table](crate::table) stores and compares the versions.
 
 use super::acks::PendingWrite;
-use super::early_sync::EarlySync;
 use super::push::Burst;
-use super::{Accepted, Ack, Cx, Event, Kv, Mutation, PeerSelection};
+use super::{Accepted, Ack, Cx, Event, Kv, Mutation};
 use crate::codec::PIECE_OVERHEAD;
 use crate::item::{Item, KeyVersion};
 use crate::message::{Message, UPDATE_OVERHEAD};
-use crate::outbox::Outbox;
-use crate::push::{Push, PushStreams};
-use crate::reassembly::Reassembly;
-use crate::receipts::{Arrivals, Unconfirmed};
+use crate::push::Push;
 use crate::refused::Refused;
 use crate::tree::Tree;
 use crate::version::Version;
@@ -81,6 +76,7 @@ impl Kv {
             // Extension: a large update takes the same tree, in pieces or on streams.
             self.push_large(cx, self.me, Push { root, segment: subtree, version });
         } else {
+            // The outbox batches updates for `send_to_children`, and counts what it cannot hold.
             self.counters.dropped += self.dissemination.outbox.add(root, subtree, item);
         }
         is_large
@@ -142,7 +138,7 @@ impl Kv {
         }
     }
 
-    /// Stores a value or tombstone if its key is new, or if it [`wins_over`] the stored version.
+    /// Stores a value or tombstone unless the table has the same or a later version of its key.
     fn apply_update(&mut self, cx: Cx<'_, '_>, item: Item) {
         let version = item.version();
         let has_ttl = item.has_ttl();
@@ -151,6 +147,8 @@ impl Kv {
             self.dissemination.early_sync.request_with_any();
             return;
         }
+        // Last writer wins: of the update and the stored version, `insert` keeps the one with the
+        // greater pair (timestamp, writer id). Every replica therefore keeps the same one.
         let has_won = self.table_mut().insert(item);
         if !has_won {
             self.counters.known += 1;
@@ -162,13 +160,6 @@ impl Kv {
             self.audit_if_late(version);
         }
     }
-}
-
-/// Last writer wins: the later timestamp, and in a tie the greater writer id. The table's `insert`
-/// applies this rule to updates from the tree and from anti-entropy alike, so replicas converge in
-/// any order of arrival.
-pub(crate) fn wins_over(update: Version, stored: Version) -> bool {
-    (update.at, update.by) > (stored.at, stored.by)
 }
 
 // 4. Replicas acknowledge their copies, directly to the writer.
@@ -212,20 +203,21 @@ impl Kv {
         id: u32,
         versions: Vec<KeyVersion>,
     ) {
+        // Extension: a replica that is leaving the cluster does not count as a copy.
         if !self.may_acknowledge(writer, versions.is_empty()) {
             return;
         }
-        if !self.state().is_readable() {
-            // The writer counts on this replica's copy, although the replica is incomplete.
-            self.saver.set_unreplicated_writes(true);
-        }
+        // Extension: a replica that is still bootstrapping must hand this copy over if it leaves.
+        self.mark_copy_as_needed();
         self.acks.on_request(now, writer, id, versions);
     }
 
     /// On a replica: acknowledges each request whose versions have all arrived and been persisted.
     pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
+        // This is `self.table()`: anti-entropy (`repair`) owns the table, and calls it its ledger.
         let table = self.repair.ledger();
         self.acks.take_stored(cx.now, table, self.saver.persisted(), |writer, id| {
+            // `Kept` is the acknowledgement. `tunnels` sends it by UDP, unless UDP is blocked.
             self.tunnels.send(cx, writer, Message::Kept(id, self.config.disk));
         });
     }
@@ -246,14 +238,8 @@ impl Kv {
     /// Starts the periodic comparison with a random replica. `repair` is the protocol of
     /// [`bruit_antientropy`], which inserts the entries that it receives into the same table.
     pub(super) fn on_repair_cycle(&mut self, cx: Cx<'_, '_>) {
-        // A comparison opens with a summary, so a peer that is only presumed to be a replica may be
-        // chosen. Data follows only after a handshake.
-        let replicas = if self.state().is_readable() {
-            PeerSelection::ActiveAndPresumed
-        } else {
-            PeerSelection::Active
-        };
-        self.in_repair_among(cx, replicas, |repair, cx| {
+        self.in_repair_among(cx, self.repair_candidates(), |repair, cx| {
+            // The cycle picks one of the candidates, and the two send each other what they lack.
             repair.on_timer(cx, antientropy::Timer::Cycle);
         });
     }
@@ -282,11 +268,13 @@ impl Kv {
             root,
             fan_out: self.config.fan_out,
         };
-        Segment::between(ring.offset(self.me), last.0.wrapping_sub(root.0))
+        // A segment is measured in distances from the root, along the ring of ids, which wraps.
+        let last_offset = last.0.wrapping_sub(root.0);
+        Segment::between(ring.offset(self.me), last_offset)
             .filter(|segment| ring.descendants(*segment, self.me).next().is_some())
     }
 
-    /// Returns the size of the largest update that fits in one piece.
+    /// Returns the size of the largest update that fits in a packet, and in a piece on a stream.
     pub(super) fn max_update_size(&self) -> usize {
         self.config.repair.packet.min(antientropy::PIECE_SIZE / 4) - PIECE_OVERHEAD
     }
@@ -299,29 +287,5 @@ impl Kv {
         if let Message::Tell(_, _, items) = update {
             self.counters.told += items.len() as u64;
         }
-    }
-}
-
-/// The updates that have yet to be passed on to other replicas.
-#[derive(Debug, Default)]
-pub(super) struct Dissemination {
-    pub(super) outbox: Outbox,
-    pub(super) streams: PushStreams,
-    pub(super) reassembly: Reassembly,
-    pub(super) early_sync: EarlySync,
-    pub(super) unconfirmed: Unconfirmed,
-    pub(super) arrivals: Arrivals,
-    pub(super) next_notice: Time,
-}
-
-impl Dissemination {
-    /// Drops the queued updates. The streams queue only versions, which are skipped once the table
-    /// lacks them.
-    pub(super) fn drop_updates(&mut self) {
-        self.outbox = Outbox::default();
-    }
-
-    pub(super) fn next_send(&self) -> Option<Time> {
-        self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
     }
 }
