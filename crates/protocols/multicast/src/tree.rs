@@ -7,35 +7,40 @@
 //!      parent retransmits the others (`on_report`).
 //!    * **NAK:** a node that finds a gap in the numbers requests the item (`request_gaps`,
 //!      `send_nak`), and any node that has it may retransmit it (`on_nak`, `repair`). Both wait for
-//!      a random delay, and hold back if another node sends first. The origin announces its highest
-//!      number in *session messages*, so that the loss of the last item shows too.
+//!      a random delay, and hold back if another node sends first (`back_off`, `cancel_pending`).
+//!      The origin's *session messages* give its highest number, so a lost last item shows too.
 //!
 //! This file takes the tree as given: [`SpanningTree`] computes it, or `join.rs` negotiates it.
 
-mod ack;
+// The modules hold the bookkeeping that this file calls.
+mod ack; // `schedule_acks`, `poll_silent_neighbours`, `retransmit`.
 mod config;
-mod join;
+mod join; // Extension: a negotiated tree.
 mod message;
-mod nak;
-mod outbox;
-mod state;
-mod stream;
+mod nak; // The table `Naks` and its timer, the recipients of a NAK, and session messages.
+mod outbox; // `enqueue`, `burst`, `send_control`.
+mod state; // The table of streams: `find`, `open_own_stream`, `extend_stream`, `note_arrival`.
+mod stream; // The slots of one stream, and the `Report` that lists the filled ones.
 
 use crate::config::{Build, Repair, Root};
 use crate::counters::Counters;
-use ack::Allowance;
-use bruit_kit::{Edges, Set, SpanningTree};
+use bruit_kit::{Backoff, Edges, Set, SpanningTree};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol};
 use join::Joined;
-use nak::{Nak, Naks, random_delay};
+use nak::{MAX_HOPS, MAX_REQUEST_ROUNDS, Nak, Naks, random_delay};
 use outbox::Transmission;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use stream::Stream;
 
 pub use config::Config;
-pub use message::Message;
+pub use message::{Event, Message, Timer};
 pub use stream::{Key, Report};
+
+/// A repaired item among this many newest ones is assumed to have been lost on a link.
+const RECENT_ITEMS: u64 = 8;
+/// For this many hop latencies after a repair, NAKs are ignored, because they probably predate it.
+const QUIET_HOPS: u32 = 3;
 
 /// Multicast of the items of `S` along a spanning tree.
 #[derive(Debug)]
@@ -44,16 +49,17 @@ pub struct Tree<S: Set> {
     me: PeerId,
     /// The items that this node has.
     set: S,
-    /// The generation of the local stream. Zero until the node first publishes.
-    life: u32,
+    /// Distinguishes the local stream from those before a restart. Zero until the node publishes.
+    generation: u32,
     /// The known streams, oldest first. Each has a slot for every recent number of one origin,
     /// which is empty until the item arrives. Messages name a stream by its `Key`.
     streams: Vec<Stream<S::Id>>,
     /// The items to send. `enqueue` adds one, and `burst` sends them at a limited rate.
     outbox: VecDeque<Transmission>,
+    /// Whether the next burst must wait for `Timer::Pace`.
     pacing: bool,
     ack_timer_set: bool,
-    /// The requests and repairs that wait for their random delay.
+    /// The requests (NAKs) and repairs (retransmissions) that wait for their random delay.
     naks: Naks,
     /// The parent and children, if the tree is negotiated instead of computed.
     joined: Joined,
@@ -91,7 +97,7 @@ impl<S: Set> Tree<S> {
         let Header { key, seq, hop, repair_hops } = header;
         // Stream `i` gets an empty slot for each new number up to `seq`. Those left empty are gaps.
         let Some(i) = self.extend_stream(cx, from, key, seq) else { return };
-        self.note_arrival(i, from.peer, header); // Sets the stream's `needs_report` and `hop`.
+        self.note_arrival(i, from.peer, header); // Records `hop`, and that a report is due.
         let is_new = !self.streams[i].has(seq);
         if is_new {
             self.streams[i].put(seq, S::id(&item));
@@ -100,13 +106,11 @@ impl<S: Set> Tree<S> {
             }
         }
         let is_repair = repair_hops.is_some();
-        // With NAK, the item cancels this node's request. Another node's repair cancels its repair.
-        self.cancel_pending(cx, key, seq, is_repair);
+        self.cancel_pending(cx, key, seq, is_repair); // Only with NAK.
         if let Some(left @ 1..) = repair_hops {
             // Extension: a repair may travel more than one hop, as its NAK did.
             self.relay_repair(cx, from, key, seq, left - 1);
         } else if is_new && (!is_repair || self.subtree_likely_lacks(i, seq)) {
-            // A repair goes down the tree too, if the children have probably missed the same item.
             self.forward(cx, key, seq, from.peer);
         }
         self.request_gaps(cx, i); // Only with NAK.
@@ -122,6 +126,17 @@ impl<S: Set> Tree<S> {
             self.enqueue(Transmission { to, key, seq, repair_hops: None });
         }
         self.burst(cx);
+    }
+
+    /// Decides whether a repair that has just arrived should go on to the children.
+    fn subtree_likely_lacks(&self, i: usize, seq: u64) -> bool {
+        if matches!(self.config.repair, Repair::Ack { .. }) {
+            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
+            // was down, and its subtree may already have them, so the children are polled instead.
+            return seq + RECENT_ITEMS > self.streams[i].highest();
+        }
+        // A repair sent to the whole group has already reached every node that needs it.
+        !self.naks_go_to_group()
     }
 
     /// Returns this node's parent and children in the tree that carries the items of `origin`.
@@ -183,13 +198,16 @@ impl<S: Set> Tree<S> {
         let Some(child) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
         let Some(i) = self.extend_stream(cx, from, key, report.highest()) else { return };
         let stream = &mut self.streams[i];
-        // Repairs up to the number `resent_upto` may still be on their way, and are not repeated.
-        let Allowance { resent_upto, max_repairs } = stream.on_report(child, report);
-        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > resent_upto);
-        let lost: Vec<u64> = lost.take(max_repairs).collect();
+        // Extension: flow control. Each item that the child acknowledges earns it credit for
+        // repairs. Earlier repairs that may still be on their way are not repeated.
+        let flow = stream.neighbour(child);
+        let in_flight_upto = flow.on_report(report);
+        let credit = flow.credit;
+        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > in_flight_upto);
+        let lost: Vec<u64> = lost.take(credit).collect();
         self.retransmit(i, child, &lost);
         if !is_reply {
-            // Extension: the child may have items that this node lacks.
+            // Extension: if the child has items that this node lacks, reply with a report.
             self.report_back_if_behind(cx, from, i, report);
         }
         self.burst(cx);
@@ -245,7 +263,7 @@ impl<S: Set> Tree<S> {
         for to in self.neighbours_or_group(cx, key) {
             self.send_control(cx, to, Message::Nak(key, seq, hops_travelled, hops_left));
         }
-        self.back_off(cx, (key, seq));
+        self.back_off(cx, key, seq);
     }
 
     /// Handles a NAK: schedules a repair, or holds back the local NAK for the same item.
@@ -261,13 +279,14 @@ impl<S: Set> Tree<S> {
         let has_item = self.streams[i].get(seq).is_some();
         if !has_item {
             self.request_gaps(cx, i);
-            // The other node's NAK postpones the local one. A child's does not, unless it went to
-            // the whole group, because it has not reached the nodes that could repair this one.
+            // Suppression: the repair that the other node has requested will serve this one too.
+            // A NAK that a child sent only to its neighbours is no substitute for the local one,
+            // because it has not reached this node's parent, from which the item must come.
             if self.naks_go_to_group() || from.peer == self.edges(cx.peers, key.origin).parent {
-                self.back_off(cx, (key, seq));
+                self.back_off(cx, key, seq);
             }
         } else if self.naks.may_schedule_repair((key, seq), cx.now) {
-            // If another node's repair arrives during the delay, `on_item` cancels this one.
+            // If another node's repair arrives during the delay, `cancel_pending` drops this one.
             let distance_to_requester = hop_latency * u32::from(hops.clamp(1, MAX_HOPS));
             let due = cx.now + random_delay(cx.rng, delay_range, distance_to_requester);
             self.naks.schedule_repair((key, seq), due);
@@ -275,16 +294,43 @@ impl<S: Set> Tree<S> {
         self.set_delay_timer(cx);
     }
 
+    /// Postpones the local NAK for an item, after this node or another one has requested the item.
+    /// Each such *round* doubles the random delay, which leaves time for the repair to arrive.
+    fn back_off(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
+        let Repair::Nak { ask: delay_range, hop: hop_latency, .. } = self.config.repair else {
+            return;
+        };
+        let hops_to_origin = self.find(key).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
+        let Some(request) = self.naks.request_mut((key, seq)) else { return };
+        if cx.now < request.same_round_until {
+            return; // NAKs that several nodes send at about the same time count as one round.
+        }
+        request.round += 1;
+        let base = random_delay(cx.rng, delay_range, hop_latency * hops_to_origin);
+        let delay = Backoff::with_doublings(base, MAX_REQUEST_ROUNDS).delay(request.round);
+        request.due = cx.now + delay;
+        request.same_round_until = cx.now + delay / 2;
+    }
+
     /// Retransmits an item to the neighbours or the whole group, and briefly ignores NAKs for it.
     fn repair(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
         let Repair::Nak { hop: hop_latency, .. } = self.config.repair else { return };
-        // NAKs that arrive within three hops' time were probably sent before this repair arrived.
-        self.naks.suppress_repair((key, seq), cx.now + hop_latency * 3);
+        self.naks.suppress_repair((key, seq), cx.now + hop_latency * QUIET_HOPS);
         let repair_hops = Some(self.relay_hops());
         for to in self.neighbours_or_group(cx, key) {
             self.enqueue(Transmission { to, key, seq, repair_hops });
         }
         self.burst(cx);
+    }
+
+    /// Cancels the local NAK for an item that has arrived. If it came as a repair, another node has
+    /// answered first, so this node also drops the repair that it has scheduled itself.
+    fn cancel_pending(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, is_repair: bool) {
+        let Repair::Nak { hop: hop_latency, .. } = self.config.repair else { return };
+        self.naks.cancel_request((key, seq));
+        if is_repair && self.naks.has_room_for_repair((key, seq), cx.now) {
+            self.naks.suppress_repair((key, seq), cx.now + hop_latency * QUIET_HOPS);
+        }
     }
 }
 
@@ -303,7 +349,7 @@ impl<S: Set> Protocol for Tree<S> {
         }
         match message {
             Message::Data(key, seq, hop, item) => {
-                // Extension: in a negotiated tree, a sender that is no neighbour is told so.
+                // Extension: in a negotiated tree, ask a sender that is not a neighbour to stop.
                 self.part_from_non_neighbour(cx, from);
                 self.on_item(cx, from, Header { key, seq, hop, repair_hops: None }, item);
             }
@@ -311,6 +357,7 @@ impl<S: Set> Protocol for Tree<S> {
                 let repair_hops = Some(left.min(self.relay_hops()));
                 self.on_item(cx, from, Header { key, seq, hop, repair_hops }, item);
             }
+            // With ACK, a poll that is answered with a report. With NAK, leads to `request_gaps`.
             Message::Session(key, highest, round, hop) => {
                 self.on_session(cx, from, (key, highest, round), hop)
             }
@@ -341,53 +388,6 @@ impl<S: Set> Protocol for Tree<S> {
     }
 
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        if matches!(change, Change::Changed | Change::Suspected) {
-            return;
-        }
-        // Forget the peer's acknowledgements, because they may be from a previous generation.
-        for stream in &mut self.streams {
-            stream.neighbours.retain(|neighbour| neighbour.peer != peer);
-            stream.neighbours_current = false;
-        }
-        if change != Change::Up {
-            self.outbox.retain(|send| send.to != peer);
-            self.on_peer_lost(cx, peer);
-            // With NAK, the others send a last session message on behalf of a lost origin.
-            self.announce_for_origin(cx, peer);
-        } else if self.joined.parent().is_none() {
-            self.join(cx);
-        }
-        self.schedule_session_messages(cx);
-        self.schedule_acks(cx);
+        self.adapt_to_peer_change(cx, peer, change); // Extension: peers come and go (`state.rs`).
     }
 }
-
-/// The timers of [`Tree`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Timer {
-    /// Sends the next burst.
-    Pace,
-    /// Sends acknowledgements and polls unresponsive neighbours.
-    Beat,
-    /// Sends the next repair request, repair or session message.
-    Delay,
-    /// Retries a join that no parent has accepted.
-    Join,
-}
-
-/// The events that [`Tree`] emits.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Event<Item> {
-    /// An item was received for the first time.
-    News {
-        /// The item.
-        item: Item,
-        /// The peer that sent the item, or `None` if its id is unknown.
-        via: Option<PeerId>,
-        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
-        hop: u8,
-    },
-}
-
-/// The maximum number of hops for any message, even if peer tables disagree along its path.
-const MAX_HOPS: u8 = 64;

@@ -8,14 +8,6 @@ use bruit_kit::{Edges, Set};
 use bruit_proto::{Origin, PeerId};
 use std::collections::BTreeSet;
 
-/// The repairs that a neighbour may be sent.
-pub(super) struct Allowance {
-    /// The sequence number up to which repairs are considered still in flight.
-    pub(super) resent_upto: u64,
-    /// The maximum number of further repairs.
-    pub(super) max_repairs: usize,
-}
-
 impl<S: Set> Tree<S> {
     /// Starts the acknowledgement timer, unless it is already running.
     pub(super) fn schedule_acks(&mut self, cx: Cx<'_, '_, S>) {
@@ -102,16 +94,9 @@ impl<Id: Copy> super::Stream<Id> {
         !self.needs_report && self.neighbours_current && self.neighbours.iter().all(has_all)
     }
 
-    /// Records a peer's report, and returns the repairs that it may be sent.
-    pub(super) fn on_report(&mut self, peer: PeerId, report: &Report) -> Allowance {
-        let neighbour = self.neighbour(peer);
-        let resent_upto = neighbour.on_report(report);
-        Allowance { resent_upto, max_repairs: neighbour.credit }
-    }
-
     /// Returns a peer's state. A peer that is not a neighbour but reports as one gets a temporary
     /// entry.
-    fn neighbour(&mut self, peer: PeerId) -> &mut Neighbour {
+    pub(super) fn neighbour(&mut self, peer: PeerId) -> &mut Neighbour {
         let known = self.neighbours.iter().position(|neighbour| neighbour.peer == peer);
         let i = known.unwrap_or_else(|| {
             self.neighbours.push(Neighbour { temporary: true, ..Neighbour::new(peer) });

@@ -1,6 +1,33 @@
 use super::stream::{Key, Report};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
+/// The timers of [`Tree`](crate::Tree).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Timer {
+    /// Sends the next burst.
+    Pace,
+    /// Sends acknowledgements and polls unresponsive neighbours.
+    Beat,
+    /// Sends the next repair request, repair or session message.
+    Delay,
+    /// Retries a join that no parent has accepted.
+    Join,
+}
+
+/// The events that [`Tree`](crate::Tree) emits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event<Item> {
+    /// An item was received for the first time.
+    News {
+        /// The item.
+        item: Item,
+        /// The peer that sent the item, or `None` if its id is unknown.
+        via: Option<PeerId>,
+        /// The hop count, starting at 1. The value 255 means at least 255, or unknown.
+        hop: u8,
+    },
+}
+
 /// The messages of the [`Tree`](crate::Tree) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Item> {

@@ -2,15 +2,18 @@
 
 use super::message::Message;
 use super::stream::{Key, Stream};
-use super::{Config, Cx, MAX_HOPS, Timer, Transmission, Tree};
+use super::{Config, Cx, Timer, Transmission, Tree};
 use crate::config::{Repair, Scope};
-use bruit_kit::{Backoff, Set};
+use bruit_kit::Set;
 use bruit_proto::{Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 
 /// The number of rounds after which a request is abandoned, until another message reveals the gap
 /// again.
-const MAX_REQUEST_ROUNDS: u32 = 12;
+pub(super) const MAX_REQUEST_ROUNDS: u32 = 12;
+
+/// The maximum number of hops for any message, even if peer tables disagree along its path.
+pub(super) const MAX_HOPS: u8 = 64;
 
 /// A received repair request.
 #[derive(Clone, Copy)]
@@ -24,12 +27,12 @@ pub(super) struct Nak {
 
 /// A scheduled repair request.
 #[derive(Clone, Copy, Debug)]
-struct PendingRequest {
-    due: Time,
+pub(super) struct PendingRequest {
+    pub(super) due: Time,
     /// The number of times that the request has been sent, by any node.
-    round: u32,
+    pub(super) round: u32,
     /// The time until which another node's request counts as part of the same round.
-    same_round_until: Time,
+    pub(super) same_round_until: Time,
 }
 
 /// A repair that is scheduled, or that was already sent and is suppressed until the given time.
@@ -71,6 +74,10 @@ impl Naks {
         self.requests.entry(item).or_insert(request);
     }
 
+    pub(super) fn request_mut(&mut self, item: (Key, u64)) -> Option<&mut PendingRequest> {
+        self.requests.get_mut(&item)
+    }
+
     pub(super) fn cancel_request(&mut self, item: (Key, u64)) {
         self.requests.remove(&item);
     }
@@ -96,6 +103,11 @@ impl Naks {
 
     pub(super) fn schedule_repair(&mut self, item: (Key, u64), due: Time) {
         self.repairs.insert(item, PendingRepair::Due(due));
+    }
+
+    /// Returns `true` if the item has an entry among the repairs, or there is room for one.
+    pub(super) fn has_room_for_repair(&mut self, item: (Key, u64), now: Time) -> bool {
+        self.repairs.contains_key(&item) || self.has_room(now)
     }
 
     /// Cancels any repair of the item, and schedules none until the given time.
@@ -158,39 +170,6 @@ impl<S: Set> Tree<S> {
             Some(due) => cx.set(Timer::Delay, due.since(cx.now)),
             None => cx.cancel(Timer::Delay),
         }
-    }
-
-    /// Cancels the request for a received item. If it arrived as a repair, also suppresses local
-    /// repairs of it.
-    pub(super) fn cancel_pending(
-        &mut self,
-        cx: Cx<'_, '_, S>,
-        key: Key,
-        seq: u64,
-        is_repair: bool,
-    ) {
-        let Repair::Nak { hop, .. } = self.config.repair else { return };
-        self.naks.cancel_request((key, seq));
-        if is_repair && (self.naks.repairs.contains_key(&(key, seq)) || self.naks.has_room(cx.now))
-        {
-            self.naks.suppress_repair((key, seq), cx.now + hop * 3);
-        }
-    }
-
-    /// Records that this round's request was sent, and doubles the delay before the next.
-    pub(super) fn back_off(&mut self, cx: Cx<'_, '_, S>, name: (Key, u64)) {
-        let Repair::Nak { ask, hop, .. } = self.config.repair else { return };
-        let d = hop * self.find(name.0).map_or(1, |i| u32::from(self.streams[i].hop.max(1)));
-        let Some(wait) =
-            self.naks.requests.get_mut(&name).filter(|wait| wait.same_round_until <= cx.now)
-        else {
-            return;
-        };
-        wait.round += 1;
-        let after = Backoff::with_doublings(random_delay(cx.rng, ask, d), MAX_REQUEST_ROUNDS)
-            .delay(wait.round);
-        wait.due = cx.now + after;
-        wait.same_round_until = cx.now + after / 2;
     }
 
     /// Returns the recipients of requests and repairs.

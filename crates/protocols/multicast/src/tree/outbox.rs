@@ -1,12 +1,8 @@
 //! The paced queue in which items wait to be sent. Control messages bypass it.
 
 use super::{Cx, Key, Message, Timer, Tree};
-use crate::config::Repair;
 use bruit_kit::Set;
 use bruit_proto::PeerId;
-
-/// A repaired item among this many newest ones is assumed to have been lost on a link.
-const RECENT_ITEMS: u64 = 8;
 
 /// A queued transmission of one item to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,17 +15,6 @@ pub(super) struct Transmission {
 }
 
 impl<S: Set> Tree<S> {
-    /// Returns `true` if the subtree probably also lacks an item that was just repaired.
-    pub(super) fn subtree_likely_lacks(&self, i: usize, seq: u64) -> bool {
-        if matches!(self.config.repair, Repair::Ack { .. }) {
-            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
-            // was down, and its subtree may already have them, so the children are polled instead.
-            return seq + RECENT_ITEMS > self.streams[i].highest();
-        }
-        // A repair sent to the whole group has already reached every node that needs it.
-        !self.naks_go_to_group()
-    }
-
     pub(super) fn enqueue(&mut self, send: Transmission) {
         if self.outbox.len() < self.config.queue {
             self.outbox.push_back(send);

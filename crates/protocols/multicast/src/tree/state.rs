@@ -4,7 +4,7 @@ use super::{Config, Cx, Header, Joined, Key, Naks, Stream, Tree};
 use crate::config::{Build, Root};
 use crate::counters::Counters;
 use bruit_kit::{Edges, Invalid, Set};
-use bruit_proto::{Origin, PeerId, Peers, Rng};
+use bruit_proto::{Change, Origin, PeerId, Peers, Rng};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl<S: Set> Tree<S> {
             config,
             me,
             set,
-            life: 0,
+            generation: 0,
             streams,
             outbox,
             pacing: false,
@@ -89,6 +89,28 @@ impl<S: Set> Tree<S> {
             + self.joined.children.len()
     }
 
+    /// Forgets what is known of a peer that has come or gone, and restarts repair in the new tree.
+    pub(super) fn adapt_to_peer_change(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, change: Change) {
+        if matches!(change, Change::Changed | Change::Suspected) {
+            return;
+        }
+        // Forget the peer's acknowledgements, because they may be from a previous generation.
+        for stream in &mut self.streams {
+            stream.neighbours.retain(|neighbour| neighbour.peer != peer);
+            stream.neighbours_current = false;
+        }
+        if change != Change::Up {
+            self.outbox.retain(|send| send.to != peer);
+            self.on_peer_lost(cx, peer);
+            // With NAK, the others send a last session message on behalf of a lost origin.
+            self.announce_for_origin(cx, peer);
+        } else if self.joined.parent().is_none() {
+            self.join(cx);
+        }
+        self.schedule_session_messages(cx);
+        self.schedule_acks(cx);
+    }
+
     /// Returns the parent and children in the tree for `origin`, other than `except`.
     pub(super) fn neighbours(
         &self,
@@ -106,7 +128,7 @@ impl<S: Set> Tree<S> {
     }
 
     pub(super) fn own(&self) -> Key {
-        Key { origin: self.me, life: self.life }
+        Key { origin: self.me, life: self.generation }
     }
 
     pub(super) fn find(&self, key: Key) -> Option<usize> {
@@ -161,8 +183,8 @@ impl<S: Set> Tree<S> {
 
     /// Returns the index of the local stream. The first call draws its generation.
     pub(super) fn open_own_stream(&mut self, rng: &mut Rng) -> usize {
-        if self.life == 0 {
-            self.life = rng.bits() as u32 | 1;
+        if self.generation == 0 {
+            self.generation = rng.bits() as u32 | 1;
         }
         self.open(self.own())
     }
