@@ -5,6 +5,8 @@
 //! 3. A receiver stores the item, and does not forward it (`on_item`).
 //! 4. With [`Config::ack`], receivers acknowledge the item (`on_ack`). The origin sends it again to
 //!    those that have not, for up to [`Ack::tries`] further rounds (`end_round`).
+//!    Each retransmission spends one *credit*. Acknowledgements earn credit, and a timer grants a
+//!    little, so the origin does not flood a link that loses most messages.
 //!
 //! The origin's work is O(N) for N nodes. If it crashes halfway, the remaining peers never receive
 //! the item.
@@ -203,6 +205,7 @@ impl<Id: Copy> Outgoing<Id> {
     /// not acknowledged in later ones.
     fn next_peer<S: Set>(&self, cx: &Context<'_, Mail<S>>) -> Option<PeerId> {
         if self.rounds == 0 {
+            // `next` wraps around from the highest id to the lowest, where the round must end.
             cx.peers.next(self.last_peer).filter(|peer| *peer > self.last_peer)
         } else {
             self.waiting.range((Excluded(self.last_peer), Unbounded)).next().copied()
