@@ -72,7 +72,8 @@ impl<S: Set> Rumor<S> {
         }
         let mut is_new = was_susceptible;
         if let Some(hot) = self.hot.iter_mut().find(|hot| hot.id == id) {
-            // A cycle is one step of the epidemic, so all copies within the first one are new.
+            // A duplicate in the cycle of infection still counts as useful, because a cycle is one
+            // step of the epidemic, and the node was susceptible when that step began.
             is_new |= hot.received_in == self.cycle;
             hot.add_holder(from.peer, self.config.stop, cx.peers); // Extension: `Stop::Linked`.
         }
@@ -154,7 +155,7 @@ impl<S: Set> Rumor<S> {
         let newest_first = self.hot.iter_mut().rev();
         let due = newest_first.filter(|hot| hot.received_in != self.cycle && !hot.is_held_by(peer));
         for (index, hot) in due.take(MAX_RUMORS_PER_CONTACT).enumerate() {
-            hot.unanswered += 1;
+            hot.unanswered += 1; // Extension: a rumor that gets no feedback is eventually dropped.
             if !self.credit.try_spend(index, is_blind) {
                 continue; // Extension: flow control withholds the rumor, which stays unanswered.
             }
@@ -182,7 +183,7 @@ impl<S: Set> Rumor<S> {
     fn on_feedback(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, was_new: bool) {
         let stop = self.config.stop;
         let Some(hot) = self.hot_mut(id) else { return };
-        hot.unanswered = 0;
+        hot.unanswered = 0; // Extension: feedback still arrives, so the rumor is deliverable.
         hot.add_holder(from.peer, stop, cx.peers); // Extension: `Stop::Linked`.
         if was_new {
             hot.had_useful_contact = true;
