@@ -55,10 +55,24 @@ impl Round {
             push_random(rng, candidates.live, out);
         }
         let picked_seed = out.iter().any(|peer| candidates.seeds.contains(peer));
+
+        // L + 1 live nodes, including this one, each make this draw. Together they try each
+        // unreachable peer about once per round, whatever the size of the cluster.
         if self.others && u > 0 && happens(rng, u, l + 1) {
             push_random(rng, candidates.unreachable, out);
         }
-        if s > 0 && (l == 0 || (self.others && (!picked_seed || l < s) && happens(rng, s, l + u))) {
+
+        if s == 0 {
+            return;
+        }
+        // A node without live peers can find the cluster only through a seed.
+        let is_alone = l == 0;
+        // With fewer live peers than seeds, some seed is not among them. This node may then be in a
+        // separate group with a seed of its own, so having picked that seed is not enough.
+        let misses_a_seed = l < s;
+        let needs_seed = self.others && (!picked_seed || misses_a_seed);
+        // About L + U nodes make this draw, so it adds about one contact per seed and round.
+        if is_alone || (needs_seed && happens(rng, s, l + u)) {
             push_random(rng, candidates.seeds, out);
         }
     }
