@@ -54,6 +54,8 @@ impl<S: Spread> State<S> {
         last: PeerId,
         omit: impl Fn(&Entry) -> bool,
     ) {
+        // `Syn::from` and `Syn::to` bound the range of node ids that the SYN covers. They are not
+        // its sender and recipient.
         let mut syn = Syn { from: first, to: last, digests: Vec::new() };
         let mut omitted = Vec::new();
         for (node, entry) in self.table.known(first, last) {
@@ -78,8 +80,9 @@ impl<S: Spread> State<S> {
     /// Replies to a SYN with an ACK: requests for the state that is newer at the initiator, and
     /// deltas of the state that is newer here.
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
-        // Extensions: follow the initiator's copy of this node, and check the nodes that it omits.
+        // Extension: records which version of this node's own state the initiator holds.
         let is_copy_new = self.note_copy_in_syn(from, syn);
+        // Extension: compares the checksum that stands in for the digests that the SYN omits.
         let omitted = self.compare_omitted(cx.now, from, syn);
 
         let mut difference = self.compare_digests(cx, syn, omitted);
@@ -118,6 +121,7 @@ impl<S: Spread> State<S> {
             let node = theirs.node;
             // Extension: a digest from an earlier run of this node makes it start a new generation.
             self.on_own_digest(cx, theirs);
+            // A blank entry has only the node's id and no state yet, so it counts as no copy.
             let copy = self.table.get(node).filter(|entry| !entry.endpoint.is_blank());
             match compare(copy.map(|entry| entry.endpoint.digest(node)), theirs) {
                 // A node never requests its own state, and generation 0 has no state.
@@ -158,8 +162,9 @@ pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
 impl<S: Spread> State<S> {
     /// Applies the deltas of an ACK, and answers its requests with an ACK2.
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        // Extensions: follow the peer's copy of this node, and recognise a peer of version 0.1.0.
+        // Extension: records which version of this node's own state the peer holds.
         let is_copy_new = self.note_copy(from, &ack.wants);
+        // Extension: recognises a peer that runs bruit 0.1.0.
         self.detect_legacy_peer(cx, from, &ack.deltas);
 
         let mut to_send = self.requested(&ack.wants);
@@ -252,8 +257,11 @@ impl<S: Spread> State<S> {
         more && is_new
     }
 
-    /// Sends an ACK or ACK2. Extension: `is_copy_new` is set if the receiver has just reported a
-    /// newer copy of this node's state, and the [check](crate::copies) of that copy may go on.
+    /// Sends an ACK or ACK2.
+    ///
+    /// Extension: a caller can [track](crate::copies) how much of this node's own state a peer
+    /// holds. If the peer has just reported progress (`is_copy_new`) and this reply brings it more
+    /// of that state, the peer is asked for its version again, to confirm that the reply arrived.
     fn send_reply(
         &mut self,
         cx: &mut Context<'_, Self>,
