@@ -30,8 +30,11 @@ use std::num::NonZero;
 /// # use bruit_proto::{Duration, Time};
 /// let second = Duration::from_secs(1);
 /// let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
+/// let first_gap = second; // Assumed for the first heartbeat, which has no predecessor.
+/// let longest_gap = second * 2; // A longer gap is an outage, and does not enter the window.
 /// for i in 1..=10 {
-///     arrivals.record(Time::ZERO + second * i, second, second * 2); // A heartbeat per second.
+///     let now = Time::ZERO + second * i; // A heartbeat per second.
+///     arrivals.record(now, first_gap, longest_gap);
 /// }
 /// let is_dead = |now| arrivals.phi_exponential(now) > 8.0;
 /// assert!(!is_dead(Time::ZERO + second * 28)); // After 18 s of silence, phi is 7.8.
