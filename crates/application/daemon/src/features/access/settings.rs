@@ -38,7 +38,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     .reloads(reload)
     .help(
         "Whether --http and --consul require a token: require (the default if there are tokens) or \
-         off. With read-only, anyone may read on --http, and everything else there needs a token",
+         off. With read-only, --http needs one for all but reading, and --consul keeps its default",
     ),
     Setting::new("tokens", Tables(&tokens::TABLES), |s, v| {
         tokens::add(&mut s.edit::<AccessSettings>().tokens, v)
