@@ -243,37 +243,31 @@ where
             from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
         self.turn(cx, to, |this, turn| {
             turn.output.is_requested = turn.stream().is_some() && message.is_request();
-            match message {
-                Message::Want(version) => this.on_want(turn, version),
-                Message::List { flow, order, span, versions, then } => {
-                    this.on_list(turn, flow, order, span, versions);
-                    this.on_next_step(turn, flow, order, span, then);
-                }
-                Message::More { flow, order, span } => {
-                    this.list_span(turn, flow.reversed(), order, span)
-                }
-                Message::Check { flow, how, upto, sum } => {
-                    this.on_check(turn, flow, how, upto, sum)
-                }
-                Message::Heard { flow, since } => this.on_heard(turn, flow, since),
-                Message::Sums { flow, part, sums } => this.on_checksums(turn, flow, part, &sums),
-                Message::Sketch { flow, sum, counts, cells } => {
-                    this.on_sketch(turn, flow, sum, &counts, &cells)
-                }
-                Message::Cells { flow, sum, first, upto, cells } => {
-                    this.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
-                }
-                Message::Further { flow, sum, first, upto } => {
-                    this.on_further(turn, flow, sum, (first, upto))
-                }
-                Message::Places(key_hashes) => this.on_key_hashes(turn, &key_hashes),
-                Message::Give(_)
-                | Message::Items(_)
-                | Message::Piece { .. }
-                | Message::Fetch(_) => turn.cx.reject(from, STREAM_ONLY),
-                Message::Upto { .. } | Message::Over(_) => turn.cx.reject(from, STREAM_ONLY),
-            }
+            this.dispatch(turn, from, message);
         });
+    }
+
+    /// Handles the messages that [`dispatch`](Self::dispatch) does not: those of sketches, and
+    /// those that are valid only on a stream.
+    pub(crate) fn dispatch_extension(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        from: Origin,
+        message: Message<L::Key, L::Item>,
+    ) {
+        match message {
+            Message::Sketch { flow, sum, counts, cells } => {
+                self.on_sketch(turn, flow, sum, &counts, &cells)
+            }
+            Message::Cells { flow, sum, first, upto, cells } => {
+                self.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
+            }
+            Message::Further { flow, sum, first, upto } => {
+                self.on_further(turn, flow, sum, (first, upto))
+            }
+            Message::Places(key_hashes) => self.on_key_hashes(turn, &key_hashes),
+            _ => turn.cx.reject(from, STREAM_ONLY),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! a turn. The last message of a turn tells the peer how to continue.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, Message};
+use crate::message::{Flow, Message, NextStep};
 use crate::turn::Turn;
 use crate::wire::LIST_OVERHEAD;
 use bruit_kit::{Ledger, Order, Position, Span, Version};
@@ -41,9 +41,35 @@ where
         (versions, span.upto)
     }
 
+    /// Lists a time `range` newest first, in at most `bytes`. Returns the versions and the span of
+    /// the last packet, which the caller sends together with the peer's next step.
+    pub(crate) fn list_until_last_packet(
+        &self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        range: Span,
+        mut bytes: usize,
+    ) -> (Vec<Version<L::Key>>, Span) {
+        let mut upto = range.upto;
+        loop {
+            let (versions, from) = self.newest_packet(Span { upto, ..range });
+            let span = Span { from, upto };
+            bytes = bytes.saturating_sub(self.config.packet);
+            let is_last = from == range.from
+                || bytes < self.config.packet
+                || !self.has_room_for_two_packets(turn);
+            if is_last {
+                return (versions, span);
+            }
+            let then = NextStep::Stop;
+            turn.send(Message::List { flow, order: Order::Time, span, versions, then });
+            upto = from;
+        }
+    }
+
     /// Returns the last versions of a time span that fit in one message, and the position at which
     /// they start.
-    pub(crate) fn newest_packet(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
+    fn newest_packet(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.upto;

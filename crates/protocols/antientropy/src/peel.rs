@@ -2,10 +2,10 @@
 //! versions, newest first, until the checksums of the rest match.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, NextStep};
-use crate::reconcile::{before, checksum_before};
+use crate::message::{Flow, Message, NextStep};
+use crate::reconcile::checksum_before;
 use crate::turn::Turn;
-use bruit_kit::{Ledger, Position};
+use bruit_kit::{Ledger, Order, Position, Span};
 use bruit_proto::Wire;
 
 /// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
@@ -26,9 +26,14 @@ where
         step: u8,
     ) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
-        self.list_back(turn, flow, before(upto), bytes, |ledger, reached| {
-            NextStep::Peel(checksum_before(ledger, reached), step)
-        });
+        let older = Span { from: Position::EDGE, upto };
+        let (versions, span) = self.list_until_last_packet(turn, flow, older, bytes);
+        let then = if span.from == older.from {
+            NextStep::Stop
+        } else {
+            NextStep::Peel(checksum_before(&self.ledger, span.from), step)
+        };
+        turn.send(Message::List { flow, order: Order::Time, span, versions, then });
     }
 
     /// Handles the peer's checksum of the versions before `upto`. If it differs, this node performs

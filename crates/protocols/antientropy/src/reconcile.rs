@@ -9,17 +9,17 @@
 //!      If that differs, a full exchange follows (`list_recent`).
 //!    * **Merkle tree:** the nodes compare the checksums of 16 ranges of keys, and split each range
 //!      that differs until it is small enough to list (`send_checksums`, `on_checksums`).
-//! 4. The node sends the list (`list_span`, `list_back`).
+//! 4. The node sends the list (`list_span`).
 //! 5. Its receiver requests the items that it lacks, sends those that the peer lacks, or does both
 //!    (`on_list`).
 //!
-//! Each step responds to one message and depends only on that message and the local data.
+//! Each step responds to one message (`dispatch`), and depends only on it and the local data.
 //!
 //! | name | meaning |
 //! |---|---|
 //! | `ledger` | the local data. A *version* is an item's key and timestamp, without its value |
 //! | [`Order`] | versions are sorted by `Time`, or by `Place`, which is the hash of their key |
-//! | [`Span`] | a range in one of those orders. [`Position::EDGE`] stands for either end |
+//! | [`Span`] | a range in one of those orders, which includes `from` and excludes `upto` |
 //! | [`Flow`] | whether a node pushes (`gives`), pulls (`takes`), or does both |
 //! | `flow`, `peer_flow` | this node's flow, and the peer's, which is its reverse |
 //! | [`Turn`] | sends messages to the peer, within a budget |
@@ -33,11 +33,13 @@ use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use crate::turn::{Destination, Turn};
 use bruit_kit::{Checksum, Hlc, Ledger, MergeOutcome, Order, Position, Span, Version};
-use bruit_proto::{Context, Duration, PeerId, Wall, Wire};
+use bruit_proto::{Context, Duration, Origin, PeerId, Wall, Wire};
 
 /// An upper bound on the items that one turn can send.
 const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
-/// As the end of a time span, includes the newest versions.
+/// A span that starts here has no lower bound, so it includes the oldest versions.
+const START_OF_TIME: Position = Position::EDGE;
+/// A span that ends here has no upper bound. The same marker serves for both missing bounds.
 const END_OF_TIME: Position = Position::EDGE;
 /// The checksum of a range without versions.
 const EMPTY_CHECKSUM: u64 = 0;
@@ -81,6 +83,31 @@ where
         });
     }
 
+    /// Passes each message of an exchange to its handler. The exception is `Give`, which carries an
+    /// item: it needs no reply, and therefore goes directly to `on_item`.
+    pub(crate) fn dispatch(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        from: Origin,
+        message: Message<L::Key, L::Item>,
+    ) {
+        match message {
+            Message::Check { flow, how, upto, sum } => self.on_check(turn, flow, how, upto, sum),
+            Message::Heard { flow, since } => self.list_recent(turn, flow.reversed(), since),
+            Message::Sums { flow, part, sums } => self.on_checksums(turn, flow, part, &sums),
+            Message::List { flow, order, span, versions, then } => {
+                self.on_list(turn, flow, order, span, versions);
+                self.on_next_step(turn, flow, order, span, then);
+            }
+            Message::More { flow, order, span } => {
+                self.list_span(turn, flow.reversed(), order, span)
+            }
+            Message::Want(version) => self.on_want(turn, version),
+            // Extension: sketches.
+            other => self.dispatch_extension(turn, from, other),
+        }
+    }
+
     // 2. A checksum shows whether the data differs.
 
     /// Sends the checksum of the versions older than `upto`. If the peer's differs, the peer
@@ -106,6 +133,7 @@ where
     ) {
         if checksum_before(&self.ledger, upto) == sum {
             self.counters.equal += 1;
+            // Extension: a match of all the data lets `pace` skip cycles.
             self.pace.agreed(upto == END_OF_TIME, sum);
             return;
         }
@@ -125,40 +153,41 @@ where
 
     // 3a. Full exchange.
 
-    /// Lists all versions, once around the ring of key hashes. The list starts at a random
-    /// position, so that exchanges that are cut short still cover all keys evenly.
+    /// Lists all versions, once around the ring of key hashes. The list starts at a random hash, so
+    /// that exchanges that are cut short still cover all keys evenly.
     fn list_all(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        let start = Position(turn.cx.rng.bits(), 0);
-        self.list_span(turn, flow, Order::Place, Span { from: start, upto: start });
+        let start = first_position_at(turn.cx.rng.bits());
+        // On a ring, a span that ends where it starts is the full circle.
+        let full_circle = Span { from: start, upto: start };
+        self.list_span(turn, flow, Order::Place, full_circle);
     }
 
-    // 3b. Checksum with a recent-update list.
+    // 3b. Checksum with a recent-update list. The checksum omits the recent versions, so updates
+    // that are still spreading do not cause a full exchange.
+    //
+    //   A -> B  List   the recent versions, newest first. B repairs those that differ.
+    //   B -> A  Heard  how far back the list has reached. A lists more, if any recent ones remain.
+    //   A -> B  Check  the checksum of the older versions. If B's differs, B lists everything.
 
-    /// Lists the recent versions, newest first, and then sends the checksum of the older ones. New
-    /// updates that are still spreading therefore do not cause a full exchange.
-    /// The versions from `upto` on have been listed already.
-    pub(crate) fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, upto: Position) {
+    /// Continues the recent list, which so far covers the time from `listed_from` until now. Once
+    /// the list is complete, sends the checksum.
+    fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, listed_from: Position) {
         let recent_from = match self.config.compare {
             Compare::Recent { within } => recent_start(turn.cx.wall, within),
-            _ => upto,
+            // A stray `Heard` has reached a node that uses another method. Nothing more is recent.
+            _ => listed_from,
         };
-        let has_more_to_list = upto == END_OF_TIME || recent_from < upto;
-        if has_more_to_list {
-            let recent = Span { from: recent_from, upto };
-            self.list_back(turn, flow, recent, self.config.burst, |_, _| NextStep::Heard);
-        } else {
-            self.check(turn, flow, NextMethod::Full, upto);
+        let has_begun = listed_from != END_OF_TIME;
+        if has_begun && listed_from <= recent_from {
+            self.check(turn, flow, NextMethod::Full, listed_from);
+            return;
         }
-    }
-
-    /// Handles `Heard`, by which the peer acknowledges the recent list back to the time `since`.
-    pub(crate) fn on_heard(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        peer_flow: Flow,
-        since: Position,
-    ) {
-        self.list_recent(turn, peer_flow.reversed(), since);
+        let unlisted = Span { from: recent_from, upto: listed_from };
+        // A long list takes several packets, and only the last one asks for `Heard`.
+        let (versions, span) = self.list_until_last_packet(turn, flow, unlisted, self.config.burst);
+        // A list that reaches the start of time leaves nothing for a checksum to cover.
+        let then = if span.from == START_OF_TIME { NextStep::Stop } else { NextStep::Heard };
+        turn.send(Message::List { flow, order: Order::Time, span, versions, then });
     }
 
     // 3c. Merkle tree. Each of its nodes is a `Part`: a range of key hashes, with 16 subranges as
@@ -202,7 +231,7 @@ where
         }
     }
 
-    // 4. Each of these methods ends in a list of versions, which is sent one packet at a time.
+    // 4. The node sends a list of versions, one packet at a time.
 
     /// Lists the versions in `whole`. If the turn's budget runs out, `NextStep::Next` makes the
     /// peer request the rest.
@@ -213,56 +242,24 @@ where
         order: Order,
         whole: Span,
     ) {
-        // A span that wraps around the ring is listed as two.
+        // A span that passes the highest key hash and continues at the lowest is listed as two.
         for mut rest in split_at_edge(whole) {
             loop {
-                let (versions, upto) = self.first_packet(order, rest);
-                let is_last = upto == rest.upto && upto == whole.upto;
-                let must_pause = !is_last && !self.has_room_for_two_packets(turn);
+                let (versions, packet_end) = self.first_packet(order, rest);
+                let span = Span { from: rest.from, upto: packet_end };
+                let ends_rest = packet_end == rest.upto;
+                let ends_list = ends_rest && rest.upto == whole.upto;
+                let must_pause = !ends_list && !self.has_room_for_two_packets(turn);
                 let then = if must_pause { NextStep::Next(whole.upto) } else { NextStep::Stop };
-                turn.send(Message::List {
-                    flow,
-                    order,
-                    span: Span { upto, ..rest },
-                    versions,
-                    then,
-                });
+                turn.send(Message::List { flow, order, span, versions, then });
                 if must_pause {
                     return;
                 }
-                if upto == rest.upto {
+                if ends_rest {
                     break;
                 }
-                rest.from = upto;
+                rest.from = packet_end;
             }
-        }
-    }
-
-    /// Lists a time `range` newest first, in at most `bytes`. The last packet asks the peer for the
-    /// `next_step`, unless the list has reached the start of time and nothing is left.
-    pub(crate) fn list_back(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        flow: Flow,
-        range: Span,
-        mut bytes: usize,
-        next_step: impl Fn(&L, Position) -> NextStep,
-    ) {
-        let mut upto = range.upto;
-        loop {
-            let (versions, from) = self.newest_packet(Span { upto, ..range });
-            bytes = bytes.saturating_sub(self.config.packet);
-            let is_last = from == range.from
-                || bytes < self.config.packet
-                || !self.has_room_for_two_packets(turn);
-            let continues = is_last && from != Position::EDGE;
-            let then = if continues { next_step(&self.ledger, from) } else { NextStep::Stop };
-            let span = Span { from, upto };
-            turn.send(Message::List { flow, order: Order::Time, span, versions, then });
-            if is_last {
-                return;
-            }
-            upto = from;
         }
     }
 
@@ -285,7 +282,7 @@ where
             }
         }
         if peer_flow.takes {
-            // Send the items that are missing or outdated there.
+            // Send the items that are missing or outdated there, each in a `Give`.
             listed.sort_unstable_by_key(|version| version.key);
             let local = self.ledger.versions(order, span);
             let lacking = local.filter(|version| peer_lacks(&listed, version));
@@ -294,8 +291,8 @@ where
         }
     }
 
-    /// After `on_list`, takes the step that the list of `span` has asked for.
-    pub(crate) fn on_next_step(
+    /// Sends the reply that a `List` of `span` has asked for in its field `then`.
+    fn on_next_step(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
         peer_flow: Flow,
@@ -307,7 +304,7 @@ where
         match then {
             NextStep::Stop => {}
             NextStep::Next(end) => {
-                // The peer answers `More` by calling `list_span`.
+                // The peer has paused its list, so request the rest.
                 turn.send(Message::More { flow, order, span: Span { from: span.upto, upto: end } });
             }
             NextStep::Heard => {
@@ -318,7 +315,7 @@ where
         }
     }
 
-    /// Handles a peer's request for an item.
+    /// Answers a peer's request for an item with a `Give`.
     pub(crate) fn on_want(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
         if let Some(item) = self.ledger.get(version) {
             self.send_item(turn, item);
@@ -356,17 +353,18 @@ fn peer_lacks<K: Copy + Ord>(listed: &[Version<K>], local: &Version<K>) -> bool 
 /// Returns the position in time order at which the versions younger than `within` start.
 fn recent_start(wall: Wall, within: Duration) -> Position {
     let age = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
-    Position(Hlc::at(Wall(wall.0.saturating_sub(age))).0, 0)
+    let timestamp = Hlc::at(Wall(wall.0.saturating_sub(age)));
+    first_position_at(timestamp.0)
 }
 
-/// Returns the time span before `upto`, or all of time if `upto` is [`END_OF_TIME`].
-pub(crate) fn before(upto: Position) -> Span {
-    Span { from: Position::EDGE, upto }
+/// Returns the first position with this timestamp or key hash. The second field only breaks ties.
+fn first_position_at(timestamp_or_hash: u64) -> Position {
+    Position(timestamp_or_hash, 0)
 }
 
 /// Returns the checksum of the versions older than `upto`.
 pub(crate) fn checksum_before<L: Ledger>(ledger: &L, upto: Position) -> u64 {
-    checksum(ledger, Order::Time, before(upto))
+    checksum(ledger, Order::Time, Span { from: START_OF_TIME, upto })
 }
 
 /// Returns the checksum of the versions in `span`: the sum of their hashes, or fingerprints.
