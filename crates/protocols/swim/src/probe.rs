@@ -3,8 +3,7 @@
 //! 1. In each period, a node pings the next member in a shuffled order (`begin_period`,
 //!    `next_target`). The member replies with an ack (`on_ping`), which ends the probe (`on_ack`).
 //! 2. If no ack arrives in time, the node asks k other members to ping the target (`ask_helpers`).
-//! 3. Each of these *helpers* pings the target (`on_ping_req`). It relays the ack (`relay_ack`), or
-//!    sends a nack if there is none (`nack_relays`, `on_nack`).
+//! 3. Each of these *helpers* pings the target (`on_ping_req`), and relays its ack (`relay_ack`).
 //! 4. If there is no ack by the end of the period, the target becomes a *suspect* (`probe_failed`).
 //!
 //! A call that is marked "Extension" is not part of the paper, and can be skipped on first reading.
@@ -22,8 +21,9 @@ mod start_time;
 pub(crate) use slow::SlowProbe;
 
 use crate::relay::Relay;
-use crate::{Message, Order, Swim, Timer};
-use bruit_proto::{Context, Origin, Path, PeerId, Wall};
+use crate::{Message, Order, Swim, Timer, pick_live};
+use bruit_kit::Permutation;
+use bruit_proto::{Context, Origin, Path, PeerId, Wall, mix};
 use indirect::Indirect;
 use order::ProbeOrder;
 use start_time::StartTime;
@@ -35,8 +35,7 @@ pub(crate) struct Probe {
     /// The sequence number of the last ping.
     seq: u32,
     current: Option<ActiveProbe>,
-    /// Extension: the number of consecutive probes that failed without a sign that the local
-    /// network works.
+    /// Extension: the number of consecutive failed probes, which shows that a node is isolated.
     pub(crate) unanswered: u32,
 }
 
@@ -51,13 +50,18 @@ struct ActiveProbe {
     /// Extension: whether this is the second probe of its period, which a node sends to catch up
     /// when it is behind schedule. There is never a third.
     is_catch_up: bool,
-    /// The helpers and their nacks. Set once the direct ping has timed out.
+    /// The record of the indirect phase (step 2). Set once the direct ping has timed out.
     indirect: Option<Box<Indirect>>,
 }
 
+// `lib.rs` passes each timer and message to its handler:
+//
+//   Timer::Probe    -> begin_period       Message::Ping    -> on_ping
+//   Timer::Indirect -> on_ping_timeout    Message::Ack     -> on_ack
+//                                         Message::PingReq -> on_ping_req
 impl Swim {
     /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next
-    /// one. `Timer::Probe` calls this.
+    /// one.
     pub(crate) fn begin_period(&mut self, cx: &mut Context<'_, Self>) {
         if self.is_leaving() {
             return;
@@ -65,16 +69,12 @@ impl Swim {
         if let Some(unanswered) = self.probe.current.take() {
             self.probe_failed(cx, unanswered);
         }
-        // Extension: slow round trips lengthen the period, so forget the outdated ones first.
-        self.expire_round_trips(cx);
-        cx.set(Timer::Probe, self.probe_period());
-        // Extension: periodic work that has no timer of its own.
-        self.run_periodic_work(cx);
-        let is_catch_up = false;
-        // Extension: a slow member's probe that has timed out continues in place of a new one.
-        match self.take_overdue_slow_probe(cx.now) {
-            Some(probe) => self.ask_helpers(cx, probe),
-            None => self.start_probe(cx, is_catch_up),
+        self.schedule_next_period(cx); // Sets `Timer::Probe`.
+        // Extension: periodic upkeep. Rarely, it uses this period to finish a slow member's probe.
+        let is_period_used = self.run_periodic_work(cx);
+        if !is_period_used {
+            let is_catch_up = false;
+            self.start_probe(cx, is_catch_up);
         }
         // Extension: also ping the members that have lately answered only over TCP.
         self.ping_watched(cx);
@@ -83,8 +83,8 @@ impl Swim {
     /// Pings the next member, and sets the timeout for its ack (`Timer::Indirect`).
     fn start_probe(&mut self, cx: &mut Context<'_, Self>, is_catch_up: bool) {
         let Some(target) = self.next_target(cx.wall) else {
-            // `health` is Lifeguard's score of this node's own trouble: 0 is healthy, and a higher
-            // score lengthens its timeouts. Without peers no probe can fail, so let it recover.
+            // Extension: `health` is Lifeguard's score of this node's own trouble. A score above 0
+            // lengthens its timeouts. Without peers no probe can fail, so the score recovers.
             self.health.lower();
             self.probe.unanswered = 0;
             return;
@@ -103,21 +103,24 @@ impl Swim {
 
     /// Selects the next probe target, round-robin in random order (SWIM section 4.3).
     ///
-    /// Each cycle visits all other members in a new order. With stable membership, two turns of a
-    /// member are therefore at most 2N-1 periods apart. Its probes can be further apart if it is
-    /// slow: while one slow probe waits, the next slow target loses its turn (`probe/slow.rs`).
+    /// A *cycle* gives each other member one turn, and each cycle is shuffled anew. With stable
+    /// membership, two turns of a member are therefore at most 2N-1 periods apart. (Extension: a
+    /// member whose ping timeout exceeds a period is not always probed in its turn.)
     fn next_target(&mut self, wall: Wall) -> Option<PeerId> {
         let others = order::cycle_length(self.members.live_count());
         if others == 0 {
             return None;
         }
-        // The offset is a position among the other live members, counted from this node.
-        let offset = match self.config.order {
-            Order::Own => self.probe.order.next_own(self.id(), others),
-            // Extension: all nodes follow one schedule, so each member is probed in every period.
-            Order::Shared => self.probe.order.next_shared(self.period_number(wall), others),
+        let (turn, seed) = match self.config.order {
+            // The paper's rule: each node counts its own turns, and shuffles in its own way.
+            Order::Own => (self.probe.order.next_turn(), self.id().0),
+            // Extension: all nodes shuffle alike, so each member is probed in every period.
+            Order::Shared => {
+                (self.probe.order.next_shared_turn(self.period_number(wall), others), 0)
+            }
         };
-        Some(self.members.nth_after_me(offset))
+        // Positions count the other live members in the order of their ids, from this node on.
+        Some(self.members.nth_after_me(shuffled_position(seed, turn, others)))
     }
 
     /// Sends the direct ping of a new probe, and returns that probe.
@@ -181,7 +184,7 @@ impl Swim {
         from: Origin,
         digest: u32,
     ) {
-        // Extension: undo `extend_period`.
+        // Extension: if the period was lengthened for this target, restore its normal length.
         self.restore_period(cx, probe.target);
         cx.cancel(Timer::Indirect);
         // Extension: end the ping over TCP, if there is one.
@@ -191,30 +194,35 @@ impl Swim {
         self.note_success(cx, &probe, from, digest);
     }
 
-    /// Handles the timeout of a direct ping (`Timer::Indirect`).
+    /// Handles the timeout of a direct ping, which begins the indirect phase.
     pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context<'_, Self>) {
-        match self.probe.current.take_if(|probe| probe.indirect.is_none()) {
-            Some(probe) => self.ask_helpers(cx, probe),
-            // Extension: the helpers have been asked, and the repeated ping has timed out too.
-            None => self.send_third_ping(cx),
+        if let Some(probe) = self.probe.current.take_if(|probe| probe.indirect.is_none()) {
+            self.ask_helpers(cx, probe);
+        } else {
+            // Extension: during the indirect phase, the same timer repeats the direct ping.
+            self.retry_ping(cx);
         }
     }
 
     /// Asks k random members, the helpers, to ping the target and relay its ack (SWIM section 3.1).
     fn ask_helpers(&mut self, cx: &mut Context<'_, Self>, mut probe: ActiveProbe) {
         let target = probe.target;
-        // The record of this phase: its sequence number, its helpers and their nacks.
+        // The record of this phase: its sequence number, its helpers and their answers.
         let mut indirect = self.begin_indirect_phase(cx.now, &probe);
         // Extension: repeat the direct ping, in case it was lost.
-        self.send_second_ping(cx, target, &mut indirect);
+        self.begin_ping_retries(cx, target, &mut indirect);
         // Extension: the helpers of a distant member get more than the rest of the period.
         let time_left = self.reserve_indirect_phase(cx, target);
-        let helpers = self.pick_helpers(cx.rng, target);
+        let k = self.config.helpers;
+        let skip_target = |peer| peer == target;
+        let helpers = self
+            .helpers_after_mass_failure(cx.rng, target) // Extension: normally `None`.
+            .unwrap_or_else(|| pick_live(&self.members, cx.rng, k, skip_target));
         for helper in &helpers {
             cx.send(*helper, Message::PingReq { seq: indirect.seq, target });
         }
         indirect.set_helpers(cx.now, helpers);
-        // Extension: also try TCP, as memberlist does, for hosts that lose only datagrams.
+        // Extension: also try TCP, for hosts that lose only datagrams.
         self.ping_over_tcp(cx, target, &mut indirect, time_left);
         probe.indirect = Some(indirect);
         self.probe.current = Some(probe);
@@ -238,60 +246,28 @@ impl Swim {
         }
         let seq = self.next_seq();
         let deadline = self.nack_deadline(cx.now, target);
-        let relay = Relay { seq, requester: from.path, requester_seq, deadline };
-        // `active` holds the state that an idle node does not need.
-        self.active.ping_relays.relays.push(relay);
-        // An unknown target cannot be pinged, so the requester will get a nack.
+        self.add_relay(Relay { seq, requester: from.path, requester_seq, deadline });
+        // A target that is not in the member list has no address to ping.
         if self.members.status(target).is_some() {
             self.send_ping(cx, target, seq);
         }
-        // The timer calls `nack_relays` at the earliest deadline.
+        // A relay that has no ack by its deadline is dropped. Extension (Lifeguard): the helper
+        // then sends the requester a *nack*, which shows that the helper itself is reachable.
         self.schedule_relay_timer(cx);
     }
 
     /// Passes an ack on to the member that asked for the ping. Returns `false` if none did.
     pub(crate) fn relay_ack(&mut self, cx: &mut Context<'_, Self>, seq: u32) -> bool {
-        let Some(i) = self.active.ping_relays.relays.iter().position(|r| r.seq == seq) else {
-            return false;
-        };
-        let relay = self.active.ping_relays.relays.swap_remove(i);
+        let Some(relay) = self.take_relay(seq) else { return false };
         self.send_ack(cx, relay.requester, relay.requester_seq);
         true
-    }
-
-    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the
-    /// helper is reachable.
-    pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
-        let now = cx.now;
-        self.active.ping_relays.relays.retain(|relay| {
-            let is_pending = relay.deadline > now;
-            if !is_pending {
-                cx.reply(relay.requester, Message::Nack { seq: relay.requester_seq });
-            }
-            is_pending
-        });
-        self.schedule_relay_timer(cx);
-    }
-
-    /// Handles a helper's report that the target did not answer it either (Lifeguard section IV-A).
-    pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
-        let Some(helper) = from.peer else { return };
-        // Extension: other mechanisms ask helpers too.
-        self.note_nack(cx, helper, seq);
-        if let Some(indirect) = self.probe.indirect_mut()
-            && indirect.awaits_nack(helper, seq)
-        {
-            indirect.add_nack(cx.now, helper);
-            // Extension: once every path has failed, do not wait for the end of the period.
-            self.fail_early_if_exhausted(cx);
-        }
     }
 
     /// Ends a probe that got no ack, and suspects the target (SWIM section 4.2).
     fn probe_failed(&mut self, cx: &mut Context<'_, Self>, probe: ActiveProbe) {
         let ActiveProbe { target, incarnation, indirect, .. } = probe;
         let indirect = indirect.map(|indirect| indirect.end(cx.now)).unwrap_or_default();
-        // Lifeguard section IV-A: if the helpers are silent too, the fault may be local.
+        // Extension (Lifeguard IV-A): if the helpers are silent too, the fault may be local.
         let health_before = self.health.score();
         self.health.raise(indirect.health_penalty());
         // Extension: look for signs of isolation or of a mass failure.
@@ -306,24 +282,17 @@ impl Swim {
         if self.members.get(target).is_some_and(|m| m.is_live() && m.incarnation == incarnation) {
             // Mark the target as a suspect, and gossip that. Unless the target refutes it in time
             // with a higher incarnation, it is declared dead.
-            let received_from = None;
+            let received_from = None; // The suspicion starts here, and did not arrive by gossip.
             self.accuse(cx, target, incarnation, &accusers, received_from);
             // Extension: record the probe's steps, so that an operator can see why it failed.
-            self.active.suspicions.log.probed(target, indirect.steps, health_before);
+            self.log_failed_probe(target, indirect.steps, health_before);
         }
     }
 
-    /// Sends a ping. A ping to a suspect also carries the suspicion, so that the suspect can
-    /// refute it at once (Lifeguard section IV-C, the buddy system).
     pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
         cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
-        if self.config.buddy
-            && let Some(accusation) = self.active.suspicions.as_update(target)
-        {
-            cx.send(target, Message::Update(accusation));
-            // Extension: record when the suspect was first told.
-            self.active.suspicions.note_ping(target, cx.now);
-        }
+        // Extension (Lifeguard): a suspect is also sent the suspicion, so that it can refute it.
+        self.tell_suspect(cx, target);
     }
 
     fn send_ack(&self, cx: &mut Context<'_, Self>, to: Path, seq: u32) {
@@ -334,6 +303,15 @@ impl Swim {
         self.probe.seq = self.probe.seq.wrapping_add(1);
         self.probe.seq
     }
+}
+
+/// Returns the position, below `others`, of the member whose turn it is. No shuffled list is
+/// stored: each cycle has a pseudo-random permutation, computed from its number and the seed.
+fn shuffled_position(seed: u64, turn: u64, others: u32) -> u32 {
+    let length = u64::from(others);
+    let cycle = turn / length;
+    let shuffle = Permutation::new(mix(cycle ^ seed) ^ length, others);
+    shuffle.get((turn % length) as u32)
 }
 
 impl ActiveProbe {

@@ -1,8 +1,8 @@
 //! The state, limits and timer of the pings that this node sends on behalf of other members.
-//! `probe.rs` sends and answers them.
+//! `probe.rs` sends them and relays their acks.
 
 use crate::user_ping::UserPing;
-use crate::{Swim, Timer, earlier};
+use crate::{Message, Swim, Timer, earlier};
 use bruit_proto::{Context, Path, PeerId, Time};
 
 /// The maximum number of relayed pings in flight. 256 covers the requests of 80 peers with k = 3
@@ -64,5 +64,29 @@ impl Swim {
             Some(at) => cx.set(Timer::Relay, at.since(cx.now)),
             None => cx.cancel(Timer::Relay),
         }
+    }
+
+    pub(crate) fn add_relay(&mut self, relay: Relay) {
+        self.active.ping_relays.relays.push(relay);
+    }
+
+    /// Removes and returns the relay whose ping has the sequence number `seq`.
+    pub(crate) fn take_relay(&mut self, seq: u32) -> Option<Relay> {
+        let i = self.active.ping_relays.relays.iter().position(|relay| relay.seq == seq)?;
+        Some(self.active.ping_relays.relays.swap_remove(i))
+    }
+
+    /// Sends a nack for each relayed ping that has timed out, which shows the prober that the
+    /// helper is reachable.
+    pub(crate) fn nack_relays(&mut self, cx: &mut Context<'_, Self>) {
+        let now = cx.now;
+        self.active.ping_relays.relays.retain(|relay| {
+            let is_pending = relay.deadline > now;
+            if !is_pending {
+                cx.reply(relay.requester, Message::Nack { seq: relay.requester_seq });
+            }
+            is_pending
+        });
+        self.schedule_relay_timer(cx);
     }
 }

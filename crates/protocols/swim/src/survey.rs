@@ -26,7 +26,7 @@
 mod check;
 
 use crate::message::MAX_ACCUSERS;
-use crate::{Message, Swim, Timer, pick_live};
+use crate::{Message, Swim, Timer};
 use bruit_proto::{Context, Origin, PeerId, Peers, Rng, StreamEvent, StreamId, Time};
 use check::{Check, Stage};
 use std::collections::VecDeque;
@@ -205,17 +205,17 @@ impl Swim {
         }
     }
 
-    /// Picks the helpers for a probe of `target`: members that have answered the survey, or else
-    /// any.
-    pub(crate) fn pick_helpers(&self, rng: &mut Rng, target: PeerId) -> Vec<PeerId> {
-        match &self.active.survey {
-            Some(survey)
-                if survey.is_confirmed && survey.helpers.iter().any(|helper| *helper != target) =>
-            {
-                survey.pick_helpers(rng, self.config.helpers, target)
-            }
-            _ => pick_live(&self.members, rng, self.config.helpers, |peer| peer == target),
-        }
+    /// Picks the helpers for a probe of `target` among the members that have answered the survey.
+    /// Returns `None` if there is no confirmed survey, or no such member.
+    pub(crate) fn helpers_after_mass_failure(
+        &self,
+        rng: &mut Rng,
+        target: PeerId,
+    ) -> Option<Vec<PeerId>> {
+        let survey = self.active.survey.as_ref()?;
+        let has_helper =
+            survey.is_confirmed && survey.helpers.iter().any(|helper| *helper != target);
+        has_helper.then(|| survey.pick_helpers(rng, self.config.helpers, target))
     }
 
     /// Takes the next step of the survey, if it is due.

@@ -2,14 +2,26 @@
 //! module.
 
 use super::{ActiveProbe, Indirect};
-use crate::Swim;
+use crate::suspicion_log::ProbeStep;
+use crate::{Message, Swim, Timer};
 use bruit_proto::{Context, Origin, PeerId, Peers, mutant};
 
 impl Swim {
-    /// Runs the work that is due at the start of a period, before its probe.
-    pub(super) fn run_periodic_work(&mut self, cx: &mut Context<'_, Self>) {
+    /// Sets the timer for the next period. Slow round trips lengthen a period, so the outdated ones
+    /// are discarded first.
+    pub(super) fn schedule_next_period(&mut self, cx: &mut Context<'_, Self>) {
+        self.expire_round_trips(cx);
+        cx.set(Timer::Probe, self.probe_period());
+    }
+
+    /// Runs the work that is due at the start of a period. Returns whether a slow member's probe
+    /// has timed out, and continues in place of a new probe.
+    pub(super) fn run_periodic_work(&mut self, cx: &mut Context<'_, Self>) -> bool {
         self.maintain(cx);
         self.await_visit();
+        let Some(probe) = self.take_overdue_slow_probe(cx.now) else { return false };
+        self.ask_helpers(cx, probe);
+        true
     }
 
     /// Handles a ping after its ack has been sent.
@@ -110,5 +122,21 @@ impl Swim {
             }
         }
         self.unwatch(target);
+    }
+
+    /// Records the steps of a failed probe in the suspicion log.
+    pub(super) fn log_failed_probe(&mut self, target: PeerId, steps: Vec<ProbeStep>, health: u8) {
+        self.active.suspicions.log.probed(target, steps, health);
+    }
+
+    /// Adds the suspicion to a ping if its target is a suspect, so that the suspect can refute it
+    /// at once (Lifeguard section IV-C, the buddy system).
+    pub(super) fn tell_suspect(&mut self, cx: &mut Context<'_, Self>, target: PeerId) {
+        if self.config.buddy
+            && let Some(accusation) = self.active.suspicions.as_update(target)
+        {
+            cx.send(target, Message::Update(accusation));
+            self.active.suspicions.note_ping(target, cx.now);
+        }
     }
 }

@@ -6,7 +6,9 @@
 use super::{ActiveProbe, Probe};
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::{Message, Swim, Timer};
-use bruit_proto::{Class, CloseReason, Context, Duration, PeerId, StreamEvent, StreamId, Time};
+use bruit_proto::{
+    Class, CloseReason, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time,
+};
 
 /// The paths on which a probe has tried to reach its target, and their results.
 #[derive(Default)]
@@ -131,7 +133,7 @@ impl Swim {
     /// Repeats the direct ping alongside the indirect ones, unlike memberlist. Packet loss is the
     /// likeliest cause of a timeout, and a suspicion costs every node about as much as a ping costs
     /// two.
-    pub(super) fn send_second_ping(
+    pub(super) fn begin_ping_retries(
         &mut self,
         cx: &mut Context<'_, Self>,
         target: PeerId,
@@ -148,7 +150,7 @@ impl Swim {
     }
 
     /// Repeats the direct ping for the last time.
-    pub(super) fn send_third_ping(&mut self, cx: &mut Context<'_, Self>) {
+    pub(super) fn retry_ping(&mut self, cx: &mut Context<'_, Self>) {
         let Some(target) = self.probe.target() else { return };
         let Some(indirect) = self.probe.indirect_mut() else { return };
         indirect.log(cx.now, ProbeAction::Ping);
@@ -202,6 +204,20 @@ impl Swim {
             && let Some(probe) = self.probe.current.take_if(is_exhausted)
         {
             self.probe_failed(cx, probe);
+        }
+    }
+
+    /// Handles a helper's report that the target did not answer it either (Lifeguard section IV-A).
+    pub(crate) fn on_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
+        let Some(helper) = from.peer else { return };
+        // Other mechanisms ask helpers too.
+        self.note_nack(cx, helper, seq);
+        if let Some(indirect) = self.probe.indirect_mut()
+            && indirect.awaits_nack(helper, seq)
+        {
+            indirect.add_nack(cx.now, helper);
+            // Once every path has failed, do not wait for the end of the period.
+            self.fail_early_if_exhausted(cx);
         }
     }
 }

@@ -11,8 +11,7 @@
 //! or views differ, the targets are effectively random.
 
 use crate::{Order, Swim};
-use bruit_kit::Permutation;
-use bruit_proto::{Context, PeerId, Wall, mix, mutant};
+use bruit_proto::{Context, Wall, mutant};
 
 /// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
 /// should not last long after an overload.
@@ -31,15 +30,15 @@ pub(super) struct ProbeOrder {
 }
 
 impl ProbeOrder {
-    /// Returns the next offset below `others` in an order that only the node `me` follows.
-    pub(super) fn next_own(&mut self, me: PeerId, others: u32) -> u32 {
+    /// Returns the next turn of a node that follows its own order.
+    pub(super) fn next_turn(&mut self) -> u64 {
         self.period += 1;
-        self.offset(me.0, others)
+        self.period
     }
 
-    /// Returns the next offset below `others` in the order that all nodes share, given the period
-    /// number of the wall clock.
-    pub(super) fn next_shared(&mut self, clock_period: u64, others: u32) -> u32 {
+    /// Returns the next turn in the order that all nodes share, given the period number of the wall
+    /// clock.
+    pub(super) fn next_shared_turn(&mut self, clock_period: u64, others: u32) -> u64 {
         // Catch up on periods missed because poor health lengthened them; otherwise their targets
         // would wait a whole cycle. Also advance if the clock has stopped or was set back slightly,
         // so that the same member is not probed repeatedly.
@@ -48,17 +47,11 @@ impl ProbeOrder {
             if self.is_behind(clock_period) { two_cycles.min(MAX_CATCH_UP) } else { two_cycles };
         let is_near = clock_period.abs_diff(self.period) <= tolerated;
         self.period = if is_near { self.period + 1 } else { clock_period };
-        self.offset(0, others)
+        self.period
     }
 
     fn is_behind(&self, clock_period: u64) -> bool {
         self.period < clock_period
-    }
-
-    fn offset(&self, key: u64, others: u32) -> u32 {
-        let length = u64::from(others);
-        let cycle = Permutation::new(mix((self.period / length) ^ key) ^ length, others);
-        cycle.get((self.period % length) as u32)
     }
 }
 
@@ -82,14 +75,17 @@ impl Swim {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::probe::shuffled_position;
 
     /// SWIM section 4.3: each cycle visits every member once, in a new order.
     #[test]
     fn each_cycle_is_a_new_permutation() {
         let mut own = ProbeOrder { period: 99 };
         let mut shared = ProbeOrder::default();
-        let own: Vec<u32> = (100..120).map(|_| own.next_own(PeerId(7), 10)).collect();
-        let shared: Vec<u32> = (100..120).map(|period| shared.next_shared(period, 10)).collect();
+        let own: Vec<u32> = (100..120).map(|_| shuffled_position(7, own.next_turn(), 10)).collect();
+        let shared: Vec<u32> = (100..120)
+            .map(|period| shuffled_position(0, shared.next_shared_turn(period, 10), 10))
+            .collect();
         assert_ne!(own, shared);
         for offsets in [own, shared] {
             assert_ne!(offsets[..10], offsets[10..]);
@@ -112,7 +108,7 @@ mod tests {
         ];
         for (name, others, clock_period, expected) in table {
             let mut order = ProbeOrder { period: 100 };
-            order.next_shared(clock_period, others);
+            order.next_shared_turn(clock_period, others);
             assert_eq!(order.period, expected, "{name}");
         }
     }
