@@ -1,4 +1,5 @@
-//! The active view: neighbour requests, acceptance and eviction.
+//! The bookkeeping of the active view: its entries, pending requests, held slots and link swaps.
+//! `walks.rs` decides which requests are accepted.
 
 mod eviction;
 
@@ -7,7 +8,7 @@ use crate::message::{Message, Priority};
 use crate::requests::Request;
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
 use bruit_kit::Backoff;
-use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time};
+use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time, mutant};
 
 /// An entry of the active view.
 #[derive(Debug)]
@@ -40,7 +41,23 @@ pub(crate) struct Accepted {
     /// Whether a neighbour may be evicted to make room for the requester.
     may_evict: bool,
     /// The node with a free slot that the evicted neighbour is referred to.
-    pub(crate) room: Option<PeerDescriptor>,
+    pub(crate) referral: Option<PeerDescriptor>,
+}
+
+impl Accepted {
+    /// Returns the request that the requester's next message answers.
+    pub(crate) fn request(&self) -> Request {
+        let id = self.descriptor.id();
+        Request { id, sent: self.sent, may_evict: self.may_evict, to_evict: None }
+    }
+}
+
+impl Request {
+    /// Returns the node that a neighbour evicted for `new` should ask next. In a link swap there is
+    /// none, because the node that the other side evicts will ask that neighbour.
+    pub(crate) fn referral(&self, new: &PeerDescriptor) -> Option<PeerDescriptor> {
+        self.to_evict.is_none().then(|| new.clone())
+    }
 }
 
 /// The number of failed rounds of requests before backing off. The backoff starts at the response
@@ -69,24 +86,6 @@ impl HyParView {
         self.requests.to(peer).is_some()
     }
 
-    /// Records a message from `peer`: resets its ping count, or establishes the link if its request
-    /// was accepted.
-    pub(crate) fn mark_seen(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: &Message) {
-        if let Ok(i) = self.find(peer) {
-            self.links[i].last_seen = cx.now;
-            self.links[i].pings = 0;
-        } else if !matches!(
-            message,
-            Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_)
-        ) && let Some(i) =
-            self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)
-        {
-            let Accepted { descriptor, sent, may_evict, room } = self.accepted.swap_remove(i);
-            let room = room.or_else(|| Some(descriptor.clone()));
-            self.link(cx, descriptor, Request { id: peer, sent, may_evict, to_evict: None }, room);
-        }
-    }
-
     /// Reports that a neighbour did not answer another protocol, and replaces it immediately.
     ///
     /// From the paper: "Each node tests its entire active view every time it forwards a message."
@@ -112,6 +111,9 @@ impl HyParView {
         peer: PeerId,
         change: Change,
     ) -> Option<PeerDescriptor> {
+        if change == Change::Down && mutant("failed neighbour kept") {
+            return None;
+        }
         let link = self.links.remove(self.find(peer).ok()?);
         self.seed_watch.on_link_change(peer, false);
         self.track_temporary_address(cx, peer);
@@ -236,40 +238,6 @@ impl HyParView {
         Some(request)
     }
 
-    /// Accepts or refuses a neighbour request.
-    ///
-    /// "A node q that receives a high priority request will always accept the request, even if it
-    /// has to drop a random member from its active view." Unlike in the paper,
-    /// [`may_evict_for`](HyParView::may_evict_for) limits such evictions.
-    pub(crate) fn on_neighbour(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        descriptor: PeerDescriptor,
-        priority: Priority,
-        room: Option<PeerDescriptor>,
-    ) {
-        if from.peer != Some(descriptor.id()) {
-            return cx.reject(from, "asks in another's name");
-        }
-        let peer = descriptor.id();
-        self.update_address(cx, &descriptor);
-        let known = self.is_linked(peer)
-            || self.accepted.iter().any(|accepted| accepted.descriptor.id() == peer);
-        if !known {
-            let is_free = self.links.len() + self.accepted.len() < self.config.active;
-            let may_evict = !is_free && self.may_evict_for(cx, priority);
-            if !is_free && !may_evict {
-                let others = self.alternatives(cx, peer);
-                return cx.reply(from.path, Message::Refuse(others));
-            }
-            self.accepted.push(Accepted { descriptor, sent: cx.now, may_evict, room });
-            self.schedule_timeout(cx);
-        }
-        let others = self.alternatives(cx, peer);
-        cx.reply(from.path, Message::Accept(self.descriptor.clone(), others));
-    }
-
     /// Updates the address of a neighbour or an accepted node from a descriptor that the node
     /// itself sent. Its messages keep the link alive wherever they come from, so failure detection
     /// would never remove the old address.
@@ -295,56 +263,18 @@ impl HyParView {
     /// have the old address.
     pub(crate) fn announce_address(&self, cx: Cx<'_, '_>) {
         for link in self.links.iter().filter(|link| link.has_old_address) {
-            cx.send(
-                link.descriptor.id(),
-                Message::Neighbour {
-                    card: self.descriptor.clone(),
-                    priority: Priority::Low,
-                    room: None,
-                },
-            );
+            cx.send(link.descriptor.id(), self.neighbour_request(Priority::Low));
         }
     }
 
     /// Picks other nodes that a requester can try, from the neighbours and the accepted nodes.
-    fn alternatives(&self, cx: Cx<'_, '_>, requester: PeerId) -> Vec<PeerDescriptor> {
+    pub(crate) fn alternatives(&self, cx: Cx<'_, '_>, requester: PeerId) -> Vec<PeerDescriptor> {
         let accepted = self.accepted.iter().map(|accepted| &accepted.descriptor);
         sample(
             cx,
             MAX_ALTERNATIVES,
             self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester),
         )
-    }
-
-    /// Establishes the link for an accepted request.
-    ///
-    /// "If the node q accepts the NEIGHBOR request, p will remove q's identifier from its passive
-    /// view and add it to the active view."
-    pub(crate) fn on_accept(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        descriptor: PeerDescriptor,
-        others: Vec<PeerDescriptor>,
-    ) {
-        if from.peer != Some(descriptor.id()) {
-            return cx.reject(from, "accepts in another's name");
-        }
-        self.update_address(cx, &descriptor);
-        if let Ok(i) = self.find(descriptor.id())
-            && std::mem::take(&mut self.links[i].has_old_address)
-        {
-            return;
-        }
-        let Some(request) = self.take_request(cx, descriptor.id(), from.path) else { return };
-        let peer = descriptor.id();
-        let room = request.to_evict.is_none().then(|| descriptor.clone());
-        if self.link(cx, descriptor, request, room) {
-            let mark = self.mark(cx.now, true);
-            cx.send(peer, Message::Ping(mark));
-        }
-        self.insert_alternatives(cx, others);
-        self.refill(cx);
     }
 
     /// Handles a refused request.
@@ -367,51 +297,87 @@ impl HyParView {
         self.refill(cx);
     }
 
-    /// Counts a failed request, and backs off once enough have failed.
-    pub(crate) fn back_off(&mut self, cx: Cx<'_, '_>) {
-        self.refusals += 1;
-        if let Some(doublings) =
-            (self.refusals / self.config.active as u32).checked_sub(ROUNDS_BEFORE_BACKOFF)
-        {
-            let max = self.config.every * if self.links.is_empty() { 1 } else { MAX_BACKOFF_TICKS };
-            self.retry_at = cx.now + Backoff::new(self.config.answer, max).delay(doublings);
-        }
+    /// Returns a request to become the receiver's neighbour, without a referral.
+    pub(crate) fn neighbour_request(&self, priority: Priority) -> Message {
+        Message::Neighbour { card: self.descriptor.clone(), priority, room: None }
     }
 
-    /// Adds a neighbour that has answered `request`, and returns whether it is now in the active
-    /// view.
-    ///
-    /// If the view is full and `may_evict` is set, evicts an unresponsive neighbour, or else
-    /// `to_evict`, or else the best candidate. The evicted neighbour is referred to `room`.
-    fn link(
+    /// Holds a slot for `peer` until it answers or times out. With `may_evict`, a neighbour may be
+    /// evicted to make room for it.
+    pub(crate) fn await_answer(&mut self, cx: Cx<'_, '_>, peer: PeerId, may_evict: bool) {
+        self.track_request(cx, peer, may_evict, None);
+    }
+
+    /// Returns whether `descriptor` is the sender's own, and then records its address. Otherwise
+    /// rejects the message with `reason`.
+    pub(crate) fn check_sender(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        descriptor: &PeerDescriptor,
+        reason: &'static str,
+    ) -> bool {
+        if from.peer != Some(descriptor.id()) {
+            cx.reject(from, reason);
+            return false;
+        }
+        self.update_address(cx, descriptor);
+        true
+    }
+
+    /// Removes and returns the request that an `Accept` from `sender` answers. There is none if the
+    /// message only confirms this node's new address.
+    pub(crate) fn take_accepted_request(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        sender: &PeerDescriptor,
+    ) -> Option<Request> {
+        if !self.check_sender(cx, from, sender, "accepts in another's name") {
+            return None;
+        }
+        if let Ok(i) = self.find(sender.id())
+            && std::mem::take(&mut self.links[i].has_old_address)
+        {
+            return None;
+        }
+        self.take_request(cx, sender.id(), from.path)
+    }
+
+    pub(crate) fn has_accepted(&self, peer: PeerId) -> bool {
+        self.accepted.iter().any(|accepted| accepted.descriptor.id() == peer)
+    }
+
+    /// Holds a slot for an accepted requester until its next message.
+    pub(crate) fn hold_slot(
         &mut self,
         cx: Cx<'_, '_>,
         descriptor: PeerDescriptor,
-        request: Request,
-        room: Option<PeerDescriptor>,
-    ) -> bool {
-        let Request { sent, may_evict, to_evict, .. } = request;
+        may_evict: bool,
+        referral: Option<PeerDescriptor>,
+    ) {
+        self.accepted.push(Accepted { descriptor, sent: cx.now, may_evict, referral });
+        self.schedule_timeout(cx);
+    }
+
+    /// Removes and returns the slot held for `peer`, unless `message` repeats or withdraws its
+    /// request.
+    pub(crate) fn take_held_slot(&mut self, peer: PeerId, message: &Message) -> Option<Accepted> {
+        if matches!(message, Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_))
+        {
+            return None;
+        }
+        let i = self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)?;
+        Some(self.accepted.swap_remove(i))
+    }
+
+    /// Adds a node to the active view. It has answered a message that was `sent` at that time.
+    pub(crate) fn add_neighbour(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor, sent: Time) {
         let peer = descriptor.id();
-        if self.is_linked(peer) {
-            return true;
-        }
-        if self.links.len() >= self.config.active {
-            let chosen = to_evict.and_then(|peer| self.find(peer).ok());
-            let other = self.unresponsive().or(chosen).or_else(|| self.eviction_candidate(cx));
-            if may_evict && let Some(i) = other {
-                self.evict(cx, self.links[i].descriptor.id(), room);
-            } else {
-                self.add_temporary_address(cx, &descriptor);
-                cx.send(peer, Message::Disconnect(None));
-                self.insert_passive(cx, descriptor, true, &[]);
-                return false;
-            }
-        }
         if !cx.peers.contains(peer) {
             cx.set_peer_record(peer, Some(&descriptor.record()));
         }
         self.temporary_addresses.retain(|other| *other != peer);
-        self.passive.remove(peer);
         self.lost.retain(|lost| lost.id() != peer);
         self.requests.remove(peer);
         self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
@@ -441,7 +407,31 @@ impl HyParView {
         if let Some(contact) = self.join_contact.take() {
             cx.notify(Event::Joined { contact });
         }
+    }
+
+    /// Disconnects a node that has answered, but for which there is no room.
+    pub(crate) fn decline_link(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor) {
+        self.add_temporary_address(cx, &descriptor);
+        cx.send(descriptor.id(), Message::Disconnect(None));
+        self.insert_passive(cx, descriptor, true, &[]);
+    }
+
+    /// Moves `peer` from the active view to the passive view. Returns whether it was a neighbour.
+    pub(crate) fn move_to_passive_view(&mut self, cx: Cx<'_, '_>, peer: PeerId) -> bool {
+        let Some(descriptor) = self.unlink(cx, peer, Change::Left) else { return false };
+        self.insert_passive(cx, descriptor, true, &[]);
         true
+    }
+
+    /// Counts a failed request, and backs off once enough have failed.
+    pub(crate) fn back_off(&mut self, cx: Cx<'_, '_>) {
+        self.refusals += 1;
+        if let Some(doublings) =
+            (self.refusals / self.config.active as u32).checked_sub(ROUNDS_BEFORE_BACKOFF)
+        {
+            let max = self.config.every * if self.links.is_empty() { 1 } else { MAX_BACKOFF_TICKS };
+            self.retry_at = cx.now + Backoff::new(self.config.answer, max).delay(doublings);
+        }
     }
 
     /// Adds a peer to the passive view, unless it is the local node or a neighbour.
@@ -457,7 +447,7 @@ impl HyParView {
         }
     }
 
-    fn insert_alternatives(&mut self, cx: Cx<'_, '_>, others: Vec<PeerDescriptor>) {
+    pub(crate) fn insert_alternatives(&mut self, cx: Cx<'_, '_>, others: Vec<PeerDescriptor>) {
         for descriptor in others.into_iter().take(MAX_ALTERNATIVES) {
             self.add_to_passive_view(cx, descriptor);
         }

@@ -1,7 +1,7 @@
 //! Pings, which detect failed neighbours and islands: parts of the overlay that are disconnected
 //! from each other.
 
-use crate::active_view::{INITIAL_SWAPS, Neighbour};
+use crate::active_view::INITIAL_SWAPS;
 use crate::census::is_after;
 use crate::message::{Mark, Message};
 use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
@@ -35,12 +35,17 @@ impl HyParView {
         }
     }
 
+    /// Returns a ping for a neighbour.
+    pub(crate) fn neighbour_ping(&self, now: Time) -> Message {
+        Message::Ping(self.mark(now, true))
+    }
+
     pub(crate) fn on_tick(&mut self, cx: Cx<'_, '_>) {
         let every = self.config.every;
         let now = cx.now;
         cx.set(Timer::Beat, every);
         self.usage = crate::TickUsage::default();
-        self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= every);
+        self.ping_idle(cx);
         self.announce_address(cx);
         self.refill(cx);
         if self.seed_watch.is_missing()
@@ -58,18 +63,6 @@ impl HyParView {
         {
             self.begin_census(cx, self.census.epoch.wrapping_add(1));
         }
-    }
-
-    /// Pings the neighbours that match `which`.
-    pub(crate) fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
-        let mark = self.mark(cx.now, true);
-        let due = cx.now + self.config.answer;
-        for link in self.links.iter_mut().filter(|link| which(link)) {
-            link.pings += 1;
-            link.due = due;
-            cx.send(link.descriptor.id(), Message::Ping(mark));
-        }
-        self.schedule_timeout(cx);
     }
 
     /// Pings the idle neighbours when a request is refused for lack of space, to verify that they

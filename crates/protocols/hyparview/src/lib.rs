@@ -38,8 +38,9 @@
 //! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that
 //!   have answered (`passive_view`).
 //!
-//! `active_view` manages the neighbours, `walks` implements joins, shuffles and the replacement of
-//! failed neighbours, and `failure_detection` sends the pings that detect failures and islands.
+//! `walks` implements the algorithm: joins, shuffles, links and the replacement of failed
+//! neighbours. `active_view` keeps its records, and `failure_detection` answers pings and detects
+//! islands.
 
 mod active_view;
 mod census;
@@ -243,7 +244,7 @@ impl HyParView {
             .neighbours()
             .chain(self.accepted.iter().map(|accepted| &accepted.descriptor))
             .chain(&self.lost);
-        let rooms = self.accepted.iter().filter_map(|accepted| accepted.room.as_ref());
+        let rooms = self.accepted.iter().filter_map(|accepted| accepted.referral.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
             + self.requests.memory()
             + self.join_probes.capacity() * size_of::<(PeerId, Time)>()

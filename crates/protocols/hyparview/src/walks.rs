@@ -10,83 +10,63 @@
 //! 4. Periodically, a node sends a sample of both views on a random walk (`shuffle`). The last node
 //!    replies with a sample of its passive view, and each adds what it receives to its passive view
 //!    (`on_shuffle`, `on_shuffle_reply`).
-//! 5. A neighbour that stops answering pings is removed (`retry_pings`, `fail`). The node asks a
-//!    random member of its passive view to take the free slot (`refill`, `request_link`).
+//! 5. A node that is asked to become a neighbour accepts if it has a free slot, or evicts a
+//!    neighbour if the request has high priority (`request_link`, `on_neighbour`, `link`).
+//! 6. A neighbour that stops answering pings is removed (`retry_pings`, `fail`). The node asks a
+//!    random member of its passive view to take the free slot (`refill`).
 //!
-//! Lines marked "Extension" are not in the paper, and a first reading can skip them. Requests to
-//! become a neighbour are accepted or refused in `active_view.rs`.
+//! Quotations are from the paper (Leitão, Pereira, Rodrigues 2007). Lines marked "Extension" are
+//! not in it, and a first reading can skip them, as it can the rate limits named `admit_*`.
+
+mod limits;
+mod sampling;
+mod seeds;
 
 use crate::active_view::Neighbour;
 use crate::config::Config;
 use crate::descriptor::PeerDescriptor;
-use crate::message::{MAX_DESCRIPTOR_BYTES, Message, Priority};
-use crate::{Cx, HyParView, MAX_SEEDS, Timer};
-use bruit_proto::{Change, Context, Origin, PeerId, Wire, mutant};
+use crate::message::{Message, Priority};
+use crate::requests::Request;
+use crate::{Cx, HyParView, Timer};
+use bruit_proto::{Change, Origin, PeerId};
+use sampling::truncate_to_packet;
 
 // Step 1: the active view is `self.links`, with `config.active` slots, and the passive view is
-// `self.passive`. Both hold descriptors: a node's name and addresses. `self.usage` counts the work
-// done for other nodes in the current tick, the interval at which idle neighbours are pinged.
+// `self.passive`. Both hold descriptors: a node's name and addresses.
+//
+// `lib.rs` passes every message to `mark_seen`, and then to the handler of its name: `Join` to
+// `on_join`, `Accept` to `on_accept`. Timers call `shuffle`, `ping_idle` and `on_timeout`.
 
 // Steps 2 and 3: a new node joins.
 impl HyParView {
-    /// Joins a cluster through `contacts`, which are ids from the node's address book.
-    ///
-    /// The contacts are retained as *seeds*, and retried whenever the active view is empty. They
-    /// are also pinged periodically, to detect a split of the overlay.
-    pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.seeds.retain(|seed| !contacts.contains(seed));
-        for contact in contacts.iter().rev() {
-            self.seeds.push_front(*contact);
-        }
-        self.seeds.truncate(MAX_SEEDS);
-        // End any backoff after failed requests.
-        self.refusals = 0;
-        self.retry_at = cx.now;
-        if self.links.is_empty() {
-            self.send_join(cx);
-        } else {
-            self.begin_join_probes(cx, contacts); // Extension: merges two separate overlays.
-        }
-    }
-
-    /// Sends a join request to the next contact, unless the node is backing off or already awaits
-    /// an answer for every slot.
+    /// Sends a join request to the next of the `seeds`, the contacts that the user has given.
     pub(crate) fn send_join(&mut self, cx: Cx<'_, '_>) {
         if cx.now < self.retry_at || self.requests.awaited().len() >= self.config.active {
-            return;
+            return; // The node is backing off, or already awaits an answer for every slot.
         }
         let Some(contact) = self.seeds.pop_front() else { return };
         self.seeds.push_back(contact);
         if self.requests.awaited().iter().all(|request| request.id != contact) {
             cx.send(contact, Message::Join(self.descriptor.clone()));
-            self.await_answer(cx, contact, false); // Nobody is evicted for the contact.
+            self.await_answer(cx, contact, false); // Holds a slot, and evicts nobody for it.
         }
     }
 
-    /// Handles a join as the contact.
-    ///
-    /// "A node that receives a join request will start by adding the new node to its active view,
-    /// even if it has to drop a random node from it". It also starts a random walk at each of its
-    /// other neighbours.
-    pub(crate) fn on_join(&mut self, cx: Cx<'_, '_>, from: Origin, descriptor: PeerDescriptor) {
-        if self.usage.joins == MAX_JOINS_PER_TICK {
-            self.counters.dropped += 1;
+    /// Handles a join as the contact: starts a random walk at each neighbour, and accepts the
+    /// joiner, "even if it has to drop a random node" from its active view.
+    pub(crate) fn on_join(&mut self, cx: Cx<'_, '_>, from: Origin, joiner: PeerDescriptor) {
+        if !self.admit_join() {
             return;
         }
-        self.usage.joins += 1;
-        // Only a node that asks for itself, and is not yet a neighbour, gets walks.
-        if self.usage.forwarded < MAX_FORWARDS_PER_TICK
-            && from.peer == Some(descriptor.id())
-            && !self.is_linked(descriptor.id())
-        {
-            self.usage.forwarded += 1;
-            let walk = Message::ForwardJoin(descriptor.clone(), self.join_walk_length());
+        if self.admit_join_walks(from, joiner.id()) {
+            // Extension: walks of fewer than log2(n) hops would all end near the contact. `size`
+            // is an estimate of n, the number of nodes, which neighbours gossip separately.
+            let hops = self.config.walk.max(self.size().ilog2() as u8);
             for neighbour in self.neighbours() {
-                cx.send(neighbour.id(), walk.clone());
+                cx.send(neighbour.id(), Message::ForwardJoin(joiner.clone(), hops));
             }
         }
-        // Accept the new node, as for a neighbour request whose priority allows an eviction.
-        self.on_neighbour(cx, from, descriptor, Priority::High, None);
+        self.on_neighbour(cx, from, joiner, Priority::High, None);
     }
 
     /// Forwards a join's walk to a random neighbour. It ends when no hops remain, or at a node with
@@ -114,19 +94,14 @@ impl HyParView {
         }
     }
 
-    /// Asks the joiner to become a neighbour. If the active view is full, a neighbour is evicted
-    /// when the joiner accepts, and is referred to the joiner.
+    /// Asks the joiner to become a neighbour, even if this node must evict another for it.
     fn end_join_walk(&mut self, cx: Cx<'_, '_>, joiner: PeerDescriptor) {
         let must_evict = self.links.len() >= self.config.active;
-        if must_evict {
-            // Extension: at most one neighbour is displaced per tick.
-            if self.usage.displaced > 0 {
-                self.add_to_passive_view(cx, joiner);
-                return;
-            }
-            self.usage.displaced = 1;
+        if must_evict && !self.admit_walk_eviction() {
+            self.add_to_passive_view(cx, joiner);
+        } else {
+            self.request_link(cx, &joiner, must_evict);
         }
-        self.request_link(cx, &joiner, must_evict);
     }
 }
 
@@ -139,11 +114,7 @@ impl HyParView {
         self.send_shuffle(cx);
     }
 
-    /// Starts a walk of `config.walk` hops with a sample of both views.
-    ///
-    /// "The node p that initiates the exchange creates an exchange list with the following
-    /// contents: p's own identifier, ka nodes from its active view and kp nodes from its passive
-    /// view."
+    /// Starts a walk of `config.walk` hops with this node's descriptor and a sample of both views.
     fn send_shuffle(&mut self, cx: Cx<'_, '_>) {
         let Some(to) = self.random_neighbour_except(cx, &[]) else { return };
         let mut descriptors = vec![self.descriptor.clone()];
@@ -151,18 +122,13 @@ impl HyParView {
         descriptors.extend(self.sample_neighbours(cx, self.config.shuffle_active, skip));
         descriptors.extend(self.sample_passive(cx, self.config.shuffle_passive));
         truncate_to_packet(&mut descriptors);
-        // The ids are kept until the reply arrives, whose entries may replace them.
+        // If the passive view is full, the entries of the reply will replace these first.
         self.shuffled = descriptors.iter().map(PeerDescriptor::id).collect();
         cx.send(to.id(), Message::Shuffle(descriptors, self.config.walk));
     }
 
-    /// Forwards a shuffle, or answers it at the end of its walk.
-    ///
-    /// "A node q that receives a SHUFFLE request will first decrease its time to live. If the time
-    /// to live of the message is greater than zero and the number of nodes in q's active view is
-    /// greater than 1, the node will select a random node from its active view, different from the
-    /// one he received this shuffle message from, and simply forwards the SHUFFLE request.
-    /// Otherwise, node q accepts the SHUFFLE request."
+    /// Forwards a shuffle to a random other neighbour. If there is none, or no hops remain, answers
+    /// it with a sample of the same size.
     pub(crate) fn on_shuffle(
         &mut self,
         cx: Cx<'_, '_>,
@@ -182,8 +148,6 @@ impl HyParView {
             cx.send(next.id(), Message::Shuffle(descriptors, hops_left));
             return;
         }
-        // "A number of nodes selected at random from q's passive view equal to the number of nodes
-        // received", of which one is q.
         let mut reply = vec![self.descriptor.clone()];
         reply.extend(self.sample_passive(cx, descriptors.len() - 1));
         truncate_to_packet(&mut reply);
@@ -204,8 +168,158 @@ impl HyParView {
     }
 }
 
-// Step 5: a failed neighbour is replaced from the passive view.
+// Step 5: two nodes become neighbours. Each links once the other has answered it:
+//
+//   p -- Neighbour --> q,   q -- Accept --> p (p links),   p -- Ping --> q (q links)
+//
+// Extension: a `referral` is a node with a free slot, which an evicted neighbour should ask next.
 impl HyParView {
+    /// Asks `to` to become a neighbour. With `may_evict`, this node will make room for it.
+    pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, to: &PeerDescriptor, may_evict: bool) {
+        if to.id() == self.id() || self.is_linked(to.id()) || self.has_request_to(to.id()) {
+            return;
+        }
+        self.add_temporary_address(cx, to);
+        // A receiver whose active view is full makes room for a node that has no neighbours.
+        let priority = if self.links.is_empty() { Priority::High } else { Priority::Low };
+        cx.send(to.id(), self.neighbour_request(priority));
+        self.await_answer(cx, to.id(), may_evict);
+    }
+
+    /// Accepts a request if a slot is free or its priority is high, and otherwise refuses it.
+    pub(crate) fn on_neighbour(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        requester: PeerDescriptor,
+        priority: Priority,
+        referral: Option<PeerDescriptor>,
+    ) {
+        let peer = requester.id();
+        if !self.check_sender(cx, from, &requester, "asks in another's name") {
+            return;
+        }
+        if !self.is_linked(peer) && !self.has_accepted(peer) {
+            let is_full = self.links.len() + self.accepted.len() >= self.config.active;
+            let mut may_evict = is_full && priority == Priority::High;
+            if is_full {
+                // Extension: evictions are rate-limited, but any request evicts a silent neighbour.
+                may_evict = self.may_evict_for(cx, may_evict);
+            }
+            if is_full && !may_evict {
+                let others = self.alternatives(cx, peer); // Extension: other nodes to ask.
+                cx.reply(from.path, Message::Refuse(others));
+                return;
+            }
+            self.hold_slot(cx, requester, may_evict, referral); // Adds it to `self.accepted`.
+        }
+        let others = self.alternatives(cx, peer);
+        cx.reply(from.path, Message::Accept(self.descriptor.clone(), others));
+    }
+
+    /// Links with a node that has accepted a request, and pings it so that it links too.
+    pub(crate) fn on_accept(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        sender: PeerDescriptor,
+        others: Vec<PeerDescriptor>,
+    ) {
+        let Some(request) = self.take_accepted_request(cx, from, &sender) else { return };
+        let peer = sender.id();
+        let referral = request.referral(&sender);
+        if self.link(cx, sender, request, referral) {
+            cx.send(peer, self.neighbour_ping(cx.now));
+        }
+        self.insert_alternatives(cx, others); // Extension: they go into the passive view.
+        self.refill(cx);
+    }
+
+    /// Handles any message from `peer`, which shows that it is alive.
+    pub(crate) fn mark_seen(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: &Message) {
+        if let Ok(i) = self.find(peer) {
+            self.links[i].last_seen = cx.now;
+            self.links[i].pings = 0;
+        } else if let Some(held) = self.take_held_slot(peer, message) {
+            // This node has accepted `peer`, whose message completes the handshake.
+            let request = held.request();
+            let referral = held.referral.or_else(|| Some(held.descriptor.clone()));
+            self.link(cx, held.descriptor, request, referral);
+        }
+    }
+
+    /// Moves a node from the passive view to the active view. Returns `false` if there is no room.
+    fn link(
+        &mut self,
+        cx: Cx<'_, '_>,
+        new: PeerDescriptor,
+        request: Request,
+        referral: Option<PeerDescriptor>,
+    ) -> bool {
+        if self.is_linked(new.id()) {
+            return true;
+        }
+        if self.links.len() >= self.config.active {
+            // The paper evicts at random. Extension: prefer a silent or well-connected neighbour.
+            match self.choose_eviction(cx, request.to_evict) {
+                Some(evicted) if request.may_evict => self.evict(cx, evicted, referral),
+                _ => {
+                    self.decline_link(cx, new); // Sends `Disconnect` to the new node instead.
+                    return false;
+                }
+            }
+        }
+        self.passive.remove(new.id());
+        self.add_neighbour(cx, new, request.sent); // Inserts it into `self.links`.
+        true
+    }
+
+    /// Disconnects a neighbour, and keeps it in the passive view.
+    fn evict(&mut self, cx: Cx<'_, '_>, peer: PeerId, referral: Option<PeerDescriptor>) {
+        cx.send(peer, Message::Disconnect(referral));
+        if self.move_to_passive_view(cx, peer) {
+            self.counters.displaced += 1;
+        }
+    }
+
+    /// Drops the other end of an evicted link, so that links stay symmetric, and replaces it.
+    pub(crate) fn on_disconnect(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        referral: Option<PeerDescriptor>,
+    ) {
+        self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
+        if self.move_to_passive_view(cx, peer) {
+            if let Some(referral) = referral {
+                self.request_link(cx, &referral, false);
+            }
+            self.refill(cx);
+        }
+    }
+}
+
+// Step 6: a failed neighbour is replaced from the passive view.
+impl HyParView {
+    /// Pings the neighbours that have sent nothing for `config.every`.
+    pub(crate) fn ping_idle(&mut self, cx: Cx<'_, '_>) {
+        let idle_for = self.config.every;
+        let now = cx.now;
+        self.ping(cx, |link| link.pings == 0 && now.since(link.last_seen) >= idle_for);
+    }
+
+    /// Pings the neighbours that match `which`. Each replies with an ack, which `mark_seen` notes.
+    pub(crate) fn ping(&mut self, cx: Cx<'_, '_>, which: impl Fn(&Neighbour) -> bool) {
+        let ping = self.neighbour_ping(cx.now);
+        let due = cx.now + self.config.answer;
+        for link in self.links.iter_mut().filter(|link| which(link)) {
+            link.pings += 1;
+            link.due = due;
+            cx.send(link.descriptor.id(), ping.clone());
+        }
+        self.schedule_timeout(cx);
+    }
+
     /// Runs when a ping or a request has not been answered in time.
     pub(crate) fn on_timeout(&mut self, cx: Cx<'_, '_>) {
         self.expire_requests(cx); // A candidate that stays silent leaves the passive view.
@@ -230,10 +344,6 @@ impl HyParView {
 
     /// Removes a failed neighbour from the active view, which frees its slot.
     pub(crate) fn fail(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        // Mutation testing switches this fault on, to check that the tests notice it.
-        if mutant("failed neighbour kept") {
-            return;
-        }
         if let Some(descriptor) = self.unlink(cx, peer, Change::Down) {
             self.counters.failed += 1;
             self.add_lost(cx, descriptor); // Extension: `self.lost` keeps it, in case it returns.
@@ -241,7 +351,7 @@ impl HyParView {
     }
 
     /// Sends one neighbour request per free slot: "It selects a random node q from its passive
-    /// view." A refusal or a timeout frees the slot again, and the next call tries another node.
+    /// view." After a refusal or a timeout, this runs again and tries another node.
     pub(crate) fn refill(&mut self, cx: Cx<'_, '_>) {
         if cx.now < self.retry_at {
             return; // Extension: the node backs off after many failed requests.
@@ -257,129 +367,14 @@ impl HyParView {
         if self.links.is_empty() && self.requests.awaited().is_empty() {
             self.send_join(cx); // Nobody is left to ask, so the node joins again.
         } else if self.has_free_slot() && self.shuffled.is_empty() {
-            // A shuffle finds more candidates, unless the cluster is too small to have any.
+            // Extension: a shuffle finds more candidates. A small cluster has none, so back off.
             self.back_off(cx);
             self.send_shuffle(cx);
         }
-    }
-
-    /// Sends a neighbour request: "p sends to q a NEIGHBOR request with its own identifier and a
-    /// priority level". If `to` accepts, it moves from the passive view to the active view.
-    pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, to: &PeerDescriptor, may_evict: bool) {
-        if to.id() == self.id() || self.is_linked(to.id()) || self.has_request_to(to.id()) {
-            return;
-        }
-        self.add_temporary_address(cx, to);
-        // A receiver whose active view is full makes room for a node that has no neighbours.
-        let priority = if self.links.is_empty() { Priority::High } else { Priority::Low };
-        let card = self.descriptor.clone();
-        let room = None; // Extension: only a trade of links names a node with a free slot.
-        cx.send(to.id(), Message::Neighbour { card, priority, room });
-        self.await_answer(cx, to.id(), may_evict);
-    }
-}
-
-/// The maximum number of joins answered per tick. At 200 bytes per reply this is 25 kB.
-const MAX_JOINS_PER_TICK: u32 = 128;
-/// The maximum number of joins forwarded per tick. Each starts one walk per neighbour, about 50
-/// messages in total.
-const MAX_FORWARDS_PER_TICK: u32 = 16;
-/// The maximum number of other nodes' walks forwarded or terminated per tick.
-const MAX_WALKS_PER_TICK: u32 = 64;
-
-// Helpers.
-impl HyParView {
-    /// Replaces the contacts with those that the seed hostnames now resolve to. A node without
-    /// neighbours tries to join through them.
-    pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.seeds = contacts.iter().take(MAX_SEEDS).copied().collect();
-        if self.links.is_empty() {
-            self.send_join(cx);
-        }
-    }
-
-    /// Returns the length of a join's random walk, at least log2 of the cluster size. Shorter walks
-    /// would all end near the contact.
-    fn join_walk_length(&self) -> u8 {
-        self.config.walk.max(self.size().ilog2() as u8)
-    }
-
-    /// Returns whether to process a walk from `peer`, which must be a neighbour and within the
-    /// per-tick limit.
-    fn admit_walk(&mut self, peer: PeerId) -> bool {
-        let allowed = self.is_linked(peer) && self.usage.walks < MAX_WALKS_PER_TICK;
-        if allowed {
-            self.usage.walks += 1;
-        } else {
-            self.counters.dropped += 1;
-        }
-        allowed
     }
 
     /// Returns whether the active view has a slot that is neither filled nor held by a request.
     fn has_free_slot(&self) -> bool {
         self.links.len() + self.requests.awaited().len() < self.config.active
     }
-
-    /// Holds a slot for `peer` until it answers or times out. With `may_evict`, a neighbour may be
-    /// evicted to make room for it.
-    fn await_answer(&mut self, cx: Cx<'_, '_>, peer: PeerId, may_evict: bool) {
-        self.track_request(cx, peer, may_evict, None);
-    }
-
-    /// Adds a node that another node has listed to the passive view.
-    pub(crate) fn add_to_passive_view(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor) {
-        self.merge_into_passive_view(cx, [descriptor], &[]);
-    }
-
-    /// Adds the nodes of a shuffle to the passive view. If it is full, they first replace the
-    /// entries that were `sent` in exchange, and then random ones.
-    fn merge_into_passive_view(
-        &mut self,
-        cx: Cx<'_, '_>,
-        received: impl IntoIterator<Item = PeerDescriptor>,
-        sent: &[PeerId],
-    ) {
-        let has_answered = false;
-        for descriptor in received {
-            self.insert_passive(cx, descriptor, has_answered, sent);
-        }
-    }
-
-    fn random_neighbour_except(&self, cx: Cx<'_, '_>, except: &[PeerId]) -> Option<PeerDescriptor> {
-        self.sample_neighbours(cx, 1, |id| except.contains(&id)).pop()
-    }
-
-    /// Picks a random member of the passive view to which no request is pending.
-    pub(crate) fn random_candidate(&self, cx: Cx<'_, '_>) -> Option<PeerDescriptor> {
-        self.random_passive_except(cx, |id| self.has_request_to(id))
-    }
-
-    fn random_passive_except(
-        &self,
-        cx: Cx<'_, '_>,
-        skip: impl Fn(PeerId) -> bool,
-    ) -> Option<PeerDescriptor> {
-        let prefer_untested = false;
-        self.passive.pick(cx.rng, prefer_untested, skip).cloned()
-    }
-
-    /// Picks up to `max` distinct members of the passive view.
-    fn sample_passive(&self, cx: Cx<'_, '_>, max: usize) -> Vec<PeerDescriptor> {
-        let mut picked: Vec<PeerDescriptor> = Vec::new();
-        for _ in 0..max {
-            let one =
-                self.random_passive_except(cx, |id| picked.iter().any(|other| other.id() == id));
-            picked.extend(one);
-        }
-        picked
-    }
-}
-
-/// Drops the descriptors that do not fit in a packet.
-fn truncate_to_packet(descriptors: &mut Vec<PeerDescriptor>) {
-    let mut remaining = MAX_DESCRIPTOR_BYTES;
-    descriptors.retain(|descriptor| {
-        remaining.checked_sub(descriptor.size()).inspect(|rest| remaining = *rest).is_some()
-    });
 }

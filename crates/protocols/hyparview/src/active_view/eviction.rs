@@ -1,10 +1,7 @@
-//! Eviction from a full active view: when it is allowed, which neighbour is chosen, and how that
-//! neighbour replaces the link.
+//! Eviction from a full active view: when it is allowed, and which neighbour is chosen.
 
-use crate::descriptor::PeerDescriptor;
-use crate::message::{Message, Priority};
 use crate::{Cx, HyParView};
-use bruit_proto::{Change, PeerId, Time};
+use bruit_proto::{PeerId, Time};
 
 /// A neighbour with fewer links than this is never evicted, because it would be left with one.
 const MIN_LINKS_FOR_EVICTION: u8 = 3;
@@ -12,16 +9,15 @@ const MIN_LINKS_FOR_EVICTION: u8 = 3;
 impl HyParView {
     /// Returns whether a neighbour may be evicted for a request: an unresponsive one at any
     /// priority, others only at high priority and once per tick.
-    pub(super) fn may_evict_for(&mut self, cx: Cx<'_, '_>, priority: Priority) -> bool {
+    pub(crate) fn may_evict_for(&mut self, cx: Cx<'_, '_>, is_high_priority: bool) -> bool {
         if self.accepted.len() >= self.config.active {
             return false;
         }
         if self.unresponsive().is_some() {
             return true;
         }
-        let allowed = priority == Priority::High
-            && self.usage.displaced == 0
-            && self.eviction_candidate(cx).is_some();
+        let allowed =
+            is_high_priority && self.usage.displaced == 0 && self.eviction_candidate(cx).is_some();
         self.usage.displaced += u32::from(allowed);
         if !allowed {
             self.verify_neighbours(cx);
@@ -51,28 +47,15 @@ impl HyParView {
             .max_by_key(|i| (self.links[*i].links, cx.rng.bits()))
     }
 
-    pub(super) fn evict(&mut self, cx: Cx<'_, '_>, peer: PeerId, room: Option<PeerDescriptor>) {
-        cx.send(peer, Message::Disconnect(room));
-        if let Some(descriptor) = self.unlink(cx, peer, Change::Left) {
-            self.counters.displaced += 1;
-            self.insert_passive(cx, descriptor, true, &[]);
-        }
-    }
-
-    /// Moves the sender to the passive view and follows its referral: "The member that is dropped
-    /// will receive a DISCONNECT notification".
-    pub(crate) fn on_disconnect(
-        &mut self,
+    /// Chooses the neighbour to evict: an unresponsive one, or else `to_evict`, or else the best
+    /// candidate.
+    pub(crate) fn choose_eviction(
+        &self,
         cx: Cx<'_, '_>,
-        peer: PeerId,
-        room: Option<PeerDescriptor>,
-    ) {
-        self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
-        let Some(descriptor) = self.unlink(cx, peer, Change::Left) else { return };
-        self.insert_passive(cx, descriptor, true, &[]);
-        if let Some(descriptor) = room {
-            self.request_link(cx, &descriptor, false);
-        }
-        self.refill(cx);
+        to_evict: Option<PeerId>,
+    ) -> Option<PeerId> {
+        let chosen = to_evict.and_then(|peer| self.find(peer).ok());
+        let i = self.unresponsive().or(chosen).or_else(|| self.eviction_candidate(cx))?;
+        Some(self.links[i].descriptor.id())
     }
 }

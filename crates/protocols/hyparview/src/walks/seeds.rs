@@ -1,0 +1,35 @@
+//! The seeds: the contacts through which a node joins.
+
+use crate::{HyParView, MAX_SEEDS};
+use bruit_proto::{Context, PeerId};
+
+impl HyParView {
+    /// Joins a cluster through `contacts`, which are ids from the node's address book.
+    ///
+    /// The contacts are retained as *seeds*, and retried whenever the active view is empty. They
+    /// are also pinged periodically, to detect a split of the overlay.
+    pub fn join(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
+        self.seeds.retain(|seed| !contacts.contains(seed));
+        for contact in contacts.iter().rev() {
+            self.seeds.push_front(*contact);
+        }
+        self.seeds.truncate(MAX_SEEDS);
+        // End any backoff after failed requests.
+        self.refusals = 0;
+        self.retry_at = cx.now;
+        if self.links.is_empty() {
+            self.send_join(cx);
+        } else {
+            self.begin_join_probes(cx, contacts); // Merges two separate overlays.
+        }
+    }
+
+    /// Replaces the contacts with those that the seed hostnames now resolve to. A node without
+    /// neighbours tries to join through them.
+    pub fn set_seeds(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
+        self.seeds = contacts.iter().take(MAX_SEEDS).copied().collect();
+        if self.links.is_empty() {
+            self.send_join(cx);
+        }
+    }
+}
