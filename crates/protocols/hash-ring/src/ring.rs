@@ -80,7 +80,8 @@ fn assign(members: &[Member], candidates: &Candidates) -> Vec<[u16; BALANCED_OWN
     };
     for rank in 0..BALANCED_OWNERS.min(members.len()) {
         let mut free: Vec<u16> = (0..SLOTS).collect();
-        // A slot stays free if all members that may own it are full. It then gets a higher limit.
+        // A slot stays free if all members in the zones that it may use are full. The fair share is
+        // then computed again for those zones alone, and the limit is 5% above that larger share.
         while !free.is_empty() {
             let limit = table.load_limit(rank, &free);
             free = table.assign_rank(rank, free, limit);
