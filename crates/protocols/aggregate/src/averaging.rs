@@ -56,6 +56,9 @@ pub struct Mass {
 }
 
 /// Push-Sum. [`Averaging`] calls `open` once per cycle, and `hear` for each message that arrives.
+///
+/// `_value` is the node's own value, which Flow Updating needs in every step. Push-Sum ignores it,
+/// because `new` has already put it into the sum.
 impl Method for Mass {
     type Message = Mass;
 
