@@ -38,6 +38,8 @@ pub use discovery::MergeEffect;
 pub use handover::HandoverState;
 pub use write::{Accepted, Ack, Expected, Mutation};
 
+pub(crate) use self::replicate::wins_over;
+
 use self::acks::Acks;
 use self::contacts::Contacts;
 use self::discovery::Discovery;

@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::keys::KeyIndex;
+use crate::kv::wins_over;
 use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unconfirmed::Unconfirmed;
@@ -433,6 +434,13 @@ impl Table {
         self.inherit(id.key);
     }
 
+    /// Handles an item whose version, or a later one, is stored already. The item is kept only if
+    /// the TTL audit has requested it.
+    pub(crate) fn offer_to_audit(&mut self, item: Item) {
+        let is_stored = self.insert(item);
+        debug_assert!(!is_stored, "an obsolete item replaced a later version");
+    }
+
     /// Stores a received item unless it is superseded or does not fit. Returns whether it did.
     pub(crate) fn store(&mut self, item: Item) -> bool {
         let id = item.version();
@@ -514,10 +522,8 @@ impl Set for Table {
     }
 
     fn has(&self, id: KeyVersion) -> bool {
-        let version = Version { at: id.at, by: id.by };
-        self.entry(id.key).is_some_and(|stored| {
-            !wins_over(version, stored.version()) || mutant("earlier of two writes wins")
-        })
+        self.version_of(id.key)
+            .is_some_and(|stored| !wins_over(id, stored) || mutant("earlier of two writes wins"))
     }
 
     fn get(&self, id: KeyVersion) -> Option<Item> {
@@ -535,13 +541,6 @@ impl Set for Table {
         // The TTL audit needs duplicates, whatever their generation.
         (self.passes_horizon(&item) || self.has(item.version())) && self.store(item)
     }
-}
-
-/// Last writer wins: the later timestamp, and in a tie the greater writer id. `insert`
-/// applies this rule to updates from the tree and from anti-entropy alike, so replicas converge in
-/// any order of arrival.
-fn wins_over(update: Version, stored: Version) -> bool {
-    (update.at, update.by) > (stored.at, stored.by)
 }
 
 impl Ledger for Table {

@@ -1,13 +1,14 @@
 //! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to
 //! answer.
 //!
-//! The writer lists the versions of a write in [`Have`](crate::Message::Have) requests of one
-//! packet each. A replica answers a request with [`Kept`](crate::Message::Kept) once it has
-//! received and persisted all of its versions, whether the request or the data arrived first. These
-//! steps are in [`replicate`](super::replicate), and their state is here.
+//! The writer lists the versions of a write in [`Have`](Message::Have) requests of one
+//! packet each. A replica answers a request with [`Kept`](Message::Kept) once it has
+//! received and persisted all of its versions, whether the request or the data arrived first. This
+//! is an extension of [replication](super::replicate).
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
+use crate::message::Message;
 use crate::receipts::REVISION;
 use crate::replicas::choose;
 use crate::table::Table;
@@ -59,11 +60,11 @@ impl Durability {
 #[derive(Debug)]
 pub(super) struct PendingWrite {
     /// The id of the write and of its first request.
-    pub(super) id: u32,
+    id: u32,
     /// The write is on the local disk once the log has reached this position.
     position: u64,
     is_persisted: bool,
-    pub(super) durability: Durability,
+    durability: Durability,
     /// The number of copies to wait for, including the local one.
     wanted: u32,
     /// The versions of each request.
@@ -79,8 +80,8 @@ pub(super) struct PendingWrite {
     active_at: Time,
     /// The peers to stream the write to as soon as a stream is free.
     stream_to: Vec<PeerId>,
-    pub(super) deadline: Time,
-    pub(super) retry_at: Time,
+    deadline: Time,
+    retry_at: Time,
 }
 
 impl PendingWrite {
@@ -112,12 +113,12 @@ impl PendingWrite {
         PendingWrite { is_bulk, ..self }
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.is_persisted && self.durability.nodes() >= self.wanted
     }
 
     /// Returns the number of peers that must still acknowledge the write.
-    pub(super) fn missing_acks(&self) -> u32 {
+    fn missing_acks(&self) -> u32 {
         let awaited_locally = if self.is_persisted { 0 } else { 1 };
         self.wanted.saturating_sub(self.durability.nodes() + awaited_locally)
     }
@@ -126,7 +127,7 @@ impl PendingWrite {
         if self.missing_acks() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    pub(super) fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
+    fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
         let index = id.wrapping_sub(self.id) as usize;
         if index < self.requests.len() {
             let answered = self.answered.entry(peer).or_default();
@@ -163,7 +164,7 @@ impl PendingWrite {
 
     /// Returns the ids and versions of the requests that `peer` has not answered, or only the first
     /// few if they are repetitions.
-    pub(super) fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = (u32, Vec<KeyVersion>)> {
+    fn unanswered(&self, peer: PeerId) -> impl Iterator<Item = (u32, Vec<KeyVersion>)> {
         let answered = self.answered.get(&peer);
         let limit = if self.has_asked { MAX_REPEATED_REQUESTS } else { usize::MAX };
         self.requests
@@ -210,7 +211,7 @@ impl Request {
 /// answer.
 #[derive(Debug, Default)]
 pub(super) struct Acks {
-    pub(super) writes: Vec<PendingWrite>,
+    writes: Vec<PendingWrite>,
     requests: Vec<Request>,
     next_id: u32,
 }
@@ -246,13 +247,7 @@ impl Acks {
         self.writes.iter().map(PendingWrite::next_timeout).min()
     }
 
-    pub(super) fn on_request(
-        &mut self,
-        now: Time,
-        peer: PeerId,
-        id: u32,
-        versions: Vec<KeyVersion>,
-    ) {
+    fn on_request(&mut self, now: Time, peer: PeerId, id: u32, versions: Vec<KeyVersion>) {
         let known =
             self.requests.iter_mut().find(|request| (request.peer, request.id) == (peer, id));
         match known.map(|request| &mut request.waits_for) {
@@ -276,7 +271,7 @@ impl Acks {
 
     /// Passes the sender and id of each request whose versions are in the log up to position
     /// `persisted` to `answer`. Drops those requests, and those that have timed out.
-    pub(super) fn take_stored(
+    fn take_stored(
         &mut self,
         now: Time,
         table: &Table,
@@ -318,6 +313,70 @@ impl Acks {
 }
 
 impl Kv {
+    /// On the writer: answers the client once a write has enough copies or has timed out, and until
+    /// then keeps asking for acknowledgements. A write that times out is not rolled back.
+    pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
+        let now = cx.now;
+        let mut writes = std::mem::take(&mut self.acks.writes);
+        for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
+            let done = write.is_done();
+            cx.notify(Event::Written { id: write.id, safe: write.durability, done });
+        }
+        for write in &mut writes {
+            if write.missing_acks() > 0 && now >= write.retry_at {
+                self.send_requests(cx, write);
+            }
+            self.stream_to_old_peers(cx, write);
+        }
+        self.acks.writes = writes;
+    }
+
+    /// On the writer: asks one more replica than it needs whether they have the write's versions.
+    fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+        let peers = self.choose_peers_to_ask(cx, write);
+        for peer in &peers {
+            for (id, versions) in write.unanswered(*peer) {
+                self.send_to_replica(cx, *peer, Message::Have(id, versions));
+            }
+        }
+        self.on_requests_sent(cx, write, peers);
+    }
+
+    /// On a replica: keeps a `Have` request, which may have overtaken its data, until it can be
+    /// answered.
+    pub(super) fn on_ack_request(
+        &mut self,
+        now: Time,
+        writer: PeerId,
+        id: u32,
+        versions: Vec<KeyVersion>,
+    ) {
+        // A replica that is leaving the cluster does not count as a copy.
+        if !self.may_acknowledge(writer, versions.is_empty()) {
+            return;
+        }
+        // A replica that is still bootstrapping must hand this copy over if it leaves.
+        self.mark_copy_as_needed();
+        self.acks.on_request(now, writer, id, versions);
+    }
+
+    /// On a replica: acknowledges each request whose versions have all arrived and been persisted.
+    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
+        // This is `self.table()`: anti-entropy (`repair`) owns the table, and calls it its ledger.
+        let table = self.repair.ledger();
+        self.acks.take_stored(cx.now, table, self.saver.persisted(), |writer, id| {
+            // `Kept` is the acknowledgement. `tunnels` sends it by UDP, unless UDP is blocked.
+            self.tunnels.send(cx, writer, Message::Kept(id, self.config.disk));
+        });
+    }
+
+    /// On the writer: counts a replica's `Kept` towards the copies of its write.
+    pub(super) fn on_ack(&mut self, now: Time, replica: PeerId, id: u32, is_on_disk: bool) {
+        for write in &mut self.acks.writes {
+            write.on_ack(now, replica, id, is_on_disk);
+        }
+    }
+
     /// Stops waiting for other nodes to acknowledge a write, which frees its slot once it is on the
     /// local disk. The write keeps replicating. Does nothing if the write is complete.
     pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
@@ -328,7 +387,7 @@ impl Kv {
     }
 
     /// Chooses the replicas that are asked to acknowledge a write.
-    pub(super) fn choose_peers_to_ask(&self, cx: Cx<'_, '_>, write: &PendingWrite) -> Vec<PeerId> {
+    fn choose_peers_to_ask(&self, cx: Cx<'_, '_>, write: &PendingWrite) -> Vec<PeerId> {
         // This node's children in the tree receive the write first.
         let children = if write.has_asked {
             Vec::new()
@@ -342,7 +401,7 @@ impl Kv {
 
     /// Schedules the next requests. After the first ones of a bulk write, notes the `peers` that
     /// need it on a stream.
-    pub(super) fn on_requests_sent(
+    fn on_requests_sent(
         &mut self,
         cx: Cx<'_, '_>,
         write: &mut PendingWrite,
@@ -362,7 +421,7 @@ impl Kv {
     }
 
     /// Streams a bulk write to the peers that send no receipts, as soon as a stream is free.
-    pub(super) fn stream_to_old_peers(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+    fn stream_to_old_peers(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
         let versions = || write.requests.iter().flatten().copied();
         write.stream_to.retain(|peer| {
             self.replicas.is_presumed(*peer)

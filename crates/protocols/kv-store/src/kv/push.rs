@@ -10,9 +10,10 @@ use crate::message::{Message, REVISION};
 use crate::push::Push;
 use crate::reassembly::Progress;
 use crate::receipts::WINDOW_BYTES;
+use crate::tree::Tree;
 use bruit_kit::Segment;
 use bruit_proto::reserved::KV_ZONED_ROOT;
-use bruit_proto::{Origin, PeerId, Room, StreamEvent, StreamId, Time, Wire};
+use bruit_proto::{Origin, PeerId, Peers, Room, StreamEvent, StreamId, Time, Wire};
 use std::collections::BTreeMap;
 
 /// The bytes of the updates that are about to be sent to each child.
@@ -29,6 +30,11 @@ impl Burst {
 }
 
 impl Kv {
+    /// Returns the broadcast tree of `root`, which takes zones into account.
+    pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: PeerId) -> Tree<'a> {
+        Tree { replicas: self.replicas(), members, me: self.me, root, fan_out: self.config.fan_out }
+    }
+
     /// Returns `true` if all of a burst to `child` must take a stream. Datagrams would fill a slow
     /// link's queue before the stream for the rest is open.
     pub(super) fn needs_stream(&self, cx: Cx<'_, '_>, child: PeerId, burst: &Burst) -> bool {

@@ -4,19 +4,18 @@
 //!    replica (`accept`). A delete writes a *tombstone*.
 //! 2. It sends the update to its children in a broadcast tree (`publish`, `send_to_children`).
 //! 3. Each replica stores the update and relays it to its own children (`on_updates`), unless it
-//!    has a later version of the key. The last writer therefore wins, in any order of arrival.
-//! 4. A writer that wants more than one copy asks replicas to acknowledge the write
-//!    (`advance_writes`). They do so once it is on their disks (`answer_requests`).
-//! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
+//!    has a later version of the key (`wins_over`). The last writer therefore wins, in any order of
+//!    arrival.
+//! 4. Anti-entropy with random peers repairs what the tree has missed, for example during a
 //!    partition (`on_repair_cycle`).
 //!
-//! A first reading can skip the extensions: [receipts](super::confirm) for lost datagrams,
-//! [streams](super::push) for large updates, [early anti-entropy](super::early_sync) and the
-//! [audit of TTLs](super::expiry). The [table](crate::table) stores and compares the versions.
+//! A first reading can skip the extensions: [acknowledgements](super::acks) of copies,
+//! [receipts](super::confirm) for lost datagrams, [streams](super::push) for large updates,
+//! [zones](crate::tree), [early anti-entropy](super::early_sync) and the
+//! [audit of TTLs](super::expiry).
 
-use super::acks::PendingWrite;
 use super::push::Burst;
-use super::{Accepted, Ack, Cx, Event, Kv, Mutation};
+use super::{Accepted, Ack, Cx, Kv, Mutation};
 use crate::codec::PIECE_OVERHEAD;
 use crate::item::{Item, KeyVersion};
 use crate::message::{Message, UPDATE_OVERHEAD};
@@ -26,7 +25,16 @@ use crate::tree::Tree;
 use crate::version::Version;
 use bruit_antientropy as antientropy;
 use bruit_kit::{Segment, Set, SpanningTree};
-use bruit_proto::{PeerId, Peers, Protocol, Sorted, Time, Wire};
+use bruit_proto::reserved::KV_ZONED_ROOT;
+use bruit_proto::{PeerId, Protocol, Sorted, Wire};
+
+// The node's event loop passes each input to its handler:
+//
+//   a client's put or delete           -> `accept`           (step 1)
+//   the end of every input's handling  -> `send_updates`     (step 2)
+//   a `Tell` message, with updates     -> `on_updates`       (step 3)
+//   the timer of anti-entropy          -> `on_repair_cycle`  (step 4)
+//   an entry from anti-entropy         -> `on_repaired`      (step 4)
 
 // 1. The writer applies the write.
 impl Kv {
@@ -44,11 +52,12 @@ impl Kv {
         let mut write = self.begin_write(cx, version, mutations);
         for mutation in mutations {
             let stored = self.store_value_or_tombstone(&mut write, mutation);
-            // The writer is at the top of the tree, so its subtree has all replicas.
+            // The writer is the root of the tree, so its subtree has all replicas. Only the
+            // extension for zones sets `write.root` to anything but the writer's id.
             let is_large = self.publish(cx, write.root, Segment::ALL, stored);
-            write.is_bulk |= is_large;
+            write.is_bulk |= is_large; // Extension: large writes may need streams.
         }
-        // The client's answer follows in step 4.
+        // Extension: the client's answer waits until enough replicas have acknowledged a copy.
         let id = self.await_acks(cx.now, write, ack);
         Ok(Accepted { id, stamp: version })
     }
@@ -56,9 +65,8 @@ impl Kv {
 
 // 2. The update goes down a tree.
 //
-// The replicas form a ring in the order of their ids, which starts at `root`, normally the writer.
-// A subtree is a segment of that ring. A node splits its segment into `fan_out` parts, and the
-// first replica of each part is its child, which does the same with that part.
+// The replicas form a ring in the order of their ids, which starts at the writer, `root`. A subtree
+// is a segment of that ring. Each node splits its segment among its children, which do the same.
 impl Kv {
     /// Queues a stored version for the replicas in this node's `subtree`. Returns `true` if the
     /// update exceeds a packet.
@@ -76,13 +84,13 @@ impl Kv {
             // Extension: a large update takes the same tree, in pieces or on streams.
             self.push_large(cx, self.me, Push { root, segment: subtree, version });
         } else {
-            // The outbox batches updates for `send_to_children`, and counts what it cannot hold.
+            // The outbox batches updates for `send_to_children`. If full, it drops the oldest.
             self.counters.dropped += self.dissemination.outbox.add(root, subtree, item);
         }
         is_large
     }
 
-    /// Sends the updates that are due. It runs after every input.
+    /// Sends the queued updates once the outbox has finished collecting a batch.
     pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
         // Extension: a datagram is repeated until the child has sent a receipt.
         self.repeat_updates(cx);
@@ -97,13 +105,20 @@ impl Kv {
     /// also names the subtree to which the child must relay it.
     fn send_to_children(&mut self, cx: Cx<'_, '_>) {
         let replicas = self.replicas.all(self.id());
-        let children = |root, subtree| {
-            let fan_out = self.config.fan_out;
-            let tree = Tree { replicas, members: cx.peers, me: self.me, root, fan_out };
-            tree.children(subtree, self.me)
+        let me = self.me;
+        let fan_out = self.config.fan_out;
+        let children_of = |root, subtree| {
+            if root == KV_ZONED_ROOT {
+                // Extension: a large write enters each zone (data centre) only once.
+                let zoned = Tree { replicas, members: cx.peers, me, root, fan_out };
+                return zoned.children(subtree, me);
+            }
+            // Cuts the subtree into `fan_out` equal parts. The first replica of each part is a
+            // child, and the rest of that part is the child's subtree.
+            SpanningTree { peers: &Sorted(replicas), me, root, fan_out }.children(subtree, me)
         };
-        let packet = self.max_update_size();
-        let updates = self.dissemination.outbox.take(cx.now, packet, children);
+        let max_size = self.max_update_size();
+        let updates = self.dissemination.outbox.take(cx.now, max_size, children_of);
         let burst = Burst::of(&updates);
         for (child, update) in updates {
             if self.needs_stream(cx, child, &burst) {
@@ -131,7 +146,7 @@ impl Kv {
         for item in items {
             let version = item.version();
             self.apply_update(cx, item);
-            // A duplicate is relayed too, since the subtree may lack it.
+            // A leaf has no subtree. Others relay even a duplicate, since the subtree may lack it.
             if let Some(subtree) = subtree {
                 self.publish(cx, root, subtree, version);
             }
@@ -142,15 +157,22 @@ impl Kv {
     fn apply_update(&mut self, cx: Cx<'_, '_>, item: Item) {
         let version = item.version();
         let has_ttl = item.has_ttl();
-        // Extension: a TTL that has waited during a pause is too long. Anti-entropy replaces it.
+        // Extension: an update carries its remaining time to live (TTL), which is out of date if
+        // the update was queued while this process was suspended. Anti-entropy fetches it again.
         if has_ttl && self.expiry.is_backlog(version, cx.now, cx.wall) {
             self.dissemination.early_sync.request_with_any();
             return;
         }
-        // Last writer wins: of the update and the stored version, `insert` keeps the one with the
-        // greater pair (timestamp, writer id). Every replica therefore keeps the same one.
-        let has_won = self.table_mut().insert(item);
-        if !has_won {
+        let stored = self.table().version_of(version.key);
+        let is_latest = stored.is_none_or(|stored| wins_over(version, stored));
+        if !is_latest {
+            // The update is discarded. Extension: the audit of TTLs may have requested this copy.
+            self.table_mut().offer_to_audit(item);
+            self.counters.known += 1;
+            return;
+        }
+        // The table may still refuse the update, for example if it is full.
+        if !self.table_mut().insert(item) {
             self.counters.known += 1;
             return;
         }
@@ -162,82 +184,22 @@ impl Kv {
     }
 }
 
-// 4. Replicas acknowledge their copies, directly to the writer.
-impl Kv {
-    /// On the writer: answers the client once a write has enough copies or has timed out, and until
-    /// then keeps asking for acknowledgements. A write that times out is not rolled back.
-    pub(super) fn advance_writes(&mut self, cx: Cx<'_, '_>) {
-        let now = cx.now;
-        let mut writes = std::mem::take(&mut self.acks.writes);
-        for write in writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
-            let done = write.is_done();
-            cx.notify(Event::Written { id: write.id, safe: write.durability, done });
-        }
-        for write in &mut writes {
-            if write.missing_acks() > 0 && now >= write.retry_at {
-                self.send_requests(cx, write);
-            }
-            // Extension: earlier releases get a large write on a stream.
-            self.stream_to_old_peers(cx, write);
-        }
-        self.acks.writes = writes;
-    }
-
-    /// On the writer: asks one more replica than it needs whether they have the write's versions.
-    fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
-        let peers = self.choose_peers_to_ask(cx, write);
-        for peer in &peers {
-            for (id, versions) in write.unanswered(*peer) {
-                self.send_to_replica(cx, *peer, Message::Have(id, versions));
-            }
-        }
-        self.on_requests_sent(cx, write, peers);
-    }
-
-    /// On a replica: keeps a `Have` request, which may have overtaken its data, until it can be
-    /// answered.
-    pub(super) fn on_ack_request(
-        &mut self,
-        now: Time,
-        writer: PeerId,
-        id: u32,
-        versions: Vec<KeyVersion>,
-    ) {
-        // Extension: a replica that is leaving the cluster does not count as a copy.
-        if !self.may_acknowledge(writer, versions.is_empty()) {
-            return;
-        }
-        // Extension: a replica that is still bootstrapping must hand this copy over if it leaves.
-        self.mark_copy_as_needed();
-        self.acks.on_request(now, writer, id, versions);
-    }
-
-    /// On a replica: acknowledges each request whose versions have all arrived and been persisted.
-    pub(super) fn answer_requests(&mut self, cx: Cx<'_, '_>) {
-        // This is `self.table()`: anti-entropy (`repair`) owns the table, and calls it its ledger.
-        let table = self.repair.ledger();
-        self.acks.take_stored(cx.now, table, self.saver.persisted(), |writer, id| {
-            // `Kept` is the acknowledgement. `tunnels` sends it by UDP, unless UDP is blocked.
-            self.tunnels.send(cx, writer, Message::Kept(id, self.config.disk));
-        });
-    }
-
-    /// On the writer: counts a replica's `Kept` towards the copies of its write.
-    pub(super) fn on_ack(&mut self, now: Time, replica: PeerId, id: u32, is_on_disk: bool) {
-        for write in &mut self.acks.writes {
-            write.on_ack(now, replica, id, is_on_disk);
-        }
-    }
+/// Last writer wins: the later timestamp (`at`), and in a tie the greater writer id (`by`). Every
+/// replica applies this rule to every update, so all keep the same one in any order of arrival.
+pub(crate) fn wins_over(update: KeyVersion, stored: KeyVersion) -> bool {
+    (update.at, update.by) > (stored.at, stored.by)
 }
 
-// 5. Anti-entropy repairs what the tree has missed.
+// 4. Anti-entropy repairs what the tree has missed.
 //
 // The tree does not keep an update for a replica that is down or cut off. Anti-entropy needs no
 // record of what was lost: two replicas compare their tables, and exchange the entries that differ.
+// It is a protocol of its own, whose algorithm is in `antientropy/src/reconcile.rs`.
 impl Kv {
-    /// Starts the periodic comparison with a random replica. `repair` is the protocol of
-    /// [`bruit_antientropy`], which inserts the entries that it receives into the same table.
+    /// Starts the periodic comparison with a random replica. The entries that it brings enter the
+    /// same table as the tree's updates, if they win by the same rule, `wins_over`.
     pub(super) fn on_repair_cycle(&mut self, cx: Cx<'_, '_>) {
+        // `repair` is this node's instance of anti-entropy, and sees only the candidates as peers.
         self.in_repair_among(cx, self.repair_candidates(), |repair, cx| {
             // The cycle picks one of the candidates, and the two send each other what they lack.
             repair.on_timer(cx, antientropy::Timer::Cycle);
@@ -247,7 +209,7 @@ impl Kv {
     /// Handles an entry that anti-entropy has stored. It is not relayed: the other replicas get it
     /// from their own comparisons.
     pub(super) fn on_repaired(&mut self, item: &Item) {
-        // Extension: the tree may have missed others too, so a large entry starts comparisons now.
+        // Extension: other replicas may lack a large entry too, so a comparison starts early.
         if !self.fits_in_packet(item) {
             self.dissemination.early_sync.request_with_any();
         }
@@ -256,11 +218,7 @@ impl Kv {
 
 // Helpers.
 impl Kv {
-    pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: PeerId) -> Tree<'a> {
-        Tree { replicas: self.replicas(), members, me: self.me, root, fan_out: self.config.fan_out }
-    }
-
-    /// Returns the segment from this node up to `last`, if it has other replicas.
+    /// Returns the segment from this node up to the id `last`, or `None` if this node is a leaf.
     pub(super) fn subtree(&self, root: PeerId, last: PeerId) -> Option<Segment> {
         let ring = SpanningTree {
             peers: &Sorted(self.replicas()),
@@ -274,7 +232,7 @@ impl Kv {
             .filter(|segment| ring.descendants(*segment, self.me).next().is_some())
     }
 
-    /// Returns the size of the largest update that fits in a packet, and in a piece on a stream.
+    /// Returns the size of the largest update that can be sent without splitting it.
     pub(super) fn max_update_size(&self) -> usize {
         self.config.repair.packet.min(antientropy::PIECE_SIZE / 4) - PIECE_OVERHEAD
     }
