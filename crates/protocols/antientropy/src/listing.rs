@@ -13,6 +13,36 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
+    /// Sends the versions in `whole`, with one `message` for each packet. If the turn's budget runs
+    /// out, `NextStep::Next` makes the peer request the rest.
+    pub(crate) fn send_in_packets(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        order: Order,
+        whole: Span,
+        message: impl Fn(Span, Vec<Version<L::Key>>, NextStep) -> Message<L::Key, L::Item>,
+    ) {
+        // A span that passes the highest key hash and continues at the lowest is listed as two.
+        for mut rest in split_at_edge(whole) {
+            loop {
+                let (versions, packet_end) = self.first_packet(order, rest);
+                let span = Span { from: rest.from, upto: packet_end };
+                let ends_rest = packet_end == rest.upto;
+                let ends_list = ends_rest && rest.upto == whole.upto;
+                let must_pause = !ends_list && !self.has_room_for_two_packets(turn);
+                let then = if must_pause { NextStep::Next(whole.upto) } else { NextStep::Stop };
+                turn.send(message(span, versions, then));
+                if must_pause {
+                    return;
+                }
+                if ends_rest {
+                    break;
+                }
+                rest.from = packet_end;
+            }
+        }
+    }
+
     /// Returns `true` if the turn's budget allows the next packet of a list, and one after it.
     pub(crate) fn has_room_for_two_packets(&self, turn: &Turn<'_, '_, L>) -> bool {
         turn.fits(2 * self.config.packet)

@@ -28,7 +28,6 @@
 
 use crate::antientropy::{AntiEntropy, Event};
 use crate::config::Compare;
-use crate::listing::split_at_edge;
 use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use crate::turn::{Destination, Turn};
@@ -39,7 +38,8 @@ use bruit_proto::{Context, Duration, Origin, PeerId, Wall, Wire};
 const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
 /// A span that starts here has no lower bound, so it includes the oldest versions.
 const START_OF_TIME: Position = Position::EDGE;
-/// A span that ends here has no upper bound. The same marker serves for both missing bounds.
+/// A span that ends here has no upper bound. Messages use one marker for both missing bounds, so
+/// this is only ever tested for equality.
 const END_OF_TIME: Position = Position::EDGE;
 /// The checksum of a range without versions.
 const EMPTY_CHECKSUM: u64 = 0;
@@ -62,9 +62,12 @@ where
         cx.pick(1, &skip_none, &mut peers);
         for peer in peers {
             // Extension: exchanges on a slow link do not overlap.
-            if self.admit_exchange(cx, peer) {
-                // This calls `begin`, unless the method is a sketch.
-                self.compare(cx, peer);
+            if !self.admit_exchange(cx, peer) {
+                continue;
+            }
+            match self.config.compare {
+                Compare::Sketch => self.compare(cx, peer), // Extension: may send a checksum first.
+                _ => self.begin(cx, peer),
             }
         }
     }
@@ -75,7 +78,7 @@ where
         let flow = Flow::of(self.config.exchange);
         self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
             Compare::Full => this.list_all(turn, flow),
-            Compare::Recent { .. } => this.list_recent(turn, flow, END_OF_TIME),
+            Compare::Recent { .. } => this.list_recent(turn, flow, None),
             Compare::Merkle => this.check(turn, flow, NextMethod::Merkle, END_OF_TIME),
             // Extensions: peel-back lists the newest versions first, and a sketch needs no lists.
             Compare::PeelBack => this.check(turn, flow, NextMethod::PeelBack, END_OF_TIME),
@@ -93,7 +96,10 @@ where
     ) {
         match message {
             Message::Check { flow, how, upto, sum } => self.on_check(turn, flow, how, upto, sum),
-            Message::Heard { flow, since } => self.list_recent(turn, flow.reversed(), since),
+            Message::Heard { flow, since } => {
+                let listed_from = (since != END_OF_TIME).then_some(since);
+                self.list_recent(turn, flow.reversed(), listed_from)
+            }
             Message::Sums { flow, part, sums } => self.on_checksums(turn, flow, part, &sums),
             Message::List { flow, order, span, versions, then } => {
                 self.on_list(turn, flow, order, span, versions);
@@ -169,21 +175,26 @@ where
     //   B -> A  Heard  how far back the list has reached. A lists more, if any recent ones remain.
     //   A -> B  Check  the checksum of the older versions. If B's differs, B lists everything.
 
-    /// Continues the recent list, which so far covers the time from `listed_from` until now. Once
-    /// the list is complete, sends the checksum.
-    fn list_recent(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, listed_from: Position) {
+    /// Starts the recent list, or continues it if it already covers the time from `listed_from`
+    /// until now. Once the list is complete, sends the checksum.
+    fn list_recent(
+        &mut self,
+        turn: &mut Turn<'_, '_, L>,
+        flow: Flow,
+        listed_from: Option<Position>,
+    ) {
+        let upto = listed_from.unwrap_or(END_OF_TIME);
         let recent_from = match self.config.compare {
             Compare::Recent { within } => recent_start(turn.cx.wall, within),
             // A stray `Heard` has reached a node that uses another method. Nothing more is recent.
-            _ => listed_from,
+            _ => upto,
         };
-        let has_begun = listed_from != END_OF_TIME;
-        if has_begun && listed_from <= recent_from {
-            self.check(turn, flow, NextMethod::Full, listed_from);
+        if listed_from.is_some_and(|listed_from| listed_from <= recent_from) {
+            self.check(turn, flow, NextMethod::Full, upto);
             return;
         }
-        let unlisted = Span { from: recent_from, upto: listed_from };
-        // A long list takes several packets, and only the last one asks for `Heard`.
+        // A long list takes several packets. This sends all but the last, which asks for `Heard`.
+        let unlisted = Span { from: recent_from, upto };
         let (versions, span) = self.list_until_last_packet(turn, flow, unlisted, self.config.burst);
         // A list that reaches the start of time leaves nothing for a checksum to cover.
         let then = if span.from == START_OF_TIME { NextStep::Stop } else { NextStep::Heard };
@@ -231,36 +242,25 @@ where
         }
     }
 
-    // 4. The node sends a list of versions, one packet at a time.
+    // 4. The node sends a list of versions.
 
-    /// Lists the versions in `whole`. If the turn's budget runs out, `NextStep::Next` makes the
-    /// peer request the rest.
+    /// Sends the list of the local versions in `span`.
     pub(crate) fn list_span(
         &mut self,
         turn: &mut Turn<'_, '_, L>,
         flow: Flow,
         order: Order,
-        whole: Span,
+        span: Span,
     ) {
-        // A span that passes the highest key hash and continues at the lowest is listed as two.
-        for mut rest in split_at_edge(whole) {
-            loop {
-                let (versions, packet_end) = self.first_packet(order, rest);
-                let span = Span { from: rest.from, upto: packet_end };
-                let ends_rest = packet_end == rest.upto;
-                let ends_list = ends_rest && rest.upto == whole.upto;
-                let must_pause = !ends_list && !self.has_room_for_two_packets(turn);
-                let then = if must_pause { NextStep::Next(whole.upto) } else { NextStep::Stop };
-                turn.send(Message::List { flow, order, span, versions, then });
-                if must_pause {
-                    return;
-                }
-                if ends_rest {
-                    break;
-                }
-                rest.from = packet_end;
-            }
-        }
+        // Each packet is a `List` of its own, of all versions in one part of the span. If the
+        // turn's budget runs out, the last has `NextStep::Next`, and the peer requests the rest.
+        self.send_in_packets(turn, order, span, |span, versions, then| Message::List {
+            flow,
+            order,
+            span,
+            versions,
+            then,
+        });
     }
 
     // 5. The receiver of a list repairs the differences.
@@ -275,7 +275,8 @@ where
         mut listed: Vec<Version<L::Key>>,
     ) {
         if peer_flow.gives {
-            // Request the items that are missing or outdated here.
+            // Request the items that are missing or outdated here. `has` is also true if the local
+            // version is a later one.
             for version in listed.iter().filter(|version| !self.ledger.has(**version)) {
                 self.findings.missing.push(L::key_hash(version.key)); // For progress reports.
                 turn.send(Message::Want(*version));

@@ -2,17 +2,18 @@
 //!
 //! Every node holds a copy of the state of each node. A *digest* summarises a copy: the node's id,
 //! its generation, which grows when it restarts, and its highest version, which grows with each
-//! write. A *delta* carries the values of one node above some version.
+//! write. With Cassandra's *heartbeats*, the version also grows in every round, as a sign of life.
+//! A *delta* carries the values of one node above some version.
 //!
 //! 1. **SYN.** The initiator sends a digest of each copy (`send_all_syns`, `send_syns`).
 //! 2. **ACK.** The peer compares each digest with its own (`on_syn`, `compare_digests`, `compare`).
 //!    It replies with deltas where its copy is newer, and with requests where it is older.
 //! 3. **ACK2.** The initiator applies the deltas of the ACK, and sends those that the peer
 //!    requested (`on_ack`, `requested`). The peer applies them (`on_ack2`).
+//! 4. A delta changes a copy only if it is newer (`apply_reply`, `is_newer`).
 //!
 //! Calls marked "Extension" are not part of Cassandra's exchange, and a first reading can skip
 //! them. Without heartbeats, an exchange starts only if checksums differ (`checksums.rs`).
-//! The merge of a single delta into a copy is `apply_delta` in `apply.rs`.
 
 use crate::delta::{Delta, fit};
 use crate::digest::{Digest, Verdict};
@@ -80,9 +81,9 @@ impl<S: Spread> State<S> {
     /// Replies to a SYN with an ACK: requests for the state that is newer at the initiator, and
     /// deltas of the state that is newer here.
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
-        // Extension: records which version of this node's own state the initiator holds.
+        // Extensions: record which version of this node's own state the initiator holds, and
+        // compare the checksum of any digests that the SYN omits. Only extensions use the results.
         let is_copy_new = self.note_copy_in_syn(from, syn);
-        // Extension: compares the checksum that stands in for the digests that the SYN omits.
         let omitted = self.compare_omitted(cx.now, from, syn);
 
         let mut difference = self.compare_digests(cx, syn, omitted);
@@ -204,7 +205,35 @@ impl<S: Spread> State<S> {
     }
 }
 
-// Helpers of the three steps.
+// Step 4: both nodes merge what they have received.
+impl<S: Spread> State<S> {
+    /// Merges the deltas of an ACK or ACK2 into the local table. `more` is set if the sender had to
+    /// leave some out. Returns whether the rest is worth requesting, because these were new.
+    fn apply_reply(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        deltas: &[Delta],
+        more: bool,
+    ) -> bool {
+        let push = false; // Extension: a fresh write is also sent to peers unasked. These are not.
+        // The table stores each delta that `is_newer` than its copy. One of a later generation
+        // replaces the copy, and one of the same generation overwrites the keys that it carries.
+        let is_new = self.apply_deltas(cx, from, deltas, push);
+        if more && is_new {
+            self.note_transfer(cx.now, from, deltas); // Extension: repair has not stalled.
+        }
+        more && is_new
+    }
+}
+
+/// The merge rule: returns whether the state that a delta brings is newer than the local copy.
+pub(crate) fn is_newer(delta: Digest, copy: Digest) -> bool {
+    delta.generation > copy.generation
+        || (delta.generation == copy.generation && delta.version > copy.version)
+}
+
+// Helpers of the four steps.
 impl<S: Spread> State<S> {
     /// Returns the deltas above the given versions that fit into a packet next to `wants`, and
     /// whether any data was left out.
@@ -225,6 +254,7 @@ impl<S: Spread> State<S> {
         to_send: &[(PeerId, u64)],
         limit: usize,
     ) -> (Vec<Delta>, bool) {
+        // Each value has the version of its write, so a delta is the values above that version.
         let all: Vec<Delta> = to_send
             .iter()
             .filter_map(|(node, above)| self.table.delta(*node, *above, cx.now))
@@ -237,24 +267,6 @@ impl<S: Spread> State<S> {
         let (deltas, cut) = fit(all, base, limit.saturating_sub(size), &self.config, cx.rng);
         let more = cut || deltas.len() < count;
         (deltas, more)
-    }
-
-    /// Merges the deltas of an ACK or ACK2 into the local table. `more` is set if the sender had to
-    /// leave some out. Returns whether the rest is worth requesting, because these were new.
-    fn apply_reply(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        deltas: &[Delta],
-        more: bool,
-    ) -> bool {
-        let push_to_others = false; // Extension: only state that was pushed here is pushed on.
-        // A later generation replaces the copy. Within a generation, the higher version wins.
-        let is_new = self.apply_deltas(cx, from, deltas, push_to_others);
-        if more && is_new {
-            self.note_transfer(cx.now, from, deltas); // Extension: repair has not stalled.
-        }
-        more && is_new
     }
 
     /// Sends an ACK or ACK2.

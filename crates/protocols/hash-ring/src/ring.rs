@@ -11,6 +11,7 @@
 //! 5. A lookup reads the resulting table (`Ring::owner`).
 //!
 //! A member that joins or leaves changes no other member's weights, so most slots keep their owner.
+//! Despite its traditional name, this ring is a table of slots, not a circle.
 
 use crate::candidates::Candidates;
 use crate::owners::Owners;

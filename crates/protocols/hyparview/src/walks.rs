@@ -32,7 +32,10 @@ use bruit_proto::{Change, Origin, PeerId};
 use sampling::truncate_to_packet;
 
 // Step 1: the active view is `self.links`, with `config.active` slots, and the passive view is
-// `self.passive`. Both hold descriptors: a node's name and addresses.
+// `self.passive`. Both hold descriptors: a node's name and addresses. A handshake takes time, so a
+// slot can also be promised: to a node that this one has asked (`self.requests`), or has accepted
+// (`self.accepted`). A node asks if `has_free_slot`, and accepts if `has_unpromised_slot`.
+// It evicts a neighbour only when `is_full`, at the end of a handshake.
 //
 // `lib.rs` passes every message to `mark_seen`, and then to the handler of its name: `Join` to
 // `on_join`, `Accept` to `on_accept`. Timers call `shuffle`, `ping_idle` and `on_timeout`.
@@ -96,7 +99,7 @@ impl HyParView {
 
     /// Asks the joiner to become a neighbour, even if this node must evict another for it.
     fn end_join_walk(&mut self, cx: Cx<'_, '_>, joiner: PeerDescriptor) {
-        let must_evict = self.links.len() >= self.config.active;
+        let must_evict = self.is_full();
         if must_evict && !self.admit_walk_eviction() {
             self.add_to_passive_view(cx, joiner);
         } else {
@@ -136,6 +139,7 @@ impl HyParView {
         descriptors: Vec<PeerDescriptor>,
         hops_left: u8,
     ) {
+        // Decoding has refused a shuffle without descriptors or hops.
         let origin = descriptors[0].clone();
         if !self.admit_walk(peer) || origin.id() == self.id() {
             return;
@@ -172,7 +176,10 @@ impl HyParView {
 //
 //   p -- Neighbour --> q,   q -- Accept --> p (p links),   p -- Ping --> q (q links)
 //
-// Extension: a `referral` is a node with a free slot, which an evicted neighbour should ask next.
+// A `Request` records one such handshake: the peer, and whether a neighbour may be evicted for it.
+//
+// Extension: a `referral` is the node that an evicted neighbour should ask next. It is normally the
+// new neighbour, which as a joiner has free slots. A first reading can ignore it.
 impl HyParView {
     /// Asks `to` to become a neighbour. With `may_evict`, this node will make room for it.
     pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, to: &PeerDescriptor, may_evict: bool) {
@@ -200,13 +207,13 @@ impl HyParView {
             return;
         }
         if !self.is_linked(peer) && !self.has_accepted(peer) {
-            let is_full = self.links.len() + self.accepted.len() >= self.config.active;
-            let mut may_evict = is_full && priority == Priority::High;
-            if is_full {
+            let needs_room = !self.has_unpromised_slot();
+            let mut may_evict = needs_room && priority == Priority::High;
+            if needs_room {
                 // Extension: evictions are rate-limited, but any request evicts a silent neighbour.
                 may_evict = self.may_evict_for(cx, may_evict);
             }
-            if is_full && !may_evict {
+            if needs_room && !may_evict {
                 let others = self.alternatives(cx, peer); // Extension: other nodes to ask.
                 cx.reply(from.path, Message::Refuse(others));
                 return;
@@ -242,7 +249,7 @@ impl HyParView {
             self.links[i].pings = 0;
         } else if let Some(held) = self.take_held_slot(peer, message) {
             // This node has accepted `peer`, whose message completes the handshake.
-            let request = held.request();
+            let request = held.request(); // What `on_neighbour` has decided about evicting.
             let referral = held.referral.or_else(|| Some(held.descriptor.clone()));
             self.link(cx, held.descriptor, request, referral);
         }
@@ -259,8 +266,9 @@ impl HyParView {
         if self.is_linked(new.id()) {
             return true;
         }
-        if self.links.len() >= self.config.active {
-            // The paper evicts at random. Extension: prefer a silent or well-connected neighbour.
+        if self.is_full() {
+            // The paper evicts at random. Extension: prefer a silent or well-connected neighbour,
+            // or `to_evict`, which only `swap_random_link` sets.
             match self.choose_eviction(cx, request.to_evict) {
                 Some(evicted) if request.may_evict => self.evict(cx, evicted, referral),
                 _ => {
@@ -371,6 +379,17 @@ impl HyParView {
             self.back_off(cx);
             self.send_shuffle(cx);
         }
+    }
+
+    /// Returns whether every slot of the active view holds a neighbour.
+    fn is_full(&self) -> bool {
+        self.links.len() >= self.config.active
+    }
+
+    /// Returns whether the active view has a slot that is neither filled nor held for a node that
+    /// this one has accepted.
+    fn has_unpromised_slot(&self) -> bool {
+        self.links.len() + self.accepted.len() < self.config.active
     }
 
     /// Returns whether the active view has a slot that is neither filled nor held by a request.

@@ -8,7 +8,8 @@
 //!    * **NAK:** a node that finds a gap in the numbers requests the item (`request_gaps`,
 //!      `send_nak`), and any node that has it may retransmit it (`on_nak`, `repair`). Both wait for
 //!      a random delay, and hold back if another node sends first (`back_off`, `cancel_pending`).
-//!      The origin's *session messages* give its highest number, so a lost last item shows too.
+//!      The origin's *session messages* give its highest number, so a lost last item shows too
+//!      (`on_session`).
 //!
 //! This file takes the tree as given: [`SpanningTree`] computes it, or `join.rs` negotiates it.
 
@@ -52,7 +53,8 @@ pub struct Tree<S: Set> {
     /// Distinguishes the local stream from those before a restart. Zero until the node publishes.
     generation: u32,
     /// The known streams, oldest first. Each has a slot for every recent number of one origin,
-    /// which is empty until the item arrives. Messages name a stream by its `Key`.
+    /// which is empty until the item arrives. Messages name a stream by its `Key`: the origin's id
+    /// and generation.
     streams: Vec<Stream<S::Id>>,
     /// The items to send. `enqueue` adds one, and `burst` sends them at a limited rate.
     outbox: VecDeque<Transmission>,
@@ -107,11 +109,16 @@ impl<S: Set> Tree<S> {
         }
         let is_repair = repair_hops.is_some();
         self.cancel_pending(cx, key, seq, is_repair); // Only with NAK.
-        if let Some(left @ 1..) = repair_hops {
-            // Extension: a repair may travel more than one hop, as its NAK did.
-            self.relay_repair(cx, from, key, seq, left - 1);
-        } else if is_new && (!is_repair || self.subtree_likely_lacks(i, seq)) {
-            self.forward(cx, key, seq, from.peer);
+        match repair_hops {
+            // A first transmission goes on to the children.
+            None if is_new => self.forward(cx, key, seq, from.peer),
+            // So does a repair, if they have probably missed the item too.
+            Some(0) if is_new && self.subtree_likely_lacks(i, seq) => {
+                self.forward(cx, key, seq, from.peer)
+            }
+            // Extension: a repair can be configured to travel several hops in all directions.
+            Some(left @ 1..) => self.relay_repair(cx, from, key, seq, left - 1),
+            _ => {}
         }
         self.request_gaps(cx, i); // Only with NAK.
         self.schedule_acks(cx); // Only with ACK.
@@ -153,8 +160,9 @@ impl<S: Set> Tree<S> {
     }
 }
 
-// 3a. Repair by ACK, after RMTP: children report what they have, and the parent retransmits the
-// rest. Unlike in RMTP, a node sends no report if it has received nothing since its last one.
+// 3a. Repair by ACK, after the Reliable Multicast Transport Protocol (RMTP): children report what
+// they have, and the parent retransmits the rest. Unlike in RMTP, a node sends no report if it has
+// received nothing since its last one.
 impl<S: Set> Tree<S> {
     /// Periodically acknowledges new items to the parent, and polls the children that have not.
     fn on_ack_timer(&mut self, cx: Cx<'_, '_, S>) {
@@ -173,7 +181,7 @@ impl<S: Set> Tree<S> {
                 let is_reply = false;
                 self.send_control(cx, parent, Message::Report(key, received, is_reply));
             }
-            // A child that has lost the last item sends no report unless it is polled.
+            // A child that has lost the last item sends no report, so it gets a session message.
             awaits_acks |= self.poll_silent_neighbours(cx, i, &edges, tries);
         }
         if awaits_acks {
@@ -198,14 +206,15 @@ impl<S: Set> Tree<S> {
         let Some(child) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
         let Some(i) = self.extend_stream(cx, from, key, report.highest()) else { return };
         let stream = &mut self.streams[i];
-        // Extension: flow control. Each item that the child acknowledges earns it credit for
-        // repairs. Earlier repairs that may still be on their way are not repeated.
+        // Extension: flow control allows the child `credit` repairs now, and none up to the number
+        // `resent_upto`, because those may still be on their way.
         let flow = stream.neighbour(child);
-        let in_flight_upto = flow.on_report(report);
+        let resent_upto = flow.update_credit(report);
         let credit = flow.credit;
-        let lost = stream.present().filter(|seq| !report.has(*seq) && *seq > in_flight_upto);
-        let lost: Vec<u64> = lost.take(credit).collect();
-        self.retransmit(i, child, &lost);
+
+        let lost = stream.present().filter(|seq| !report.has(*seq));
+        let repairs: Vec<u64> = lost.filter(|seq| *seq > resent_upto).take(credit).collect();
+        self.retransmit(i, child, &repairs);
         if !is_reply {
             // Extension: if the child has items that this node lacks, reply with a report.
             self.report_back_if_behind(cx, from, i, report);
@@ -215,9 +224,9 @@ impl<S: Set> Tree<S> {
     }
 }
 
-// 3b. Repair by NAK, after SRM: a node requests what it lacks, and any node that has it may answer.
-// Many nodes lack or have the same item, so each waits for a random delay, and holds back if
-// another is first.
+// 3b. Repair by NAK, after Scalable Reliable Multicast (SRM): a node requests what it lacks, and
+// any node that has it may answer. Many nodes lack or have the same item, so each waits for a
+// random delay, and holds back if another is first.
 impl<S: Set> Tree<S> {
     /// Schedules a NAK for each gap in stream `i`. The delay is a random multiple, within
     /// `delay_range`, of the distance to the origin, so nodes near the origin tend to be first.
@@ -328,8 +337,48 @@ impl<S: Set> Tree<S> {
     fn cancel_pending(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64, is_repair: bool) {
         let Repair::Nak { hop: hop_latency, .. } = self.config.repair else { return };
         self.naks.cancel_request((key, seq));
+        // A suppression takes an entry in the bounded table of repairs.
         if is_repair && self.naks.has_room_for_repair((key, seq), cx.now) {
             self.naks.suppress_repair((key, seq), cx.now + hop_latency * QUIET_HOPS);
+        }
+    }
+}
+
+// A lost last item leaves no gap in the numbers, so both methods need one more message.
+impl<S: Set> Tree<S> {
+    /// Handles a session message, which gives the `highest` number of a stream. Its sender repeats
+    /// it, and counts the repetitions in `round`.
+    fn on_session(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        (key, highest, round): (Key, u64, u32),
+        hop: u8,
+    ) {
+        let is_own = key == self.own();
+        let is_new = highest > self.highest_known(key);
+        // The numbers up to `highest` that this node lacks are now gaps.
+        let Some(i) = self.extend_stream(cx, from, key, highest) else { return };
+        match self.config.repair {
+            Repair::None => {}
+            // A parent polls a silent child. The report makes it retransmit what is missing.
+            Repair::Ack { .. } => {
+                self.streams[i].needs_report = false;
+                let report = self.streams[i].report();
+                self.counters.control += 1;
+                cx.reply(from.path, Message::Report(key, report, false));
+                self.schedule_acks(cx);
+            }
+            // The origin's message travels down the tree, and each node requests its gaps.
+            Repair::Nak { .. } => {
+                let stream = &mut self.streams[i];
+                if (is_new || round > stream.round) && !is_own && hop < MAX_HOPS {
+                    stream.round = round.max(stream.round);
+                    stream.hop = hop;
+                    self.announce(cx, i, from.peer); // Passes the message on.
+                }
+                self.request_gaps(cx, i);
+            }
         }
     }
 }
@@ -357,7 +406,6 @@ impl<S: Set> Protocol for Tree<S> {
                 let repair_hops = Some(left.min(self.relay_hops()));
                 self.on_item(cx, from, Header { key, seq, hop, repair_hops }, item);
             }
-            // With ACK, a poll that is answered with a report. With NAK, leads to `request_gaps`.
             Message::Session(key, highest, round, hop) => {
                 self.on_session(cx, from, (key, highest, round), hop)
             }

@@ -113,7 +113,7 @@ impl<S: Set> Rumor<S> {
         if is_infective || self.config.exchange.pulls() {
             self.schedule_cycle(cx);
             self.flood(cx); // Extension: `Exchange::PushThenPull`.
-            // The partners are drawn at random: one per cycle by default, as in the paper.
+            // The partners are drawn at random: one per cycle by default, as in Demers et al.
             for peer in self.partners(cx, self.config.contacts) {
                 match self.config.connections {
                     None => self.initiate(cx, peer),

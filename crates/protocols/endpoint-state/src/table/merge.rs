@@ -2,7 +2,9 @@
 
 use super::{LastSeen, Table};
 use crate::delta::Delta;
+use crate::digest::Digest;
 use crate::endpoint::{Endpoint, EndpointFull, Status, is_marker};
+use crate::exchange::is_newer;
 use crate::heart_beat::HeartBeat;
 use crate::key_list::is_key_list;
 use crate::revision::is_revision_marker;
@@ -94,7 +96,8 @@ impl Table {
         if delta.above > have && !removes && !mutant("gaps are not seen") {
             return Effect::Gap(have).into();
         }
-        if !later && !removes && delta.digest().version <= max {
+        let copy = Digest { node: delta.node, generation: held.generation, version: max };
+        if !removes && !is_newer(delta.digest(), copy) {
             return Effect::Duplicate.into();
         }
         let Some(entry) = self.entry(delta.node, now) else {

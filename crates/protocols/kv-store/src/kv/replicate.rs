@@ -3,9 +3,9 @@
 //! 1. The writer gives the write a version from its hybrid logical clock, and applies it to its own
 //!    replica (`accept`). A delete writes a *tombstone*.
 //! 2. It sends the update to its children in a broadcast tree (`publish`, `send_to_children`).
-//! 3. Each replica stores the update and relays it to its own children (`on_updates`), unless it
-//!    has a later version of the key (`wins_over`). The last writer therefore wins, in any order of
-//!    arrival.
+//! 3. Each replica stores the update unless it has a later version of the key (`on_updates`,
+//!    `wins_over`), so the last writer wins in any order of arrival. It relays the update to its
+//!    own children, unless a later version has replaced it.
 //! 4. Anti-entropy with random peers repairs what the tree has missed, for example during a
 //!    partition (`on_repair_cycle`).
 //!
@@ -52,8 +52,8 @@ impl Kv {
         let mut write = self.begin_write(cx, version, mutations);
         for mutation in mutations {
             let stored = self.store_value_or_tombstone(&mut write, mutation);
-            // The writer is the root of the tree, so its subtree has all replicas. Only the
-            // extension for zones sets `write.root` to anything but the writer's id.
+            // The writer is the root of the tree, so its subtree has all replicas. `write.root` is
+            // its id, or else the marker `KV_ZONED_ROOT` that selects the extension for zones.
             let is_large = self.publish(cx, write.root, Segment::ALL, stored);
             write.is_bulk |= is_large; // Extension: large writes may need streams.
         }
@@ -118,6 +118,8 @@ impl Kv {
             SpanningTree { peers: &Sorted(replicas), me, root, fan_out }.children(subtree, me)
         };
         let max_size = self.max_update_size();
+        // For each child, this packs the queued items into `Tell(root, last, items)`, where `last`
+        // is the id at which that child's subtree ends.
         let updates = self.dissemination.outbox.take(cx.now, max_size, children_of);
         let burst = Burst::of(&updates);
         for (child, update) in updates {
@@ -147,6 +149,7 @@ impl Kv {
             let version = item.version();
             self.apply_update(cx, item);
             // A leaf has no subtree. Others relay even a duplicate, since the subtree may lack it.
+            // `publish` sends nothing if the update has lost, because it is then not in the table.
             if let Some(subtree) = subtree {
                 self.publish(cx, root, subtree, version);
             }
@@ -199,7 +202,8 @@ impl Kv {
     /// Starts the periodic comparison with a random replica. The entries that it brings enter the
     /// same table as the tree's updates, if they win by the same rule, `wins_over`.
     pub(super) fn on_repair_cycle(&mut self, cx: Cx<'_, '_>) {
-        // `repair` is this node's instance of anti-entropy, and sees only the candidates as peers.
+        // `repair` is this node's instance of anti-entropy. Its peers, the candidates, are the live
+        // members that hold a replica.
         self.in_repair_among(cx, self.repair_candidates(), |repair, cx| {
             // The cycle picks one of the candidates, and the two send each other what they lack.
             repair.on_timer(cx, antientropy::Timer::Cycle);

@@ -235,7 +235,7 @@ impl<S: Set> Tree<S> {
     }
 
     /// Sends a stream's highest sequence number to the neighbours.
-    fn announce(&mut self, cx: Cx<'_, '_, S>, i: usize, except: Option<PeerId>) {
+    pub(super) fn announce(&mut self, cx: Cx<'_, '_, S>, i: usize, except: Option<PeerId>) {
         let Stream { key, round, hop, .. } = self.streams[i];
         let highest = self.streams[i].highest();
         for to in self.neighbours(cx, key.origin, except) {
@@ -252,39 +252,6 @@ impl<S: Set> Tree<S> {
                 .collect::<Vec<_>>();
             for i in streams {
                 self.announce(cx, i, None);
-            }
-        }
-    }
-
-    /// Handles a session message. With NAK repair, it is forwarded if it has a higher sequence
-    /// number or a newer round.
-    pub(super) fn on_session(
-        &mut self,
-        cx: Cx<'_, '_, S>,
-        from: Origin,
-        (key, highest, round): (Key, u64, u32),
-        hop: u8,
-    ) {
-        let own = self.own();
-        let is_new = highest > self.highest_known(key);
-        let Some(i) = self.extend_stream(cx, from, key, highest) else { return };
-        match self.config.repair {
-            Repair::None => {}
-            Repair::Ack { .. } => {
-                self.streams[i].needs_report = false;
-                let report = self.streams[i].report();
-                self.counters.control += 1;
-                cx.reply(from.path, Message::Report(key, report, false));
-                self.schedule_acks(cx);
-            }
-            Repair::Nak { .. } => {
-                let stream = &mut self.streams[i];
-                if (is_new || round > stream.round) && key != own && hop < MAX_HOPS {
-                    stream.round = round.max(stream.round);
-                    stream.hop = hop;
-                    self.announce(cx, i, from.peer);
-                }
-                self.request_gaps(cx, i);
             }
         }
     }
