@@ -10,7 +10,7 @@
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
-use crate::message::{Ack, Message};
+use crate::message::{Ack, Message, Syn};
 use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
@@ -201,6 +201,18 @@ impl<S: Spread> State<S> {
             self.fetches.resume_with = from.peer;
         }
         self.send_requests(cx);
+    }
+
+    /// Asks a member for its own state, of which nothing has arrived yet.
+    ///
+    /// With heartbeats, an exchange carries one packet and starts only with a random peer, so
+    /// gossip can take arbitrarily long to bring it, above all if most peers have failed. Without
+    /// them, this does nothing, because any ping of a live member starts a complete repair.
+    pub fn request_state_of(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        if self.is_running() && self.config.beats() {
+            self.counters.syns += 1;
+            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
+        }
     }
 
     /// Repeats the requests that have timed out.

@@ -5,7 +5,7 @@ use super::{Composite, Message};
 use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources, Stagger};
 use crate::extension::Extension;
 use crate::lifecycle::Lifecycle;
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix, mutant};
 use bruit_swim::Swim;
 
 /// The first queries of all members are spread over this time for each of them, so a joiner
@@ -118,6 +118,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             .unwrap_or_default()
         {
             self.query_state(cx, peer);
+            // The wait can time out from now on, and must not do so for a healthy member.
+            let is_searching = self.parts().is_none_or(|parts| parts.is_searching());
+            if !is_searching && !mutant("awaited state is left to gossip") {
+                self.call_state(cx, |state, cx| state.request_state_of(cx, peer));
+            }
             let answered_at = cx.now + Peers::round_trip(self.core.swim(), peer) * 2;
             self.with_arrivals(|arrivals, _| arrivals.postpone_round(answered_at));
         }

@@ -16,6 +16,8 @@ pub(crate) trait EndpointState<R: Protocol> {
     /// Returns the wire revision that a peer has announced.
     fn revision(&self, peer: PeerId) -> Option<u8>;
     fn set_runs_state(&mut self, cx: &mut Context<'_, R>, peer: PeerId, runs_state: bool);
+    /// Asks a member for its own state, unless repair brings that promptly anyway.
+    fn request_state_of(&mut self, cx: &mut Context<'_, R>, peer: PeerId);
     fn set_seeds(&mut self, seeds: &[PeerId]);
     fn value(&self, peer: PeerId, key: &str) -> Option<&str>;
     /// Returns how much of a member's state has arrived.
@@ -101,6 +103,9 @@ mod implementation {
         }
         fn set_runs_state(&mut self, cx: Cx<'_, '_>, peer: PeerId, runs_state: bool) {
             State::set_runs_state(self, cx, peer, runs_state);
+        }
+        fn request_state_of(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+            State::request_state_of(self, cx, peer);
         }
         fn set_seeds(&mut self, seeds: &[PeerId]) {
             State::set_seeds(self, seeds);
