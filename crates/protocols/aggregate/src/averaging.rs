@@ -13,7 +13,7 @@
 //! Agents use [`Aggregate`](crate::Aggregate) instead, which computes exact sums, averages and
 //! maxima along a tree.
 //!
-//! Two more protocols, in `averaging/`, differ from Push-Sum only in their [`Method`]:
+//! Push-Sum and two more protocols, in `averaging/`, differ only in their [`Method`]:
 //!
 //! | protocol | message content | effect of a lost message |
 //! |---|---|---|

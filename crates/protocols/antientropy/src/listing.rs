@@ -73,7 +73,7 @@ where
 
     /// Lists a time `range` newest first, in at most `bytes`. Returns the versions and the span of
     /// the last packet, which the caller sends together with the peer's next step.
-    pub(crate) fn list_until_last_packet(
+    pub(crate) fn send_all_but_last_packet(
         &self,
         turn: &mut Turn<'_, '_, L>,
         flow: Flow,

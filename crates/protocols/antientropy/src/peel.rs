@@ -27,7 +27,7 @@ where
     ) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
         let older = Span { from: Position::EDGE, upto };
-        let (versions, span) = self.list_until_last_packet(turn, flow, older, bytes);
+        let (versions, span) = self.send_all_but_last_packet(turn, flow, older, bytes);
         let then = if span.from == older.from {
             NextStep::Stop
         } else {

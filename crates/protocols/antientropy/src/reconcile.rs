@@ -36,10 +36,9 @@ use bruit_proto::{Context, Duration, Origin, PeerId, Wall, Wire};
 
 /// An upper bound on the items that one turn can send.
 const MAX_ITEMS_PER_TURN: usize = bruit_proto::MAX_PER_TURN as usize;
-/// A span that starts here has no lower bound, so it includes the oldest versions.
+// Positions lie on a circle, like the hours of a clock, where 0:00 both starts and ends a day. So
+// these two are the same position, and the span from one to the other is the full circle.
 const START_OF_TIME: Position = Position::EDGE;
-/// A span that ends here has no upper bound. Messages use one marker for both missing bounds, so
-/// this is only ever tested for equality.
 const END_OF_TIME: Position = Position::EDGE;
 /// The checksum of a range without versions.
 const EMPTY_CHECKSUM: u64 = 0;
@@ -76,6 +75,7 @@ where
     pub fn begin(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
+        // `turn` runs the closure with a `Turn` that sends to the peer. `this` is `self`.
         self.turn(cx, Destination::Peer(peer), |this, turn| match this.config.compare {
             Compare::Full => this.list_all(turn, flow),
             Compare::Recent { .. } => this.list_recent(turn, flow, None),
@@ -97,6 +97,8 @@ where
         match message {
             Message::Check { flow, how, upto, sum } => self.on_check(turn, flow, how, upto, sum),
             Message::Heard { flow, since } => {
+                // `since` is how far back the list has reached. A correct peer never sends the end
+                // of time, which would mean that the list has not begun.
                 let listed_from = (since != END_OF_TIME).then_some(since);
                 self.list_recent(turn, flow.reversed(), listed_from)
             }
@@ -193,9 +195,11 @@ where
             self.check(turn, flow, NextMethod::Full, upto);
             return;
         }
-        // A long list takes several packets. This sends all but the last, which asks for `Heard`.
+        // A long list takes several packets, of up to `burst` bytes together. The last one is sent
+        // below, and asks for `Heard`.
         let unlisted = Span { from: recent_from, upto };
-        let (versions, span) = self.list_until_last_packet(turn, flow, unlisted, self.config.burst);
+        let (versions, span) =
+            self.send_all_but_last_packet(turn, flow, unlisted, self.config.burst);
         // A list that reaches the start of time leaves nothing for a checksum to cover.
         let then = if span.from == START_OF_TIME { NextStep::Stop } else { NextStep::Heard };
         turn.send(Message::List { flow, order: Order::Time, span, versions, then });

@@ -37,7 +37,7 @@ pub(crate) struct Difference {
     pub(crate) to_send: Vec<(PeerId, u64)>,
 }
 
-// Step 1: the initiator sends its digests.
+// Step 1: the initiator sends its digests. (`Spread` pushes new writes, and plays no part here.)
 impl<S: Spread> State<S> {
     /// Starts the exchange of a gossip round, which covers all node ids.
     pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
@@ -82,7 +82,8 @@ impl<S: Spread> State<S> {
     /// deltas of the state that is newer here.
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
         // Extensions: record which version of this node's own state the initiator holds, and
-        // compare the checksum of any digests that the SYN omits. Only extensions use the results.
+        // compare the checksum of any digests that the SYN omits. Without them, `is_copy_new` is
+        // false, and `omitted` is empty.
         let is_copy_new = self.note_copy_in_syn(from, syn);
         let omitted = self.compare_omitted(cx.now, from, syn);
 
@@ -129,7 +130,8 @@ impl<S: Spread> State<S> {
                 Verdict::Ask(_) if node == self.me || theirs.generation == 0 => {}
                 Verdict::Ask(above) => wants.push(Digest { version: above, ..theirs }),
                 Verdict::Tell(above) => to_send.push((node, above)),
-                // Extension: for a long-departed node, request only its age (`departed.rs`).
+                // Extension: a delta also says how long ago its node departed. Requesting an empty
+                // one keeps that time in step (`departed.rs`).
                 Verdict::Equal if copy.is_some_and(Entry::is_retired) => wants.push(theirs),
                 Verdict::Equal => {}
             }
@@ -216,10 +218,10 @@ impl<S: Spread> State<S> {
         deltas: &[Delta],
         more: bool,
     ) -> bool {
-        let push = false; // Extension: a fresh write is also sent to peers unasked. These are not.
-        // The table stores each delta that `is_newer` than its copy. One of a later generation
-        // replaces the copy, and one of the same generation overwrites the keys that it carries.
-        let is_new = self.apply_deltas(cx, from, deltas, push);
+        // `Table::apply` stores each delta for which `is_newer`, below, holds. A delta of a later
+        // generation replaces the copy, and one of the same generation overwrites its keys.
+        let push_to_peers = false; // Extension: only new writes are pushed outside an exchange.
+        let is_new = self.apply_deltas(cx, from, deltas, push_to_peers);
         if more && is_new {
             self.note_transfer(cx.now, from, deltas); // Extension: repair has not stalled.
         }

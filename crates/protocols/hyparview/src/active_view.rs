@@ -217,7 +217,12 @@ impl HyParView {
 
     /// Removes and returns the request that `peer` is answering. A contact replies under its real
     /// id, not its contact id.
-    fn take_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, path: Path) -> Option<Request> {
+    pub(crate) fn take_request(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        path: Path,
+    ) -> Option<Request> {
         let request = match (self.requests.to(peer), path.contact()) {
             (Some(request), _) => request,
             (None, Some(contact)) => self.requests.to(contact)?,
@@ -275,26 +280,6 @@ impl HyParView {
             MAX_ALTERNATIVES,
             self.neighbours().chain(accepted).filter(|descriptor| descriptor.id() != requester),
         )
-    }
-
-    /// Handles a refused request.
-    ///
-    /// "If q rejects the NEIGHBOR request, the initiator will select another node from its passive
-    /// view and repeat the whole procedure (without removing q from its passive view)."
-    pub(crate) fn on_refuse(
-        &mut self,
-        cx: Cx<'_, '_>,
-        from: Origin,
-        peer: PeerId,
-        others: Vec<PeerDescriptor>,
-    ) {
-        if self.take_request(cx, peer, from.path).is_none() {
-            return;
-        }
-        self.counters.refused += 1;
-        self.insert_alternatives(cx, others);
-        self.back_off(cx);
-        self.refill(cx);
     }
 
     /// Returns a request to become the receiver's neighbour, without a referral.

@@ -32,10 +32,11 @@ use bruit_proto::{Change, Origin, PeerId};
 use sampling::truncate_to_packet;
 
 // Step 1: the active view is `self.links`, with `config.active` slots, and the passive view is
-// `self.passive`. Both hold descriptors: a node's name and addresses. A handshake takes time, so a
-// slot can also be promised: to a node that this one has asked (`self.requests`), or has accepted
-// (`self.accepted`). A node asks if `has_free_slot`, and accepts if `has_unpromised_slot`.
-// It evicts a neighbour only when `is_full`, at the end of a handshake.
+// `self.passive`. Both hold descriptors: a node's name and addresses. A handshake takes time, and
+// holds a slot meanwhile. The two sides count separately, or two nodes that ask each other for
+// their last slot would both refuse: `may_ask` counts the requests that this node has sent, and
+// `may_accept` those that it has accepted. If both succeed, `link` finds the view full, and
+// resolves that.
 //
 // `lib.rs` passes every message to `mark_seen`, and then to the handler of its name: `Join` to
 // `on_join`, `Accept` to `on_accept`. Timers call `shuffle`, `ping_idle` and `on_timeout`.
@@ -158,6 +159,7 @@ impl HyParView {
         let sent: Vec<PeerId> = reply.iter().map(PeerDescriptor::id).collect();
         self.add_temporary_address(cx, &origin); // Needed to send to a non-neighbour.
         cx.send(origin.id(), Message::ShuffleReply(reply));
+        // If the view is full, the new entries replace those just `sent`, and then random ones.
         self.merge_into_passive_view(cx, descriptors, &sent);
     }
 
@@ -176,7 +178,9 @@ impl HyParView {
 //
 //   p -- Neighbour --> q,   q -- Accept --> p (p links),   p -- Ping --> q (q links)
 //
-// A `Request` records one such handshake: the peer, and whether a neighbour may be evicted for it.
+// Either side may have to evict a neighbour. The requester decides that for itself, as `may_evict`.
+// It also sends a `Priority`, by which the receiver decides it. Each keeps its decision in a
+// `Request`, until `link` carries it out.
 //
 // Extension: a `referral` is the node that an evicted neighbour should ask next. It is normally the
 // new neighbour, which as a joiner has free slots. A first reading can ignore it.
@@ -207,7 +211,7 @@ impl HyParView {
             return;
         }
         if !self.is_linked(peer) && !self.has_accepted(peer) {
-            let needs_room = !self.has_unpromised_slot();
+            let needs_room = !self.may_accept();
             let mut may_evict = needs_room && priority == Priority::High;
             if needs_room {
                 // Extension: evictions are rate-limited, but any request evicts a silent neighbour.
@@ -242,13 +246,34 @@ impl HyParView {
         self.refill(cx);
     }
 
+    /// Handles a refused request.
+    ///
+    /// "If q rejects the NEIGHBOR request, the initiator will select another node from its passive
+    /// view and repeat the whole procedure (without removing q from its passive view)."
+    pub(crate) fn on_refuse(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        peer: PeerId,
+        others: Vec<PeerDescriptor>,
+    ) {
+        if self.take_request(cx, peer, from.path).is_none() {
+            return;
+        }
+        self.counters.refused += 1;
+        self.insert_alternatives(cx, others); // Extension: they go into the passive view.
+        self.back_off(cx); // Extension: waits after many refusals.
+        self.refill(cx);
+    }
+
     /// Handles any message from `peer`, which shows that it is alive.
     pub(crate) fn mark_seen(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: &Message) {
         if let Ok(i) = self.find(peer) {
             self.links[i].last_seen = cx.now;
             self.links[i].pings = 0;
         } else if let Some(held) = self.take_held_slot(peer, message) {
-            // This node has accepted `peer`, whose message completes the handshake.
+            // This node has accepted `peer`. Any message but a new request or a `Disconnect` shows
+            // that the `Accept` has arrived, and so completes the handshake.
             let request = held.request(); // What `on_neighbour` has decided about evicting.
             let referral = held.referral.or_else(|| Some(held.descriptor.clone()));
             self.link(cx, held.descriptor, request, referral);
@@ -364,7 +389,7 @@ impl HyParView {
         if cx.now < self.retry_at {
             return; // Extension: the node backs off after many failed requests.
         }
-        while self.has_free_slot() {
+        while self.may_ask() {
             let mut candidate = self.random_candidate(cx);
             if candidate.is_none() && self.links.is_empty() {
                 candidate = self.lost.pop(); // Extension: an isolated node retries failed peers.
@@ -374,7 +399,7 @@ impl HyParView {
         }
         if self.links.is_empty() && self.requests.awaited().is_empty() {
             self.send_join(cx); // Nobody is left to ask, so the node joins again.
-        } else if self.has_free_slot() && self.shuffled.is_empty() {
+        } else if self.may_ask() && self.shuffled.is_empty() {
             // Extension: a shuffle finds more candidates. A small cluster has none, so back off.
             self.back_off(cx);
             self.send_shuffle(cx);
@@ -388,12 +413,12 @@ impl HyParView {
 
     /// Returns whether the active view has a slot that is neither filled nor held for a node that
     /// this one has accepted.
-    fn has_unpromised_slot(&self) -> bool {
+    fn may_accept(&self) -> bool {
         self.links.len() + self.accepted.len() < self.config.active
     }
 
     /// Returns whether the active view has a slot that is neither filled nor held by a request.
-    fn has_free_slot(&self) -> bool {
+    fn may_ask(&self) -> bool {
         self.links.len() + self.requests.awaited().len() < self.config.active
     }
 }

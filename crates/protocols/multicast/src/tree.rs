@@ -75,7 +75,8 @@ struct Header {
     seq: u64,
     /// The number of hops from the origin.
     hop: u8,
-    /// For a repair, the number of further hops to forward it. `None` for a first transmission.
+    /// `None` for a first transmission, and `Some(0)` for an ordinary repair. Extension: a higher
+    /// number is that of the further hops to relay the repair.
     repair_hops: Option<u8>,
 }
 
@@ -112,7 +113,7 @@ impl<S: Set> Tree<S> {
         match repair_hops {
             // A first transmission goes on to the children.
             None if is_new => self.forward(cx, key, seq, from.peer),
-            // So does a repair, if they have probably missed the item too.
+            // So does an ordinary repair, if they have probably missed the item too.
             Some(0) if is_new && self.subtree_likely_lacks(i, seq) => {
                 self.forward(cx, key, seq, from.peer)
             }
@@ -138,8 +139,8 @@ impl<S: Set> Tree<S> {
     /// Decides whether a repair that has just arrived should go on to the children.
     fn subtree_likely_lacks(&self, i: usize, seq: u64) -> bool {
         if matches!(self.config.repair, Repair::Ack { .. }) {
-            // If a recent item was lost, the whole subtree lacks it. A node that lacks older items
-            // was down, and its subtree may already have them, so the children are polled instead.
+            // A recent item was lost on the link to this node, so it never reached the subtree. An
+            // old one was missed while this node was down, so the subtree may have it already.
             return seq + RECENT_ITEMS > self.streams[i].highest();
         }
         // A repair sent to the whole group has already reached every node that needs it.
@@ -209,7 +210,7 @@ impl<S: Set> Tree<S> {
         // Extension: flow control allows the child `credit` repairs now, and none up to the number
         // `resent_upto`, because those may still be on their way.
         let flow = stream.neighbour(child);
-        let resent_upto = flow.update_credit(report);
+        let resent_upto = flow.note_report(report);
         let credit = flow.credit;
 
         let lost = stream.present().filter(|seq| !report.has(*seq));
@@ -259,7 +260,8 @@ impl<S: Set> Tree<S> {
         self.set_delay_timer(cx);
     }
 
-    /// Requests an item from the neighbours or the whole group, and again after twice the delay.
+    /// Requests an item, and again after twice the delay. The configured scope decides whether NAKs
+    /// and repairs go to the neighbours in the tree, or to the whole group.
     fn send_nak(&mut self, cx: Cx<'_, '_, S>, key: Key, seq: u64) {
         let is_missing = self.find(key).is_some_and(|i| !self.streams[i].has(seq));
         if !is_missing || !self.naks.has_rounds_left((key, seq)) {
@@ -344,15 +346,15 @@ impl<S: Set> Tree<S> {
     }
 }
 
-// A lost last item leaves no gap in the numbers, so both methods need one more message.
+// 3c. A lost last item leaves no gap in the numbers, so both methods need one more message.
 impl<S: Set> Tree<S> {
     /// Handles a session message, which gives the `highest` number of a stream. Its sender repeats
-    /// it, and counts the repetitions in `round`.
+    /// it, and counts the repetitions in `repeat`.
     fn on_session(
         &mut self,
         cx: Cx<'_, '_, S>,
         from: Origin,
-        (key, highest, round): (Key, u64, u32),
+        (key, highest, repeat): (Key, u64, u32),
         hop: u8,
     ) {
         let is_own = key == self.own();
@@ -372,8 +374,8 @@ impl<S: Set> Tree<S> {
             // The origin's message travels down the tree, and each node requests its gaps.
             Repair::Nak { .. } => {
                 let stream = &mut self.streams[i];
-                if (is_new || round > stream.round) && !is_own && hop < MAX_HOPS {
-                    stream.round = round.max(stream.round);
+                if (is_new || repeat > stream.round) && !is_own && hop < MAX_HOPS {
+                    stream.round = repeat.max(stream.round);
                     stream.hop = hop;
                     self.announce(cx, i, from.peer); // Passes the message on.
                 }

@@ -97,7 +97,7 @@ impl Neighbour {
 
     /// Processes a report. Returns the sequence number up to which repairs are considered still in
     /// flight.
-    pub(crate) fn update_credit(&mut self, report: &Report) -> u64 {
+    pub(crate) fn note_report(&mut self, report: &Report) -> u64 {
         let current = (report.next, report.have.iter().map(|byte| byte.count_ones()).sum());
         let previous = std::mem::replace(&mut self.last_report, current);
         if previous != current {
