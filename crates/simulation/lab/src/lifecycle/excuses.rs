@@ -284,6 +284,7 @@ impl Truth {
         let is_missing = |member: &u32| {
             self.contact_since(node, *member).is_none_or(|since| now < since + self.reunion_time())
         };
-        self.host(node).members.keys().any(is_missing)
+        let host = self.host(node);
+        host.members.keys().chain(&host.inherited).any(is_missing)
     }
 }
