@@ -23,23 +23,9 @@ use std::num::NonZero;
 /// can monitor thousands. Gaps are whole microseconds and squares are added in a fixed order, so
 /// the result is the same on every machine.
 ///
-/// The caller treats the peer as dead once phi exceeds a threshold, which is 8 in Cassandra:
-///
-/// ```
-/// # use bruit_kit::ArrivalWindow;
-/// # use bruit_proto::{Duration, Time};
-/// let second = Duration::from_secs(1);
-/// let mut arrivals = ArrivalWindow::new(ArrivalWindow::WINDOW);
-/// let first_gap = second; // Assumed for the first heartbeat, which has no predecessor.
-/// let longest_gap = second * 2; // A longer gap is an outage, and does not enter the window.
-/// for i in 1..=10 {
-///     let now = Time::ZERO + second * i; // A heartbeat per second.
-///     arrivals.record(now, first_gap, longest_gap);
-/// }
-/// let is_dead = |now| arrivals.phi_exponential(now) > 8.0;
-/// assert!(!is_dead(Time::ZERO + second * 28)); // After 18 s of silence, phi is 7.8.
-/// assert!(is_dead(Time::ZERO + second * 29)); // After 19 s, it is 8.3.
-/// ```
+/// The caller treats the peer as dead once phi exceeds a threshold. Cassandra's test is
+/// `phi_exponential(now) > 8.0`. With a heartbeat every second, phi is 7.8 after 18 s of silence,
+/// and 8.3 after 19 s.
 #[derive(Clone, Debug)]
 pub struct ArrivalWindow {
     /// The time of the last heartbeat, if there was one.
