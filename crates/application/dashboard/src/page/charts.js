@@ -136,13 +136,13 @@ export class Charts {
       ...shared,
       title: "Packets per second",
       curves: [{ name: "rate", series: steps(history.traffic, "packets"), fill: true }],
-      unit: integer,
+      unit: (n) => String(Number(n.toFixed(1))),
     });
     this.#plots[2].draw({
       ...shared,
       title: "Bytes per second",
       curves: [{ name: "rate", series: steps(history.traffic, "bytes"), fill: true }],
-      unit: (n) => bytes(n).replace(".0 ", " "),
+      unit: (n) => (n < 10 ? `${Number(n.toFixed(1))} B` : bytes(n).replace(".0 ", " ")),
     });
   }
 }
