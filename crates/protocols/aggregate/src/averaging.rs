@@ -106,6 +106,8 @@ pub trait Method: Debug + Sized {
 
     /// Returns the initial state of a node with this value.
     fn new(value: f64) -> Self;
+    /// Returns the current estimate of the average, given the node's own value.
+    fn estimate(&self, value: f64) -> f64;
     /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer
     /// or nothing to send.
     fn open(
@@ -124,8 +126,6 @@ pub trait Method: Debug + Sized {
         from: Option<PeerId>,
         message: Self::Message,
     ) -> Result<Option<Self::Message>, &'static str>;
-    /// Returns the current estimate of the average, given the node's own value.
-    fn estimate(&self, value: f64) -> f64;
     /// Discards any state for a peer that has failed or left.
     fn forget(&mut self, _peer: PeerId) {}
 }
