@@ -28,7 +28,7 @@ done
 # Validation as root must leave nothing behind that the agent's user cannot use.
 each 'test ! -e /var/lib/bruit'
 each 'systemctl enable --now bruit; bruit members'
-exits 1 m1 'bruit health' '^joined: '
+exits 1 m1 'bruit health' 'check: joined'
 follow m1 docs/deploy.md 'sudo bruit init'
 assert_whole
 exits 7 m2 'bruit init' 'already belongs to a cluster'
