@@ -285,6 +285,8 @@ impl Truth {
             self.contact_since(node, *member).is_none_or(|since| now < since + self.reunion_time())
         };
         let host = self.host(node);
-        host.members.keys().chain(&host.inherited).any(is_missing)
+        // A peer in service would be a witness that the inherited members are missing.
+        let is_alone = !self.contacts(node).any(|other| self.is_in_service(other));
+        host.members.keys().any(is_missing) || (is_alone && host.inherited.iter().any(is_missing))
     }
 }
