@@ -210,9 +210,14 @@ impl<S: Spread> State<S> {
     /// them, this does nothing, because any ping of a live member starts a complete repair.
     pub fn request_state_of(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() && self.config.beats() {
-            self.counters.syns += 1;
-            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
+            self.request_own_state(cx, peer);
         }
+    }
+
+    /// Sends a SYN whose range holds only `peer`, which every release answers with its own state.
+    pub(crate) fn request_own_state(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.counters.syns += 1;
+        cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
     }
 
     /// Repeats the requests that have timed out.

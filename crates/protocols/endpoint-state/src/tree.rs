@@ -14,7 +14,7 @@ mod repeat;
 
 use crate::delta::Delta;
 use crate::disguised::TreeMessage;
-use crate::message::{Ack2, Message, Syn};
+use crate::message::{Ack2, Message};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use batch::Link;
@@ -221,9 +221,8 @@ impl<S: Spread> State<S> {
             cx.send(peer, TreeMessage::LinkRequest.encode());
         }
         if !cx.peers.supports(peer, REVISION) {
-            // Every release responds with its own state, which shows whether it supports the tree.
-            self.counters.syns += 1;
-            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
+            // Its state shows whether it supports the tree.
+            self.request_own_state(cx, peer);
         }
         self.tree.attempts += 1;
         let interval = if is_late { self.config.every } else { retry_interval(self.tree.attempts) };
