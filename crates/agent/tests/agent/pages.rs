@@ -17,7 +17,7 @@
 
 mod pasted;
 
-use crate::debian::{require, require_root};
+use crate::debian::require;
 use crate::share::low_priority;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -26,26 +26,12 @@ use std::process::{Command, Stdio};
 /// A page takes some seconds on an idle machine. This only turns a hang into a failure.
 const TIMEOUT_S: &str = "600";
 /// The external programs that examples run, as `(package, program)`.
-const PROGRAMS: [(&str, &str); 8] = [
-    ("haproxy", "haproxy"),
-    ("iproute2", "ip"),
+const PROGRAMS: [(&str, &str); 5] = [
     ("bind9-dnsutils", "dig"),
     ("curl", "curl"),
     ("jq", "jq"),
-    ("nginx-light", "nginx"),
     ("openssl", "openssl"),
     ("python3", "python3"),
-];
-/// A page with this command changes the network, so it runs behind [`ISOLATED`], with a network and
-/// a `/run` of its own.
-const NAMESPACES: &str = "ip netns ";
-const ISOLATED: [&str; 6] = [
-    "unshare",
-    "-nm",
-    "sh",
-    "-c",
-    "ip link set lo up && mount -t tmpfs none /run && exec \"$@\"",
-    "sh",
 ];
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
@@ -117,9 +103,6 @@ impl Sandbox {
             low_priority("timeout")
         };
         command.arg(TIMEOUT_S);
-        if script.contains(NAMESPACES) {
-            command.args(ISOLATED);
-        }
         command.args(["bash", "-euo", "pipefail", "-c", &script.replace(LOOPBACK, &self.address)]);
         self.confine(&mut command);
         command.env("PATH", format!("{}:{path}", binary.display())).stdin(Stdio::null());
@@ -171,9 +154,6 @@ fn page(name: &str, number: u32) {
         commands.split(|c: char| !c.is_ascii_alphanumeric() && c != '.').collect();
     for program in PROGRAMS.into_iter().filter(|(_, program)| words.contains(program)) {
         require(&[program]);
-    }
-    if commands.contains(NAMESPACES) {
-        require_root();
     }
     if !commands.is_empty() {
         let (succeeded, log) = sandbox.run(&format!("set -x\n{commands}"));
