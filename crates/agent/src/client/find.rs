@@ -14,6 +14,9 @@ use tokio::net::{TcpStream, UnixStream};
 /// The remedy that is appended to permission errors.
 const PERMISSION_REMEDY: &str =
     "run this as the agent's user, as a member of the group that owns it, or with sudo";
+/// The remedy if no agent is running.
+const START_REMEDY: &str =
+    "start one with `bruit agent`, or see `systemctl status bruit` if it should run as a service";
 
 /// Connects to the agent with the given name, socket path, address or URL, or with `None` to the
 /// only running agent. The user's own agents take precedence over system-wide ones.
@@ -116,8 +119,7 @@ async fn only_agent() -> Result<Socket, Failure> {
             }
         }
     }
-    let none =
-        || Failure::new(exit::UNREACHABLE, "no agent is running: start one with `bruit agent`");
+    let none = || Failure::new(exit::UNREACHABLE, format!("no agent is running: {START_REMEDY}"));
     Err(denied.unwrap_or_else(none))
 }
 
@@ -127,7 +129,7 @@ async fn describe_running() -> String {
         names.extend(live_sockets(&folder).await.unwrap_or_default().into_iter().map(|x| x.0));
     }
     if names.is_empty() {
-        "start one with `bruit agent`".into()
+        START_REMEDY.into()
     } else {
         format!("running agents: {}", names.join(", "))
     }
