@@ -236,7 +236,7 @@ fn load_with(
     let had_settings = running.is_some_and(|running| running.has_file_settings);
     layers.push(
         config_path(options)
-            .map(|path| file::read(&path, had_settings, &mut faults))
+            .map(|path| file::read(&path, had_settings, &mut faults, &mut warnings))
             .unwrap_or_default(),
     );
     let has_empty_key_file =
@@ -305,7 +305,7 @@ pub(crate) fn apply_tables(
     settings: &mut Settings,
 ) -> Result<(), Fault> {
     let mut faults = Faults::default();
-    let layer = file::read(path, false, &mut faults);
+    let layer = file::read(path, false, &mut faults, &mut Vec::new());
     if let Some(fault) = faults.iter().next() {
         return Err(fault.clone());
     }

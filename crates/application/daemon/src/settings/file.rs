@@ -10,16 +10,21 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// Reads the file and adds its errors to `faults`. If the agent already has settings from the file
-/// (`had_settings`), an empty file is an error.
-pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Layer {
+/// Reads the file, and adds its errors to `faults` and its likely mistakes to `warnings`. If the
+/// agent already has settings from the file (`had_settings`), an empty file is an error.
+pub(super) fn read(
+    path: &Path,
+    had_settings: bool,
+    faults: &mut Faults,
+    warnings: &mut Vec<Fault>,
+) -> Layer {
     let name = path.display().to_string();
     let (message, help) = match read_bytes(path) {
         Err(error) => (format!("cannot read the file: {error}"), None),
         Ok(bytes) => {
             let text = Text::read(&bytes);
             if !(had_settings && text.is_blank()) {
-                return parse(&name, &text, faults);
+                return parse(&name, &text, faults, warnings);
             }
             let help = "restore the file: a full disk or a failed template may have truncated it; \
                         to use the defaults, put a comment in the file";
@@ -33,7 +38,12 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
     Vec::new()
 }
 
-fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults) -> Layer {
+fn parse(
+    path: &str,
+    Text { text, invalid_offsets }: &Text,
+    faults: &mut Faults,
+    warnings: &mut Vec<Fault>,
+) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
     let shown = &without_header_values(text);
     let locate = |span: Range<usize>| Location::span(path, shown, span);
@@ -70,8 +80,15 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
             help,
         }));
     }
-    let mut parser =
-        Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
+    let mut parser = Parser {
+        path,
+        text,
+        shown,
+        is_valid_toml: errors.is_empty(),
+        faults,
+        warnings,
+        layer: Vec::new(),
+    };
     parser.table("", table.get_ref());
     parser.layer.sort_by_key(|(_, value)| value.at.line());
     parser.layer
@@ -148,6 +165,7 @@ struct Parser<'a> {
     /// are suppressed.
     is_valid_toml: bool,
     faults: &'a mut Faults,
+    warnings: &'a mut Vec<Fault>,
     layer: Layer,
 }
 
@@ -205,6 +223,12 @@ impl Parser<'_> {
         value: &Spanned<DeValue<'_>>,
         word: &Location,
     ) {
+        // A line that is appended to the file ends up below `[tags]` if that is the last table.
+        if self.text.get(value.span()).is_some_and(|header| header.starts_with('[')) {
+            for name in all.keys().filter(|name| is_top_level(name.get_ref())) {
+                self.warnings.push(setting_as_tag(name.get_ref(), self.at(name.span())));
+            }
+        }
         let mut texts = Vec::new();
         self.tag("", all, &mut texts);
         let origin = Origin::File { path: self.path.into(), line: word.line() };
@@ -227,6 +251,10 @@ impl Parser<'_> {
                 }
                 Some(text) => {
                     texts.push(start + &text);
+                    continue;
+                }
+                None if is_top_level(&name) && !is_scalar(value.get_ref()) => {
+                    self.faults.add(setting_as_tag(&name, self.at(word.span())));
                     continue;
                 }
                 None => {
@@ -369,9 +397,21 @@ fn unknown(word: &str, at: Location) -> Fault {
     Fault { message: format!("unknown key `{word}`"), at, help: Some(help) }
 }
 
+fn is_top_level(key: &str) -> bool {
+    SETTINGS.iter().any(|setting| !setting.name.contains('.') && same_name(setting.name, key))
+}
+
+fn setting_as_tag(name: &str, at: Location) -> Fault {
+    let help = format!(
+        "move it above the first [table] if it is the setting, or else write `tags = {{ {name} = \
+         \"...\" }}`"
+    );
+    Fault { message: format!("`{name}` is read as a tag, not as a setting"), at, help: Some(help) }
+}
+
 /// Returns where a key belongs that is unknown in its table, if it is a setting of another one.
 pub(crate) fn misplaced(key: &str) -> Option<String> {
-    if SETTINGS.iter().any(|setting| !setting.name.contains('.') && same_name(setting.name, key)) {
+    if is_top_level(key) {
         return Some(format!(
             "`{key}` is a top-level setting: move it above the first [table] of the agent's settings"
         ));
@@ -426,7 +466,7 @@ mod tests {
 
     fn read(text: &[u8]) -> (Vec<(&'static str, String)>, String) {
         let mut faults = Faults::default();
-        let layer = parse("f.toml", &Text::read(text), &mut faults);
+        let layer = parse("f.toml", &Text::read(text), &mut faults, &mut Vec::new());
         (
             layer.into_iter().map(|(key, value)| (key.name, value.texts.join(" "))).collect(),
             faults.to_string(),
@@ -523,6 +563,22 @@ mod tests {
             b"data_dir = \"a\"\nlog = \"info\"\ndata-dir = \"b\"\n",
             &["`data_dir` is set twice", "f.toml:3:1", "f.toml:1:12"],
         );
+    }
+
+    #[test]
+    fn setting_below_the_tags_header_is_reported() {
+        let warnings = |text: &str| {
+            let mut warnings = Vec::new();
+            parse("f.toml", &Text::read(text.as_bytes()), &mut Faults::default(), &mut warnings);
+            warnings.iter().map(|it| format!("{} {}", it.at, it.message)).collect::<Vec<_>>()
+        };
+        let appended = "[tags]\nrole = \"web\"\nlog = \"debug\"\n";
+        assert_eq!(warnings(appended), ["f.toml:3:1 `log` is read as a tag, not as a setting"]);
+        assert_parses(appended, &[("tags", "log=debug role=web")]);
+        for explicit in ["tags = { log = \"debug\" }\n", "tags.log = \"debug\"\n"] {
+            assert!(warnings(explicit).is_empty(), "{explicit}");
+        }
+        assert_rejects(b"[tags]\njoin = [\"a:1\"]\n", &["f.toml:2:1", "move it above", "1 error"]);
     }
 
     #[test]
