@@ -7,6 +7,7 @@
 )]
 
 mod address;
+mod advice;
 #[cfg(test)]
 mod coverage;
 pub mod document;
@@ -27,9 +28,9 @@ mod text;
 pub(crate) mod value;
 
 pub(crate) use address::{PORT, seed};
+pub(crate) use advice::misplaced;
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
-pub(crate) use file::misplaced;
 pub use flags::AgentOptions;
 pub(crate) use guard::{Running, is_loopback};
 pub(crate) use read::log_filter;

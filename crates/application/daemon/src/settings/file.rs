@@ -1,6 +1,7 @@
 //! Reads the TOML configuration file.
 
-use super::fault::{Fault, Faults, Location, nearest};
+use super::advice::{is_top_level, remedy, setting_as_tag, unknown};
+use super::fault::{Fault, Faults, Location};
 use super::secrets::{find_private_key, without_header_values};
 use super::text::{Text, read_bytes};
 use super::value::{normalize_number, same_name, tag};
@@ -104,55 +105,6 @@ pub(super) fn is_in_key_or_value(table: &DeTable<'_>, at: usize) -> bool {
         }
     }
     table.iter().any(|(word, value)| word.span().contains(&at) || in_value(value, at))
-}
-
-/// Suggests a fix for a common syntax error in the line that contains offset `at`.
-fn remedy(text: &str, at: usize) -> Option<String> {
-    let begin = text.get(..at)?.rfind('\n').map_or(0, |i| i + 1);
-    let line = text[begin..].lines().next()?;
-    match line.chars().find(|c| !c.is_ascii() && !c.is_alphanumeric()) {
-        Some('“' | '”' | '„' | '‘' | '’' | '«' | '»') => {
-            return Some(
-                "the line contains typographic quotes: replace them with ASCII quotes".into(),
-            );
-        }
-        Some(c) if c.is_whitespace() => {
-            return Some(
-                "the line contains a non-ASCII space: replace it with a plain space".into(),
-            );
-        }
-        _ => {}
-    }
-    if line.trim_start().starts_with("```") {
-        return Some(
-            "remove this line: it is a Markdown code fence that was copied with the settings"
-                .into(),
-        );
-    }
-    let (key, raw) = line.split_once(['=', ':'])?;
-    let raw = raw.split('#').next().unwrap_or_default().trim();
-    let plain = raw.strip_prefix('[').and_then(|raw| raw.strip_suffix(']'));
-    let raw = match plain {
-        _ if raw.contains(['"', '\'']) => return None,
-        Some(items) => {
-            format!(
-                "[{}]",
-                items
-                    .split(',')
-                    .map(|item| format!("\"{}\"", item.trim()))
-                    .collect::<Vec<_>>()
-                    .join(", ")
-            )
-        }
-        None => format!(
-            "\"{}\"",
-            raw.chars()
-                .next()
-                .filter(|c| c.is_alphanumeric() || "/.~".contains(*c))
-                .map(|_| raw)?
-        ),
-    };
-    Some(format!("strings must be quoted: write `{} = {raw}`", key.trim()))
 }
 
 /// Converts a parsed TOML document to a layer of settings, and collects the errors.
@@ -375,54 +327,6 @@ impl Parser<'_> {
 /// Returns whether `name` is a section, that is, the part before the dot in some setting's name.
 fn is_section(name: &str) -> bool {
     SETTINGS.iter().any(|k| k.name.split_once('.').is_some_and(|x| same_name(x.0, name)))
-}
-
-fn unknown(word: &str, at: Location) -> Fault {
-    let names = || SETTINGS.iter().map(|k| k.name);
-    let first_in_section = names()
-        .filter_map(|name| name.split_once('.'))
-        .find(|(section, _)| same_name(section, word));
-    let key = word.split_once('.').map_or(word, |(_, key)| key);
-    let help = first_in_section
-        .map(|(section, key)| {
-            format!(
-                "`{section}` is a section: write `[{section}]`, and keys such as `{key}` below it"
-            )
-        })
-        .or_else(|| misplaced(key))
-        .or_else(|| nearest(word, names()).map(|near| format!("did you mean `{near}`?")))
-        .unwrap_or_else(|| {
-            format!("the valid keys are {}", names().collect::<Vec<_>>().join(", "))
-        });
-    Fault { message: format!("unknown key `{word}`"), at, help: Some(help) }
-}
-
-fn is_top_level(key: &str) -> bool {
-    SETTINGS.iter().any(|setting| !setting.name.contains('.') && same_name(setting.name, key))
-}
-
-fn setting_as_tag(name: &str, at: Location) -> Fault {
-    let help = format!(
-        "move it above the first [table] if it is the setting, or else write `tags = {{ {name} = \
-         \"...\" }}`"
-    );
-    Fault { message: format!("`{name}` is read as a tag, not as a setting"), at, help: Some(help) }
-}
-
-/// Returns where a key belongs that is unknown in its table, if it is a setting of another one.
-pub(crate) fn misplaced(key: &str) -> Option<String> {
-    if is_top_level(key) {
-        return Some(format!(
-            "`{key}` is a top-level setting: move it above the first [table] of the agent's settings"
-        ));
-    }
-    let tables: Vec<String> = SETTINGS
-        .iter()
-        .filter_map(|setting| setting.name.split_once('.'))
-        .filter(|(_, name)| same_name(name, key))
-        .map(|(section, _)| format!("`[{section}]`"))
-        .collect();
-    (!tables.is_empty()).then(|| format!("`{key}` belongs in the table {}", tables.join(" or ")))
 }
 
 fn is_scalar(value: &DeValue<'_>) -> bool {
