@@ -7,7 +7,7 @@
 
 use super::availability::{Availability, Phase};
 use super::encoding::{self, Content, Header};
-use super::{Catalog, Instance, Service, node_checks};
+use super::{Catalog, Instance, Service, is_from_other_process, node_checks};
 use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
@@ -54,6 +54,7 @@ impl<'a> Sources<'a> {
             }
             Some(_) => Evidence::Pending,
             None if self.is_arriving(member.id()) => Evidence::Pending,
+            None if is_from_other_process(self.state, member) => Evidence::Pending,
             None => Evidence::Absent,
         }
     }

@@ -8,7 +8,7 @@ use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Duration, plant};
 use bruit_sim::{World, name};
 use bruit_stacks::Full;
-use bruit_stacks::service::Status;
+use bruit_stacks::service::{Service, Status};
 
 fn is_published(world: &mut World<Full>, i: u32) -> bool {
     world.entry(i, |node, now| node.protocol().are_services_published(now.mono))
@@ -128,4 +128,28 @@ fn large_cluster_is_sampled() {
         16
     );
     assert!(until_published(&mut world, 1) < SECOND);
+}
+
+/// Otherwise the loss would look like a deregistration by the previous process.
+#[test]
+fn instance_that_a_restart_loses_is_listed_for_as_long_as_its_process() {
+    let mut world = settled(hosts(3, 1, |_| Some(vec![web()])));
+    world.set_links(lossy_udp(20));
+    let unsaved = Service::new("unsaved", 80).unwrap();
+    let session = |world: &World<Full>| world.protocol(2).swim().me().record.session();
+    for run in 0..40 {
+        world.command(2, |full, cx| full.register_service(cx, &unsaved).unwrap());
+        world.run(10 * SECOND);
+        let previous = session(&world);
+        world.kill(2);
+        start(&mut world, 2);
+        until(&mut world, MS, 30 * SECOND, |world| {
+            let catalog = world.protocol(0).catalog().unwrap();
+            let is_listed = !catalog.instances("unsaved").is_empty();
+            let has_process = catalog.members().any(|record| record.session() == previous);
+            assert!(is_listed || !has_process, "restart {run}");
+            !is_listed
+        })
+        .expect("the instance is removed");
+    }
 }

@@ -33,7 +33,9 @@ impl Vanished {
 
     /// Handles the removal of an instance that has led to `catalog`. A drained one is not missed.
     /// Only an instance's own agent knows whether it `has_expired`, so the others count it as
-    /// deregistered. The alert therefore takes the maximum over all agents.
+    /// deregistered. So does an agent that receives the state of a restarted member before its
+    /// record, if no instance in that state names the new process. The alert therefore takes the
+    /// maximum over all agents.
     pub(super) fn on_removed(&mut self, old: &Instance, has_expired: bool, catalog: &Catalog) {
         if old.status() == Status::Draining || !catalog.instances(old.service()).is_empty() {
             return;
