@@ -1,21 +1,19 @@
-//! Decides which side of [diverged](crate::divergence) replicas a node copies.
+//! Keeps a node that needs a copy from taking a side of [diverged](crate::divergence) replicas.
 //!
-//! Neither the size of a side nor its purges show whether it is the stale one. So with manual
-//! bootstrap, a node that has never had a complete copy takes none, and [waits](Sides) for the
-//! operator. Any other node that needs a copy takes the [`largest`].
+//! Neither the size of a side nor its purges show whether it is the stale one. So an empty or
+//! damaged replica copies none, and [waits](Sides) for the operator.
 
 use crate::generation::{Generation, Part};
 use crate::origin::{Claim, Origin};
 use crate::peer_generations::{PeerGeneration, PeerGenerations};
 use bruit_proto::PeerId;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The number of replicas that a node remembers, which exceeds the size of any cluster with the
 /// store. A further one counts only while it is live.
 const MAX_MEMBERS: usize = 1 << 14;
 
-/// The complete replicas that an empty node has seen. A stopped one stays, because stopping a side
+/// The complete replicas that an incomplete one has seen. A stopped one stays, because stopping a side
 /// does not show that its keys are unwanted.
 #[derive(Debug, Default)]
 pub(crate) struct Sides {
@@ -97,24 +95,6 @@ impl Sides {
 /// Returns `true` if some live peer reports a divergence.
 pub(crate) fn are_divided(peers: &PeerGenerations) -> bool {
     peers.values().any(PeerGeneration::is_divided)
-}
-
-/// Returns the id of the generation that most of the `readable` replicas have, among those that a
-/// copy in the generation `own` can move to. A tie goes to the side that has purged less.
-pub(crate) fn largest(
-    own: &Generation,
-    readable: impl Iterator<Item = PeerId>,
-    peers: &PeerGenerations,
-) -> Option<u64> {
-    let mut sides = BTreeMap::<_, usize>::new();
-    for peer in readable {
-        let rank = peers.get(&peer).map(|it| it.progress.generation.rank()).unwrap_or_default();
-        if rank >= own.rank() {
-            *sides.entry(rank).or_default() += 1;
-        }
-    }
-    let largest = sides.into_iter().max_by_key(|(rank, count)| (*count, Reverse(*rank)));
-    largest.map(|((_, id), _)| id)
 }
 
 #[cfg(test)]
@@ -206,23 +186,6 @@ mod tests {
         ] {
             let story = format!("1:purged! 2:refusing! 3:refusing! {story}");
             assert_eq!(waits_after(&story), expected, "{story}");
-        }
-    }
-
-    #[test]
-    fn which_side_is_the_largest() {
-        for (own, theirs, expected) in [
-            (0, &[][..], None),
-            (0, &[0, 5, 5], Some(5)),
-            (0, &[0, 0, 5], Some(0)),
-            (0, &[7, 5], Some(5)),
-            (5, &[0, 0, 5], Some(5)),
-            (5, &[0], None),
-        ] {
-            let reports = theirs.iter().map(|id| peer(&generation(*id)));
-            let peers: PeerGenerations = (1..).map(PeerId).zip(reports).collect();
-            let actual = largest(&generation(own), peers.keys().copied(), &peers);
-            assert_eq!(actual, expected, "{own} among {theirs:?}");
         }
     }
 }

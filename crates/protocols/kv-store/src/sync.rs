@@ -64,7 +64,7 @@ pub enum Awaiting {
     Merge,
     /// A replica that has followed the last purge. The reachable ones may still hold deleted keys.
     PurgedDonor,
-    /// The operator. The complete replicas have diverged, and with manual bootstrap an empty node
+    /// The operator. The complete replicas have diverged, and an empty or damaged one
     /// copies neither [side](crate::Kv::diverged_sides).
     EndOfDivergence,
 }

@@ -205,10 +205,14 @@ fn resumed_machines_stay_ready_with_a_deleted_key_unless_their_agents_restart() 
 }
 
 #[test]
-fn with_auto_an_empty_agent_copies_the_larger_side() {
+fn with_auto_an_empty_agent_waits_too() {
     let mut world = with_resumed_machines(Bootstrap::Auto, false);
     rebuild(&mut world, 1);
-    assert_serve(&mut world, &[1], &["deleted"]);
+    assert_waits(&mut world, 1);
+    for i in STALE {
+        rebuild(&mut world, i);
+    }
+    assert_serve(&mut world, &[0, 1, 2, 3], &["new"]);
 }
 
 #[test]

@@ -263,7 +263,7 @@ impl Kv {
         };
         is_undecided
             || self.awaits_admission()
-            || self.must_choose_side()
+            || self.is_between_sides()
             || self.is_handover_stalled(ESCALATION_DELAY)
             || self.conflicting_peers().next().is_some()
     }

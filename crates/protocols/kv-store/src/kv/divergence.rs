@@ -1,5 +1,5 @@
 //! Gathers the evidence for [protection](crate::protection), [divergence](crate::divergence) and
-//! the choice of a [side](crate::sides), and carries out their decisions.
+//! the wait between [sides](crate::sides), and carries out their decisions.
 
 use super::discovery::ANNOUNCEMENT_GRACE;
 use super::{Cx, Kv};
@@ -43,9 +43,7 @@ impl Kv {
     }
 
     pub(super) fn leaves_side_to_operator(&self) -> bool {
-        self.discovery.is_manual()
-            && matches!(self.state(), SyncState::Discovering | SyncState::Bootstrapping)
-            && !mutant("empty agent takes a side")
+        !self.state().is_readable() && !mutant("empty agent takes a side")
     }
 
     /// Starts or ends the wait for the end of a divergence. Either changes the role of every peer.
@@ -138,17 +136,7 @@ impl Kv {
     }
 
     /// Returns `true` if this node needs a copy, and its peers have diverged.
-    pub(super) fn must_choose_side(&self) -> bool {
-        !self.state().is_readable() && sides::are_divided(&self.generations)
-    }
-
-    /// Returns `true` unless this node must choose a side, and `generation` is not known to be the
-    /// [largest](sides::largest).
-    pub(super) fn may_take_side(&self, generation: u64) -> bool {
-        let largest =
-            || sides::largest(self.generation(), self.replicas.readable(), &self.generations);
-        !self.must_choose_side()
-            || (largest() == Some(generation)
-                && self.has_heard_members(self.schedule.last_tick, self.sync.since()))
+    pub(super) fn is_between_sides(&self) -> bool {
+        self.leaves_side_to_operator() && sides::are_divided(&self.generations)
     }
 }

@@ -79,7 +79,7 @@ impl Kv {
             || (is_wanted
                 && known.origin.id == self.id()
                 && self.replicas.is_readable(peer)
-                && self.may_take_side(theirs.id()));
+                && !self.is_between_sides());
         is_offered
             && (known.join == Some(Join::Unite) || !refuses(self.saver.refusals(), known.source()))
     }

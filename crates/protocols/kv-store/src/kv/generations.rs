@@ -53,7 +53,7 @@ impl Kv {
         let own = self.generation();
         let known = self.generations.get(&peer);
         known.map_or(!own.is_purged(), |known| known.source().generation == own.id())
-            && self.may_take_side(own.id())
+            && !self.is_between_sides()
     }
 
     /// Returns the readable peers, if all of them have yet to follow this node's generation. Until

@@ -24,7 +24,7 @@ pub enum MergeEffect {
     RefusedWhileCopying,
     /// Nothing, because with manual bootstrap it neither founds a cluster nor merges two.
     RefusedWhileManual,
-    /// Nothing, because it is empty, and only a complete replica can merge the diverged sides.
+    /// Nothing, because its copy is incomplete, and only a complete replica can merge the diverged sides.
     RefusedWhileDiverged,
 }
 

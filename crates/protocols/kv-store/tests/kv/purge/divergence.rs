@@ -115,38 +115,36 @@ fn an_emptied_side_takes_the_data_of_the_other() {
     }
 }
 
-#[test]
-fn a_joiner_takes_the_larger_side_and_stays_there() {
+/// Restarts site 4 from `disk` beside a side of two replicas and a side of one, and asserts that it
+/// waits.
+fn between_sides(disk: impl Fn(&Disk) -> Disk, day: u32) -> Cluster {
     let (running, outsider) = cluster_and_outsider();
     // An unpurged replica would not report its division to the harness's peers of revision 1.
-    let purged = purged(&changed(&running, &[put("x", "")], 2), "x", 3);
-    for day in 9..19 {
-        for (first, second, larger) in
-            [(&running, &running, ALL), (&purged, &purged, ALL), (&purged, &outsider, &["old"])]
-        {
-            let mut cluster = boot(&[first, second, &outsider, second], day);
-            cluster.h.run(MINUTE);
-            cluster.restart_with(4, Restored::default());
-            assert_sides(&mut cluster, &[ALL, larger, &["old"], larger]);
-        }
-    }
+    let running = purged(&changed(&running, &[put("x", "")], 2), "x", 3);
+    let mut cluster = boot(&[&running, &running, &outsider, &running], day);
+    cluster.h.run(MINUTE);
+    cluster.restart_with(4, Restored::new(disk(cluster.h.disk(4))));
+    cluster.h.run(MINUTE * 2);
+    let status = cluster.h.site(4).sync_status(cluster.h.now());
+    assert_eq!(status.awaiting, Some(Awaiting::EndOfDivergence));
+    assert!(!status.state.is_readable());
+    cluster
 }
 
 #[test]
-fn a_joiner_inherits_the_refusal_and_lets_no_write_cross() {
-    let (running, outsider) = cluster_and_outsider();
-    let running = purged(&changed(&running, &[put("x", "")], 2), "x", 3);
-    let mut cluster = boot(&[&running, &outsider, &running], 9);
-    cluster.h.run(MINUTE);
-    cluster.write(2, &[del("old")]).unwrap();
-    cluster.restart_with(3, Restored::default());
-    assert!(cluster.h.run_until(MINUTE, |h| h.site(3).is_ready()).is_some());
-    cluster.h.turn(1, |kv, cx| kv.hand_over(cx, MINUTE));
-    cluster.h.run_until(MINUTE, |h| h.site(1).handover() == Some(HandoverState::Complete));
-    cluster.h.kill(1);
-    cluster.h.declare_down(1);
-    cluster.h.run(MINUTE);
-    assert_eq!(keys(&cluster, 3), ALL);
+fn an_empty_or_damaged_replica_takes_no_side_until_the_operator_has_decided() {
+    let empty: fn(&Disk) -> Disk = |_| Disk::new();
+    let damaged =
+        |disk: &Disk| disk.clone().into_iter().chain([(vec![DAMAGE_KEY], vec![])]).collect();
+    for (day, disk) in (9..15).zip([empty, damaged].into_iter().cycle()) {
+        let mut cluster = between_sides(disk, day);
+        cluster.h.turn(1, |kv, cx| kv.merge(cx));
+        assert_settles_with(&mut cluster, 4, ALL);
+
+        let mut cluster = between_sides(disk, day);
+        cluster.restart_with(3, Restored::default());
+        assert_settles_with(&mut cluster, 4, ALL);
+    }
 }
 
 #[test]

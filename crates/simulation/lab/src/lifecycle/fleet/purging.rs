@@ -71,9 +71,7 @@ impl Fleet<'_> {
             self.act(Action::Put(member))?;
             self.act(Action::Put(outsider))?;
             let is_ready = self.await_ready(&[node])?;
-            if self.run.truth.setup.is_manual {
-                self.act(Action::ExpectNoSide(node))?;
-            }
+            self.act(Action::ExpectNoSide(node))?;
             if is_ready && !is_lost {
                 self.retire(&[old])?;
             }
