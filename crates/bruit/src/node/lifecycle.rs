@@ -132,7 +132,7 @@ impl Node {
     }
 
     /// Leaves the cluster like [`leave`](Node::leave), but only if other nodes confirm its data and
-    /// events within `handover`.
+    /// events within `handover`. A node with a data directory counts only the nodes that have one.
     ///
     /// # Errors
     /// Returns [`CallError::NotHandedOver`] if the data is not confirmed, or else

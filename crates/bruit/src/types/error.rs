@@ -345,7 +345,8 @@ pub enum CallError {
     #[cfg(feature = "kv")]
     #[error(
         "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is \
-         unreachable, or the cluster has fewer replicas; it is not rolled back",
+         unreachable, or the cluster has fewer replicas (a node with a data directory counts only \
+         those that have one); it is not rolled back",
         written.safe.nodes()
     )]
     NotSafe {

@@ -7,6 +7,7 @@ mod catch_up;
 mod confirm;
 mod contacts;
 mod discovery;
+mod disks;
 mod dispatch;
 mod dissemination;
 mod divergence;
@@ -160,6 +161,7 @@ pub struct Kv {
 
     dissemination: Dissemination,
     acks: Acks,
+    disks: disks::Disks,
 
     schedule: Schedule,
     counters: Counters,
@@ -239,6 +241,7 @@ impl Kv {
             downtime: Downtime::default(),
             dissemination: Dissemination::default(),
             acks: Acks::default(),
+            disks: disks::Disks::default(),
             schedule: Schedule::default(),
             counters: Counters::default(),
         };

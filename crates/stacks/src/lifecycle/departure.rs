@@ -35,7 +35,7 @@ pub struct Departure {
     /// without a handover.
     pub handover: Option<Duration>,
     /// Whether the node stays in the cluster if the handover fails. Otherwise it leaves all the
-    /// same.
+    /// same, and a node with a disk may hand its data over to replicas without one.
     pub stays_on_failure: bool,
     /// The name under which the leave is recorded in the history.
     pub requester: Arc<str>,
@@ -150,6 +150,9 @@ impl Departing {
                 self.begin_recording(cx.now, request.requester);
             }
             _ => {}
+        }
+        if matches!(self.step, Step::HandingOver { .. }) && self.is_irrevocable() {
+            full.in_kv(cx, |kv, _| kv.allow_handover_to_memory());
         }
     }
 

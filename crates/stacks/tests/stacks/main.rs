@@ -17,6 +17,7 @@ mod full;
 mod join_traffic;
 mod known_failures;
 mod kv_batching;
+mod kv_disks;
 mod kv_identity;
 mod kv_traffic;
 mod mass_failure;

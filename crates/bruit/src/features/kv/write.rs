@@ -25,8 +25,9 @@ use tokio::sync::oneshot;
 /// use std::time::Duration;
 ///
 /// let write = Write::new()
-///     .put("leases/a", "n1").only_if(Expected::Nothing).ttl(Duration::from_secs(30))
-///     .delete("queue/a");
+///     .put("config/colour", "blue").only_if(Expected::Nothing)
+///     .put("banner", "Back at noon").ttl(Duration::from_secs(3600))
+///     .delete("config/color");
 /// ```
 #[derive(Clone, Debug, Default)]
 #[must_use = "a write does nothing until it is passed to `Database::write`"]
@@ -144,8 +145,7 @@ impl Write {
 
     /// Requires that the key has the expected version, or no value; otherwise the write fails with
     /// [`Refused::Changed`]. Conditions are checked on this node only: another node may write the
-    /// key concurrently.
-    #[doc(alias = "compare_and_swap")]
+    /// key concurrently, so this cannot serve as a lock.
     pub fn only_if(self, expected: Expected) -> Write {
         self.modify(Modifier::OnlyIf(expected))
     }
@@ -163,7 +163,7 @@ impl Write {
     }
 
     /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
-    #[doc(alias = "quorum")]
+    /// A node with a data directory counts only the nodes that have one.
     pub fn wait_for_acks(mut self, nodes: u32, within: Duration) -> Write {
         self.ack = Some(Ack { nodes, within });
         self

@@ -41,7 +41,7 @@ pub(super) fn versions_per_request(packet: usize) -> usize {
 pub struct Durability {
     /// Copies on disk.
     pub disks: u32,
-    /// Copies in the memory of nodes that have no disk.
+    /// Copies in the memory of nodes that have no disk. A writer with a disk does not count them.
     pub memories: u32,
 }
 
@@ -127,38 +127,32 @@ impl PendingWrite {
         if self.missing_acks() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
-    fn on_ack(&mut self, now: Time, peer: PeerId, id: u32, disk: bool) {
+    /// Returns `true` if `peer` has now answered all requests.
+    fn on_ack(&mut self, now: Time, peer: PeerId, id: u32) -> bool {
         let index = id.wrapping_sub(self.id) as usize;
-        if index < self.requests.len() {
-            let answered = self.answered.entry(peer).or_default();
-            if !answered.insert(index) {
-                return;
-            }
-            self.active_at = now;
-            if answered.len() == self.requests.len() {
-                self.durability.add(disk);
-            }
+        if index >= self.requests.len() || !self.answered.entry(peer).or_default().insert(index) {
+            return false;
         }
+        self.active_at = now;
+        self.has_answered_all(peer)
     }
 
-    /// Chooses the peers to send the unanswered requests to.
-    fn choose_peers(&self, cx: Cx<'_, '_>, replicas: &[PeerId]) -> Vec<PeerId> {
+    fn has_answered_all(&self, peer: PeerId) -> bool {
+        self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len())
+    }
+
+    /// Chooses the peers to send the unanswered requests to, with a preference for the first
+    /// list of `candidates`.
+    fn choose_peers(&self, cx: Cx<'_, '_>, candidates: [&[PeerId]; 2]) -> Vec<PeerId> {
         // Peers that have answered in part come first. One extra peer is contacted in case another
         // is slow.
-        let partial =
-            self.answered.iter().filter(|(_, answered)| answered.len() < self.requests.len());
-        let mut peers: Vec<PeerId> =
-            partial.map(|(peer, _)| *peer).take(self.missing_acks() as usize).collect();
-        let skip = |peer| {
-            peers.contains(&peer)
-                || self.answered.get(&peer).is_some_and(|all| all.len() == self.requests.len())
-        };
-        peers.extend(choose(
-            cx.rng,
-            replicas,
-            (self.missing_acks() as usize).saturating_add(1) - peers.len(),
-            skip,
-        ));
+        let partial = self.answered.keys().copied().filter(|peer| !self.has_answered_all(*peer));
+        let mut peers: Vec<PeerId> = partial.take(self.missing_acks() as usize).collect();
+        for replicas in candidates {
+            let count = (self.missing_acks() as usize).saturating_add(1) - peers.len();
+            let skip = |peer| peers.contains(&peer) || self.has_answered_all(peer);
+            peers.extend(choose(cx.rng, replicas, count, skip));
+        }
         peers
     }
 
@@ -333,6 +327,9 @@ impl Kv {
 
     /// On the writer: asks one more replica than it needs whether they have the write's versions.
     fn send_requests(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
+        if write.has_asked {
+            self.search_disks(cx);
+        }
         let peers = self.choose_peers_to_ask(cx, write);
         for peer in &peers {
             for (id, versions) in write.unanswered(*peer) {
@@ -373,7 +370,9 @@ impl Kv {
     /// On the writer: counts a replica's `Kept` towards the copies of its write.
     pub(super) fn on_ack(&mut self, now: Time, replica: PeerId, id: u32, is_on_disk: bool) {
         for write in &mut self.acks.writes {
-            write.on_ack(now, replica, id, is_on_disk);
+            if write.on_ack(now, replica, id) && (is_on_disk || !self.config.disk) {
+                write.durability.add(is_on_disk);
+            }
         }
     }
 
@@ -396,7 +395,8 @@ impl Kv {
         };
         let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
         let has_enough = children.len() > write.missing_acks() as usize;
-        write.choose_peers(cx, if has_enough { &children } else { self.replicas() })
+        let others = if has_enough { &children } else { self.replicas() };
+        write.choose_peers(cx, [&self.preferred_disks(self.replicas()), others])
     }
 
     /// Schedules the next requests. After the first ones of a bulk write, notes the `peers` that

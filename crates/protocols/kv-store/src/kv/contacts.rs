@@ -139,6 +139,7 @@ impl Kv {
 
     pub(super) fn on_peer_gone(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.replicas.remove(peer);
+        self.disks.forget(peer);
         self.generations.remove(&peer);
         self.review_sides(cx);
         self.follower.request_review();

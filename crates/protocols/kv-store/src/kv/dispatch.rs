@@ -100,8 +100,9 @@ impl Kv {
                 self.on_ack_request(cx.now, peer, id, versions)
             }
             (Message::Kept(id, disk), _, Some(peer)) => {
+                self.disks.on_ack(peer, disk);
                 self.on_ack(cx.now, peer, id, disk);
-                self.on_handover_ack(cx, peer, id);
+                self.on_handover_ack(cx, peer, id, disk);
             }
             // Anti-entropy's streams cannot wait for a handshake: one that closed in the meantime
             // would leave a session behind.

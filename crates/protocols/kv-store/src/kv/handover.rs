@@ -11,6 +11,9 @@
 //! Nodes that leave together must not rely on each other in a cycle. A leaving node therefore
 //! answers only the barriers of lower ids, and then starts its own handover again.
 //!
+//! A node with a disk accepts proof only from [disks](super::disks), unless it
+//! [must leave](Kv::allow_handover_to_memory).
+//!
 //! Only the last member that runs the store leaves without proof. That a peer once had the same
 //! data is no substitute: the peer may have left since, or have failed for good.
 
@@ -50,6 +53,9 @@ pub(super) struct Handover {
     next_round: Time,
     rounds: u32,
     has_begun_repair: bool,
+    /// Halfway to the deadline.
+    midpoint: Time,
+    allows_memory: bool,
     proof: Proof,
 }
 
@@ -78,19 +84,44 @@ impl Kv {
         self.expire(cx);
         if !self.is_leaving() {
             let state = HandoverState::Running;
-            let deadline = cx.now + timeout.min(Duration::from_secs(365 * 24 * 3600));
+            let timeout = timeout.min(Duration::from_secs(365 * 24 * 3600));
             self.handover = Some(Handover {
                 state,
-                deadline,
+                deadline: cx.now + timeout,
                 next_round: cx.now,
                 rounds: 0,
                 has_begun_repair: false,
+                midpoint: cx.now + timeout / 2,
+                allows_memory: false,
                 proof: Proof::default(),
             });
             self.acks.drop_requests();
             self.discovery.reset_backoff();
         }
         self.flush(cx);
+    }
+
+    /// Lets the running handover end in the memory of replicas without a disk, because the node
+    /// leaves in any case. It does so if no replica has a disk, or none has confirmed the data in
+    /// the first half of the timeout.
+    pub fn allow_handover_to_memory(&mut self) {
+        if let Some(handover) = &mut self.handover {
+            handover.allows_memory = true;
+        }
+    }
+
+    /// Returns `true` if this node has a disk, and no other replica has one.
+    pub fn is_last_disk(&self) -> bool {
+        self.config.disk && self.replicas().iter().all(|peer| self.disks.lacks_disk(*peer))
+    }
+
+    /// Returns `true` if only a replica with a disk can confirm the handover. Shared keys alone
+    /// must not prevent a leave.
+    fn handover_needs_disk(&self, now: Time) -> bool {
+        let falls_back = self.handover.as_ref().is_some_and(|handover| {
+            handover.allows_memory && (now >= handover.midpoint || self.is_last_disk())
+        });
+        self.config.disk && self.has_data() && !falls_back && !mutant("disk hands over to memory")
     }
 
     /// Accepts writes again after a handover, because the node stays for another reason.
@@ -219,7 +250,14 @@ impl Kv {
 
     /// Probes the next recipient and repeats the unanswered requests of the listing.
     fn handover_round(&mut self, cx: Cx<'_, '_>) {
-        let peers = self.recipients();
+        let mut peers = self.recipients();
+        if self.handover_needs_disk(cx.now) {
+            self.search_disks(cx);
+            let disks = self.preferred_disks(&peers);
+            if !disks.is_empty() {
+                peers = disks;
+            }
+        }
         let Some(can_compare) = peers.first().map(|peer| self.shares_generation(*peer)) else {
             return;
         };
@@ -301,7 +339,16 @@ impl Kv {
     }
 
     /// Handles a peer's acknowledgement of a barrier or of a listing request.
-    pub(super) fn on_handover_ack(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u32) {
+    pub(super) fn on_handover_ack(
+        &mut self,
+        cx: Cx<'_, '_>,
+        peer: PeerId,
+        id: u32,
+        is_on_disk: bool,
+    ) {
+        if !is_on_disk && self.handover_needs_disk(cx.now) {
+            return;
+        }
         let Some(Handover { state: HandoverState::Running, proof, .. }) = &mut self.handover else {
             return;
         };

@@ -42,6 +42,8 @@ impl Run {
             stays_on_failure,
             requester: "operator".into(),
         };
+        let process = self.truth.process_mut(node);
+        process.needs_disk = stays_on_failure && !process.is_diskless;
         self.hosts.command(node, |full, cx| full.depart(cx, request));
         self.record_change(|| {
             format!(
@@ -132,6 +134,8 @@ impl Run {
             )
         });
         let truth = &self.truth;
+        let is_diskless = |other: u32| truth.is_running(other) && truth.process(other).is_diskless;
+        let counts = |other: u32| !(truth.process(node).needs_disk && is_diskless(other));
         if has_failed {
             let since = truth.process(node).leaving_since.expect("the node is leaving");
             let is_fit = |node: u32| {
@@ -143,6 +147,7 @@ impl Run {
                 let stays =
                     !process.will_stop && process.ready_since.is_some_and(|ready| ready <= since);
                 stays
+                    && counts(*other)
                     && is_fit(node)
                     && is_fit(*other)
                     && !truth
@@ -159,7 +164,10 @@ impl Run {
         }
         // A replica that has left successfully has passed the duty on, and no longer counts.
         let keeps = |other: u32, write: Write| {
-            other != node && truth.keeps(other, write) && !truth.host(other).has_handed_over
+            other != node
+                && counts(other)
+                && truth.keeps(other, write)
+                && !truth.host(other).has_handed_over
         };
         let is_only_here = |write: &Write| {
             write.is_final()

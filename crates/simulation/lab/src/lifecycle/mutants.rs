@@ -74,6 +74,7 @@ pub const ALL: &[Mutant] = &[
     ),
     mutant(N5, "force-leave does not end the wait", "seeds=all,n0=kill:kept:1,n1=kill:never"),
     mutant(N6, "failed handover reported as success", "seeds=all,n0=runs,n1=leave:never,cut=n1"),
+    mutant(N6, "disk hands over to memory", "seeds=all,n0=leave:never,n1=kill:none:1"),
     mutant(N3, "newcomer is never a witness", fleet::NAME),
     mutant(N2, "time ends the wait for missing members", fleet::NAME),
     mutant(N1, "joiner with a stray database is ready", fleet::NAME),

@@ -100,6 +100,8 @@ pub(super) struct Process {
     pub(super) origin: Origin,
     /// Whether it runs without a data directory.
     pub(super) is_diskless: bool,
+    /// Whether its last handover had to end on a disk: it has one, and was asked by a command.
+    pub(super) needs_disk: bool,
     /// Whether it is about to be stopped, so that no handover can rely on it.
     pub(super) will_stop: bool,
     /// The port of its service, which no earlier process or registration had.

@@ -149,7 +149,7 @@ fn diverged_members(full: &Full) -> Option<String> {
     })
 }
 
-/// Describes the sides that an empty agent does not choose between, and how to end its wait.
+/// Describes the sides that an empty or damaged replica does not choose between, and how to end its wait.
 pub(super) fn awaited_sides(full: &Full) -> String {
     let sides = full.kv().map(Kv::diverged_sides).unwrap_or_default();
     let mut lists: Vec<String> =
@@ -162,7 +162,7 @@ pub(super) fn awaited_sides(full: &Full) -> String {
     let replica = replicas.map(|peer| (!full.swim().contains(peer), name(full, peer))).min();
     let example = replica.map(|(_, name)| format!(" such as {name}")).unwrap_or_default();
     format!(
-        "the replicas have diverged (one side: {}), and this empty agent copies neither; \
+        "the replicas have diverged (one side: {}), and this agent copies neither; \
          {END_DIVERGENCE}, or run `bruit kv merge --yes` on a complete replica{example}; a merge \
          may bring deleted keys back; a stopped member counts until it returns empty, or is \
          removed with `bruit force-leave NAME`; do not restart this agent while a side is \
@@ -232,7 +232,11 @@ fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
         "This agent is still applying a purge: retry when `bruit kv status` shows it as synced"
             .into()
     });
-    [following, failed, conflicting, diverged_members(full), outdated_members(full)]
+    let last_disk = full.kv().filter(|kv| kv.is_last_disk() && !kv.replicas().is_empty()).map(|_| {
+        "No other replica has a data directory: start an agent with `data_dir`, or keep this one's"
+            .into()
+    });
+    [following, last_disk, failed, conflicting, diverged_members(full), outdated_members(full)]
         .into_iter()
         .flatten()
         .collect()
