@@ -95,9 +95,8 @@ pub(crate) enum KvCommand {
     Import {
         /// The file, or `-` for standard input.
         file: PathBuf,
-        /// The TTL for keys that had a lease in etcd. By default they never expire.
-        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
-        lease_ttl: Option<Duration>,
+        #[command(flatten)]
+        conversions: Conversions,
         #[command(flatten)]
         ack: AckOptions,
     },
@@ -200,4 +199,18 @@ fn non_empty_prefix(text: &str) -> Result<String, &'static str> {
     } else {
         Ok(text.to_owned())
     }
+}
+
+/// What an import does with the attributes that bruit lacks. By default it stops at them.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct Conversions {
+    /// Give this TTL to the keys that had a lease in etcd.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub(crate) lease_ttl: Option<Duration>,
+    /// Let the keys that had a lease in etcd never expire.
+    #[arg(long, conflicts_with = "lease_ttl")]
+    pub(crate) drop_leases: bool,
+    /// Import the keys that have flags in Consul without them.
+    #[arg(long)]
+    pub(crate) drop_flags: bool,
 }

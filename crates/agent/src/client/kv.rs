@@ -87,9 +87,9 @@ pub(super) async fn run(
                 );
             }
         }
-        KvCommand::Import { file, lease_ttl, ack } => {
+        KvCommand::Import { file, conversions, ack } => {
             let import::Imported { changes, warnings } =
-                import::run(agent, file, *lease_ttl, ack).await?;
+                import::run(agent, file, *conversions, ack).await?;
             for warning in warnings.iter() {
                 eprintln!("bruit: warning: {warning}");
             }

@@ -71,22 +71,24 @@ fn every_format_is_read_in_every_layout_and_encoding() {
         for (encoding, file) in
             encodings(&layout).into_iter().enumerate().skip(i % step).step_by(step)
         {
-            assert_exit(&import(&machine, file, &[]), 0);
+            assert_exit(&import(&machine, file, &["--drop-flags", "--drop-leases"]), 0);
             assert_eq!(take_all(&machine), expected(), "encoding {encoding} of {layout}");
         }
     }
 }
 
 #[test]
-fn lossy_imports_print_warnings() {
+fn lossy_imports_stop_or_print_warnings() {
     let (machine, _a) = start_one(&[]);
+    for (file, flag) in [(CONSUL, "--drop-flags"), (ETCD, "--drop-leases")] {
+        assert_stderr(&import(&machine, file, &[]), 78, &[flag]);
+        assert_stderr(&import(&machine, file, &[flag]), 0, &[]);
+    }
     for (file, warning) in [
-        (CONSUL, "flags were dropped: 1"),
-        (ETCD, "now never expire: 1"),
         (include_str!("exports/etcd-keys-only.json"), "--keys-only"),
         (include_str!("exports/etcd-limit.json"), "only 2 of 7 keys"),
     ] {
-        assert_stderr(&import(&machine, file, &[]), 0, &[warning]);
+        assert_stderr(&import(&machine, file, &["--drop-leases"]), 0, &[warning]);
     }
     let out = import(&machine, ETCD, &["--lease-ttl", "1h"]);
     assert_eq!(
@@ -162,7 +164,7 @@ fn an_import_waits_for_acknowledgements() {
     let machine = Machine::new();
     let (_a, at) = machine.start("a", &[]);
     assert_stderr(
-        &import(&machine, CONSUL, &["--ack", "2", "--wait", "10ms"]),
+        &import(&machine, CONSUL, &["--drop-flags", "--ack", "2", "--wait", "10ms"]),
         5,
         &["the next 7 are applied but unconfirmed"],
     );
@@ -172,7 +174,7 @@ fn an_import_waits_for_acknowledgements() {
         &import(
             &machine,
             ETCD.replace("ZGIx", "ZGIy"),
-            &["--ack", "2", "--wait", "30s", "--agent", "a"],
+            &["--drop-leases", "--ack", "2", "--wait", "30s", "--agent", "a"],
         ),
         0,
     );
@@ -200,8 +202,9 @@ fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
 #[test]
 fn progress_is_shown_on_a_terminal() {
     let (machine, _a) = start_one(&[]);
-    assert_exit(&import(&machine, CONSUL, &[]), 0);
-    let command = format!("{} kv import {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
+    assert_exit(&import(&machine, CONSUL, &["--drop-flags"]), 0);
+    let command =
+        format!("{} kv import --drop-flags {}", env!("CARGO_BIN_EXE_bruit"), machine.path("file"));
     let mut script = Command::new("script");
     script
         .args(["-qec", &command, "/dev/null"])

@@ -7,7 +7,7 @@ mod scanner;
 
 use super::progress::Progress;
 use super::{unreadable, write_batch};
-use crate::cli::AckOptions;
+use crate::cli::{AckOptions, Conversions};
 use crate::client::Failure;
 use crate::exit;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
@@ -19,7 +19,6 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
-use std::time::Duration;
 
 /// The maximum size of a batch as JSON, in bytes. The agent accepts 8 MiB per request.
 const MAX_BATCH_JSON: usize = 7 << 20;
@@ -77,7 +76,7 @@ struct Import<'a> {
 pub(super) async fn run(
     agent: Option<&str>,
     file: &Path,
-    lease_ttl: Option<Duration>,
+    conversions: Conversions,
     ack: &AckOptions,
 ) -> Result<Imported, Failure> {
     let (name, source, size): (_, Box<dyn Read>, _) = if file == Path::new("-") {
@@ -97,7 +96,7 @@ pub(super) async fn run(
         encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?,
     );
     let mut import = Import { agent, ack, name, written: 0, progress };
-    let mut converter = Converter::new(lease_ttl);
+    let mut converter = Converter::new(conversions);
     let mut batch = Batch::default();
     let mut reserved = 0;
     let end = loop {

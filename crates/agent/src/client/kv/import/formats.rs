@@ -5,13 +5,13 @@
 //! the fields that are that evidence.
 
 use super::scanner::{Container, FORMATS};
+use crate::cli::Conversions;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bruit_api::kv::Change;
 use bruit_http::abridge;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use std::time::Duration;
 
 /// The fields that identify the origin of an entry.
 #[derive(Deserialize)]
@@ -45,21 +45,18 @@ struct EtcdEntry {
     lease: Option<IgnoredAny>,
 }
 
-/// Converts entries, and counts what has no equivalent in bruit.
+/// Converts entries, and counts those of etcd.
 #[derive(Default)]
 pub(super) struct Converter {
-    lease_ttl: Option<Duration>,
+    conversions: Conversions,
     consul_namespace: Option<String>,
-    consul_flags: u64,
     etcd_entries: u64,
     etcd_values: u64,
-    etcd_leases: u64,
 }
 
 impl Converter {
-    /// Keys that had an etcd lease get `lease_ttl`.
-    pub(super) fn new(lease_ttl: Option<Duration>) -> Converter {
-        Converter { lease_ttl, ..Converter::default() }
+    pub(super) fn new(conversions: Conversions) -> Converter {
+        Converter { conversions, ..Converter::default() }
     }
 
     pub(super) fn change(&mut self, container: Container, entry: &[u8]) -> Result<Change, String> {
@@ -103,7 +100,13 @@ impl Converter {
                 .into());
         }
         let value = decode("Consul value", &value.unwrap_or_default())?;
-        self.consul_flags += u64::from(flags != 0);
+        if flags != 0 && !self.conversions.drop_flags {
+            return Err(format!(
+                "the Consul key {:?} has the flags {flags}, which bruit cannot store: to import \
+                 such keys without them, pass --drop-flags",
+                abridge(&key)
+            ));
+        }
         Ok(Change::put(&key, &value, None))
     }
 
@@ -122,27 +125,22 @@ impl Converter {
         let value = decode("etcd value", &entry.value.unwrap_or_default())?;
         self.etcd_entries += 1;
         self.etcd_values += u64::from(!value.is_empty());
-        self.etcd_leases += u64::from(entry.lease.is_some());
-        Ok(Change::put(text, &value, entry.lease.and(self.lease_ttl)))
+        let Conversions { lease_ttl, drop_leases, .. } = self.conversions;
+        if entry.lease.is_some() && lease_ttl.is_none() && !drop_leases {
+            return Err(format!(
+                "the etcd key {:?} has a lease, whose TTL is not in the export: pass --lease-ttl \
+                 TIME to let such keys expire, or --drop-leases to keep them for ever",
+                abridge(text)
+            ));
+        }
+        Ok(Change::put(text, &value, entry.lease.and(lease_ttl)))
     }
 
     /// Returns warnings about the entries so far. `etcd_count` is the number of keys that etcd
     /// reported as matching.
     pub(super) fn warnings(&self, etcd_count: u64) -> Vec<String> {
-        let Converter { consul_flags, etcd_entries, etcd_leases, .. } = self;
+        let Converter { etcd_entries, .. } = self;
         let mut warnings = Vec::new();
-        if *consul_flags > 0 {
-            warnings.push(format!(
-                "bruit has no equivalent of Consul's flags; keys whose flags were dropped: \
-                 {consul_flags}"
-            ));
-        }
-        if *etcd_leases > 0 && self.lease_ttl.is_none() {
-            warnings.push(format!(
-                "an etcd export has no TTLs; keys that had a lease and now never expire: \
-                 {etcd_leases}. Import again with `--lease-ttl TIME` to make them expire"
-            ));
-        }
         if *etcd_entries > 0 && self.etcd_values == 0 {
             warnings.push(
                 "every value in the etcd export is empty: if it was made with `--keys-only`, \
