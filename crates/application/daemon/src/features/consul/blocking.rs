@@ -54,6 +54,16 @@ pub(super) fn require_cluster(node: &Node) -> Result<(), Problem> {
     Ok(())
 }
 
+fn is_cut_off(status: lifecycle::Status) -> bool {
+    status.phase == lifecycle::Phase::CutOff
+}
+
+fn cut_off() -> Problem {
+    let detail = "this agent is cut off from its cluster, so it cannot answer a `consistent` read; \
+                  use `stale`, or ask another agent";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail)
+}
+
 /// The limit on waiting requests.
 pub(super) struct Waiters {
     max: usize,
@@ -109,19 +119,25 @@ struct Wait<'a> {
     seen: u64,
     deadline: Instant,
     is_over: bool,
+    /// Whether the client prefers an error to an answer that is known to be stale.
+    is_consistent: bool,
     permit: Option<SemaphorePermit<'a>>,
 }
 
 impl<'a> Wait<'a> {
     async fn begin(consul: &'a Consul, parameters: &Parameters) -> Result<Wait<'a>, Problem> {
-        if parameters.has("stale") && parameters.has("consistent") {
+        let is_consistent = parameters.has("consistent");
+        if is_consistent && parameters.has("stale") {
             return Err(Problem::bad_request("`stale` and `consistent` exclude each other"));
         }
         let seen = parameters.get("index").map_or(Ok(0), str::parse);
         let seen = seen.map_err(|_| Problem::bad_request("Invalid index"))?;
         let deadline = Instant::now() + wait_time(parameters)?;
         await_start(&consul.agent).await;
-        Ok(Wait { consul, seen, deadline, is_over: false, permit: None })
+        if is_consistent && is_cut_off(consul.agent.node.lifecycle()) {
+            return Err(cut_off());
+        }
+        Ok(Wait { consul, seen, deadline, is_over: false, is_consistent, permit: None })
     }
 
     /// Waits for `changed` or the deadline.
@@ -134,6 +150,9 @@ impl<'a> Wait<'a> {
         tokio::select! {
             biased;
             () = stopping => return Err(Stopped.into()),
+            Ok(_) = self.consul.agent.node.wait_for_lifecycle(is_cut_off), if self.is_consistent => {
+                return Err(cut_off());
+            }
             () = sleep_until(self.deadline) => self.is_over = true,
             () = changed => {}
         }
