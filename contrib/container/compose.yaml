@@ -43,8 +43,9 @@ services:
     # This agent serves the applications. They all use the same one, because an instance belongs to the agent that registered it.
     environment:
       BRUIT_SERVICES_DIR: /etc/services.d
-      # The dashboard, which is read-only.
+      # The dashboard. Every container of this project can read through it, and through Consul's API.
       BRUIT_HTTP: 0.0.0.0:7980
+      BRUIT_HTTP_AUTH: read-only
       BRUIT_DNS_ADDRESS: 0.0.0.0:8600
       # Do not publish this port: Docker would give its clients an address in the trusted network.
       BRUIT_CONSUL_ADDRESS: 0.0.0.0:8500

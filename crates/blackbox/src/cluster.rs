@@ -82,6 +82,10 @@ impl Cluster {
         if self.layout.disks.contains(node) {
             agent.arg("--data-dir").arg(self.disk(node).data_dir());
         }
+        // Earlier releases need neither choice, and take `none` for a directory.
+        if self.binaries.is_under_test(node) {
+            agent.env("BRUIT_DATA_DIR", "none").env("BRUIT_BOOTSTRAP", "auto");
+        }
         if let Some(policy) = self.layout.ring_crash {
             agent.args(["--ring", "ready", "--ring-crash", policy]);
             agent.args([

@@ -395,6 +395,10 @@ impl<'a> Nemesis<'a> {
 
     /// Repeats `bruit leave` until it succeeds, and waits for the exit.
     fn retire(&mut self, node: Node) -> Outcome {
+        // Only a signal makes the last disk hand over to memory.
+        if self.cx.layout.disks == NodeSet::of(node) {
+            return self.inject(Fault::Terminate(node));
+        }
         for workload in self.workloads {
             workload.before_fault(self.cx, Fault::Leave(node));
         }

@@ -135,6 +135,19 @@ fn usable_scenarios(selection: &Selection) -> impl Iterator<Item = &'static Scen
     })
 }
 
+impl Layout {
+    /// Returns the most acknowledgements that a write at `node` can have. A node with a disk counts
+    /// only disks.
+    pub(crate) fn max_ack(&self, node: Node) -> usize {
+        if self.disks.contains(node) { self.disks.len() } else { self.nodes.len() }
+    }
+
+    /// Returns a node that counts the acknowledgements of all nodes.
+    pub(crate) fn counter_of_all(&self) -> Node {
+        self.nodes.difference(self.disks).iter().next().unwrap_or(Node(0))
+    }
+}
+
 impl Plan {
     pub(crate) fn generate(rng: &mut Rng, selection: &Selection) -> Plan {
         let nodes = NodeSet::first([3, 3, 4, 5][rng.usize(..4)]);

@@ -42,7 +42,7 @@ pub(crate) fn prepare(cx: &Context) {
 fn write(cx: &Context, changes: Value) {
     let body = json!({ "changes": changes, "ack": cx.layout.nodes.len(), "wait": "10s" });
     poll(DEADLINE, RETRY_INTERVAL, || {
-        client::body(cx.client.send_json(Node(0), "POST", "/v1/kv", &body)).ok()
+        client::body(cx.client.send_json(cx.layout.counter_of_all(), "POST", "/v1/kv", &body)).ok()
     });
 }
 

@@ -159,6 +159,33 @@ fn a_read_only_dashboard_does_not_prevent_registrations() {
 }
 
 #[test]
+fn a_reader_gets_the_reason_of_a_check_in_place_of_its_output() {
+    let machine = Machine::new();
+    let [api, native] = [Api::new(), Api::new()];
+    // On a wildcard address, a local client can only read.
+    let [consul, http] = [&api, &native].map(|api| api.0.replace("127.0.0.1", "0.0.0.0"));
+    let _agent = machine.start("a", &["--consul", &consul, "--http", &http, "--http-auth", "off"]);
+    machine.stdout(&["service", "add", "web", "--port", "80", "--check-ttl", "1h"]);
+    let _script =
+        machine.follow(&["service", "check", "web", "--", "sh", "-c", "echo sesame; exit 2"]);
+    let listing = || machine.stdout(&["service", "ls", "--checks"]);
+    poll("the output on the control socket", listing, |text| text.contains("sesame"));
+    for (api, path) in [
+        (&native, "checks"),
+        (&api, "agent/checks"),
+        (&api, "agent/health/service/id/web"),
+        (&api, "agent/health/service/name/web"),
+    ] {
+        let body = api.send(&format!("GET /v1/{path}")).body;
+        assert!(
+            !body.contains("sesame") && body.contains("utput\":\"the script"),
+            "{path}: {body}"
+        );
+    }
+    assert_eq!(api.ok("GET /v1/agent/checks?filter=sesame+in+Output").body.trim(), "{}");
+}
+
+#[test]
 fn what_needs_consensus_or_is_missing_is_refused_with_501() {
     let (_machine, api, _agent) = start_api();
     for (request, reason) in [
@@ -206,7 +233,7 @@ fn an_agent_without_its_cluster_answers_503_and_accepts_registrations() {
 }
 
 #[test]
-fn an_agent_that_is_cut_off_says_for_how_long() {
+fn an_agent_that_is_cut_off_says_for_how_long_and_refuses_consistent_reads() {
     let machine = Machine::new();
     let api = Api::new();
     let (_a, seed) = api.start(&machine, "a", &[]);
@@ -220,10 +247,18 @@ fn an_agent_that_is_cut_off_says_for_how_long() {
         ))
     };
     poll("contact", contact, |contact| *contact == Some((true, 0)));
+    poll("a write", || api.send("PUT /v1/kv/key old").status, |status| *status == 200);
+    let index = api.ok("GET /v1/kv/key?consistent").index();
+    let waiting = api.open(&format!("GET /v1/kv/key?consistent&index={index}")).expect("a request");
     for (agent, _) in &others {
         agent.signal("-STOP");
     }
     poll("the loss of contact", contact, |contact| matches!(contact, Some((false, 100..))));
+    assert_eq!(Response::read(waiting).expect("a response").status, 503);
+    for path in ["kv/key", "catalog/nodes"] {
+        assert_eq!(api.send(&format!("GET /v1/{path}?consistent")).status, 503, "{path}");
+        api.ok(&format!("GET /v1/{path}?stale"));
+    }
     for (agent, _) in &others {
         agent.signal("-CONT");
     }

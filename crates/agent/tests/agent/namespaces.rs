@@ -120,6 +120,7 @@ impl Network {
         let mut command = self.command(i, env!("CARGO_BIN_EXE_bruit"));
         command.args(["agent", "--node", name, "--bind", bind, "--join", "10.77.0.2:7946"]);
         command.args(["--profile", "local", "--encrypt", "off"]).args(extra_args);
+        command.env("BRUIT_DATA_DIR", "none").env("BRUIT_BOOTSTRAP", "auto");
         Agent::spawn(command.env("XDG_RUNTIME_DIR", &machine.0))
     }
 

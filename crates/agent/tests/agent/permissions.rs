@@ -108,29 +108,43 @@ fn permission_error_is_not_reported_as_missing_agent() {
 }
 
 #[test]
-fn tcp_is_read_only_unless_bound_to_loopback() {
-    let machine = Machine::new();
-    let agent = machine.agent(&["--node", "a", "--bind", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    let at = machine.json(&["info"])["http"].as_str().expect("an address").to_owned();
-    assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
-    assert_exit(&machine.bruit(&["tags", "--set", "k=v", "--agent", &at]), 0);
-    agent.terminate();
-
-    let (_b, _) = machine.start("b", &["--http", "0.0.0.0:0"]);
-    let at = machine.json(&["info"])["http"]
-        .as_str()
-        .expect("an address")
-        .replace("0.0.0.0", "127.0.0.1");
-    assert_exit(&machine.bruit(&["members", "--agent", &at]), 0);
-    for change in
-        [&["tags", "--set", "k=v"][..], &["leave"], &["event", "e"], &["reload"], &["log", "off"]]
-    {
-        assert_stderr(
-            &machine.bruit(&[change, &["--agent", &at]].concat()),
-            4,
-            &["the API is read-only"],
-        );
+fn a_client_without_a_token_administers_only_with_http_auth_off_on_loopback() {
+    let lines = ["members", "kv put a b", "event e", "tags --set k=v", "config show", "reload"];
+    for (flags, codes, refusal) in [
+        ("--http 127.0.0.1:0", [0, 0, 0, 4, 4, 4], "needs the scope `admin`"),
+        ("--http 127.0.0.1:0 --http-auth off", [0; 6], ""),
+        ("--http 0.0.0.0:0 --http-auth off", [0, 4, 4, 4, 4, 4], "can only read"),
+    ] {
+        let (machine, agent) = start_one(&Vec::from_iter(flags.split(' ')));
+        machine.wait_until_ready(&["a"]);
+        let at = machine.json(&["info"])["http"]
+            .as_str()
+            .expect("an address")
+            .replace("0.0.0.0", "127.0.0.1");
+        for (line, code) in lines.into_iter().zip(codes) {
+            let cause = if code == 0 { "" } else { refusal };
+            assert_stderr(&machine.run(&format!("{line} --agent {at}")), code, &[cause]);
+        }
+        let log = agent.terminate();
+        let warnings = log.lines().filter(|line| line.contains("API request denied"));
+        let warnings: Vec<_> = warnings.map(|line| line.contains(refusal)).collect();
+        assert_eq!(warnings, vec![true; usize::from(!refusal.is_empty())], "{log}");
     }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn socket_in_the_home_directory_does_not_admit_the_primary_group() {
+    require_root();
+    let machine = Machine::new();
+    let bruit = copy_binary(&machine);
+    std::os::unix::fs::chown(&machine.0, Some(1001), None).expect("the test runs as root");
+    let mut command = as_user(&bruit, "1001", &["--clear-groups"]);
+    command.args(["agent", "--node", "a", "--bind", "127.0.0.1:0"]);
+    let _a = Agent::spawn(command.env("HOME", &machine.0).env_remove("XDG_RUNTIME_DIR"));
+    let socket = machine.0.join(".cache/bruit/a.sock");
+    assert_exit(&list_members(as_user(&bruit, "1001", &["--clear-groups"]), &socket), 0);
+    assert_exit(&list_members(as_user(&bruit, "1002", &["--groups", "1001"]), &socket), 4);
 }
 
 #[test]

@@ -84,7 +84,11 @@ fn reload_disables_encryption_only_explicitly() {
     let file = machine.path("bruit.toml");
     let encrypted = format!("key_file = \"{}\"\n[tags]\nrole = \"db\"\n", machine.key("key"));
     std::fs::write(&file, &encrypted).expect("a file");
-    let (_a, _) = machine.start_at("a", "0.0.0.0:0", &["-c", &file, "--advertise", "127.0.0.1:0"]);
+    let (_a, _) = machine.start_at(
+        "a",
+        "0.0.0.0:0",
+        &["-c", &file, "--advertise", "127.0.0.1:0", "--data-dir", "none"],
+    );
     for (contents, message) in [
         ("", "the file is empty"),
         ("\0\0", "the file is empty"),

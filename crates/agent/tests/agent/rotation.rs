@@ -421,7 +421,14 @@ fn a_key_is_not_exported_in_plaintext_beyond_loopback() {
     let (cluster, port) = (Cluster::encrypted(), share::port());
     let _a = cluster.join_with(
         "a",
-        &["--data-dir", &cluster.machine.path("a"), "--http", &format!("0.0.0.0:{port}")],
+        &[
+            "--data-dir",
+            &cluster.machine.path("a"),
+            "--http",
+            &format!("0.0.0.0:{port}"),
+            "--http-auth",
+            "off",
+        ],
     );
     cluster.await_members(&["a"], 1);
     let body = json!({ "key": cluster.rotate(&["--agent", "a"])["key"] }).to_string();

@@ -26,7 +26,9 @@ fn all_invalid_settings_are_reported_at_once() {
             "bruit.toml:3:8",
             "bruit keys generate",
             "--encrypt off",
-            "4 errors",
+            "--data-dir none",
+            "--bootstrap manual",
+            "6 errors",
         ];
         assert_stderr(&out, 78, &parts);
     }
@@ -41,13 +43,28 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
         &["bruit keys generate", "--key-file", "--encrypt off"],
     );
     assert_exit(
-        &machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--encrypt", "off"]),
+        &machine.bruit(&[
+            "config",
+            "validate",
+            "--bind",
+            "0.0.0.0:0",
+            "--data-dir=none",
+            "--encrypt=off",
+        ]),
         0,
     );
     assert_exit(&machine.bruit(&["config", "validate", "--encrypt", "require"]), 78);
     let key = machine.key("cluster.key");
     assert_exit(
-        &machine.bruit(&["config", "validate", "--bind", "0.0.0.0:0", "--key-file", &key]),
+        &machine.bruit(&[
+            "config",
+            "validate",
+            "--bind",
+            "0.0.0.0:0",
+            "--data-dir=none",
+            "--key-file",
+            &key,
+        ]),
         0,
     );
     let missing = machine.bruit(&[
@@ -55,6 +72,7 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
         "validate",
         "--bind",
         "0.0.0.0:0",
+        "--data-dir=none",
         "--key-file",
         "/no/such/file",
     ]);
@@ -89,8 +107,8 @@ fn flags_override_environment_which_overrides_file() {
     assert!(line("profile = \"local\"").ends_with("# BRUIT_PROFILE"));
     assert!(line("label = \"blue\"").ends_with("bruit.toml:3"));
     assert!(line("log = \"info\"").ends_with("# default"));
-    assert!(line("\"role\" = \"web\"").ends_with("bruit.toml:4"));
-    assert!(line("\"zone\" = \"b\"").ends_with("# --tag"));
+    assert!(line("tags.\"role\" = \"web\"").ends_with("bruit.toml:4"));
+    assert!(line("tags.\"zone\" = \"b\"").ends_with("# --tag"));
     let shown = machine.write("shown.toml", &output);
     assert_exit(&machine.bruit(&["config", "validate", "-c", &shown]), 0);
 }

@@ -99,8 +99,10 @@ fn reloading_the_unit_applies_a_new_key() {
         std::fs::read_to_string(UNIT).expect("the unit").replace("/etc/bruit/", &machine.path(""));
     let unit = unit.replace("%S", &machine.path("state"));
     let key = machine.key("cluster.key");
-    machine
-        .write("bruit.toml", "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\n");
+    machine.write(
+        "bruit.toml",
+        "node = \"a\"\nbind = \"0.0.0.0:0\"\nadvertise = [\"127.0.0.1\"]\nbootstrap = \"auto\"\n",
+    );
     let _agent =
         machine.agent(&values(&unit, "ExecStart")[0].split(' ').skip(2).collect::<Vec<_>>());
     assert_eq!(machine.json(&["keys", "ls"])["encrypt"], "require");

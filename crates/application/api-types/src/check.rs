@@ -249,7 +249,8 @@ pub struct LocalCheck {
     /// Why the check is not passing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The start of the last output.
+    /// The start of the last output. A caller without the scope `write:services` gets the reason
+    /// instead.
     pub output: String,
     /// The Unix time at which the status last changed, or else the check started.
     pub changed_at_ms: u64,

@@ -89,8 +89,8 @@ pub struct Access {
     /// The name of the caller's token, if it has a valid one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
-    /// The caller's scopes, which are empty without a valid token. Absent if the listener requires
-    /// no token.
+    /// The scopes of the caller's token, or those that the listener gives to a client without one.
+    /// Absent on the control socket.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scopes: Option<Vec<String>>,
 }

@@ -60,6 +60,11 @@ pub(crate) async fn bind(socket: &Path, kind: &Kind) -> Result<(UnixListener, So
     created.with_context(|| {
         format!("cannot create {}: set {directory_setting} to a writable directory", dir.display())
     })?;
+    // The user's primary group may be one that all users share.
+    if crate::socket_path::home().is_some_and(|home| home == dir) {
+        std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700))
+            .with_context(|| format!("cannot set the mode of {}", dir.display()))?;
+    }
     if is_other_file(socket) {
         bail!("the {name} path {path} exists, and is not a socket");
     }

@@ -123,6 +123,11 @@ pub(crate) trait Feature: Sync {
         Vec::new()
     }
 
+    /// Returns whether its settings say who may use an API `listener` from other hosts.
+    fn has_access_rules(&self, _: &Settings, _listener: &Setting) -> bool {
+        false
+    }
+
     /// Returns the likely mistakes in the settings.
     fn warnings(&self, _: &Settings, _: &Values) -> Vec<Fault> {
         Vec::new()

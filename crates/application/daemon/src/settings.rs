@@ -32,7 +32,7 @@ pub(crate) use advice::misplaced;
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
 pub use flags::AgentOptions;
-pub(crate) use guard::{Running, is_loopback};
+pub(crate) use guard::{Running, is_beyond_loopback};
 pub(crate) use read::log_filter;
 pub use secrets::{TOKEN_PREFIX, redact};
 pub(crate) use setting::{Setting, Shape, Tables};
@@ -237,7 +237,7 @@ fn load_with(
     let had_settings = running.is_some_and(|running| running.has_file_settings);
     layers.push(
         config_path(options)
-            .map(|path| file::read(&path, had_settings, &mut faults, &mut warnings))
+            .map(|path| file::read(&path, had_settings, &mut faults))
             .unwrap_or_default(),
     );
     let has_empty_key_file =
@@ -284,12 +284,8 @@ fn load_with(
     for fault in startable::conflicts(&settings, &values) {
         faults.add(fault);
     }
-    if !values.iter().any(|x| x.0.name == "key_file") {
-        let empty = (has_empty_key_file && settings.encrypt != Some(Encrypt::Off))
-            .then(guard::empty_key_file);
-        if let Some(fault) = empty.or_else(|| guard::check_plaintext(&settings, &values, running)) {
-            faults.add(fault);
-        }
+    for fault in guard::missing_choices(&settings, &values, running, has_empty_key_file) {
+        faults.add(fault);
     }
     let warnings = warnings.into_iter().map(Fault::redacted).collect();
     if faults.is_empty() {
@@ -306,7 +302,7 @@ pub(crate) fn apply_tables(
     settings: &mut Settings,
 ) -> Result<(), Fault> {
     let mut faults = Faults::default();
-    let layer = file::read(path, false, &mut faults, &mut Vec::new());
+    let layer = file::read(path, false, &mut faults);
     if let Some(fault) = faults.iter().next() {
         return Err(fault.clone());
     }

@@ -32,7 +32,7 @@ fn runtime() -> Option<PathBuf> {
 }
 
 /// After `sudo` or `su`, `HOME` may be another user's directory, which does not count.
-fn home() -> Option<PathBuf> {
+pub(crate) fn home() -> Option<PathBuf> {
     let home = PathBuf::from(std::env::var_os("HOME")?);
     let is_own =
         home.metadata().is_ok_and(|home| home.uid() == rustix::process::geteuid().as_raw());

@@ -1,74 +1,53 @@
 //! Checks the scope of each request that arrives over TCP or from a handler, and checks it again
-//! whenever the tokens change.
+//! whenever the policy changes.
 
+use super::browser::{self, Connection};
 use super::caller::Caller;
+use super::policy::{Policy, WithoutToken};
 use super::problem::Problem;
 use super::router::is_event_stream;
-use super::token::{Token, TokenHash};
-use super::trust::Trust;
+use super::token::TokenHash;
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header, request::Parts};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use bruit_api::access::{Requirement, STREAM_DENIED, Scope};
 use bruit_api::problem::ProblemCode;
 use hyper::body::{Body as _, Bytes, Frame};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::sync::watch;
-use tracing::{debug, info};
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
 
 const LOG: &str = "bruit::agent::api";
 const INTERRUPTED: &str = "the request was interrupted and may have taken effect";
+/// The minimum time between two warnings about clients without a token, who must not be able to
+/// fill the log.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The accepted tokens, or `None` if no token is needed.
-type Tokens = Option<Accepted>;
 /// Returns what a route requires, given a method and the route's pattern.
 type Declarations = fn(&str, &str) -> Option<Requirement>;
 
-struct Accepted {
-    by_hash: BTreeMap<TokenHash, Arc<Token>>,
-    /// Whether a client without a token has the scope `read`.
-    anyone_may_read: bool,
-}
-
-impl Accepted {
-    fn new(tokens: Vec<Token>, anyone_may_read: bool) -> Accepted {
-        let by_hash = tokens.into_iter().map(|token| (token.hash, Arc::new(token))).collect();
-        Accepted { by_hash, anyone_may_read }
-    }
-}
-
-/// The tokens that a server accepts, and the number of requests that it has refused.
+/// The policy of a server, and the number of requests that it has refused.
 #[derive(Default)]
 pub struct AccessControl {
-    tokens: watch::Sender<Tokens>,
+    policy: watch::Sender<Policy>,
     unauthorized: AtomicU64,
     forbidden: AtomicU64,
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl AccessControl {
-    /// Replaces the tokens, and ends the requests and streams that are no longer allowed. With
-    /// `None`, no token is needed.
-    pub fn set_tokens(&self, tokens: Option<Vec<Token>>) {
-        self.tokens.send_replace(tokens.map(|tokens| Accepted::new(tokens, false)));
-    }
-
-    /// Like [`set_tokens`](Self::set_tokens), but gives every client the scope `read`, also one
-    /// without a token.
-    pub fn set_read_only(&self, mut tokens: Vec<Token>) {
-        for token in &mut tokens {
-            if !token.scopes.iter().any(|scope| scope.includes(&Scope::Read)) {
-                token.scopes.push(Scope::Read);
-            }
-        }
-        self.tokens.send_replace(Some(Accepted::new(tokens, true)));
+    /// Replaces the policy, and ends the requests and streams that are no longer allowed.
+    pub fn set_policy(&self, policy: Policy) {
+        self.policy.send_replace(policy);
     }
 
     /// Returns the number of refused requests for each status.
@@ -83,13 +62,43 @@ impl AccessControl {
         router.layer(from_fn_with_state((Arc::clone(self), declarations), check))
     }
 
-    fn record(&self, status: StatusCode, caller: &Caller, attempt: &Attempt) {
+    /// Counts and logs a request if its status is a refusal.
+    fn record(&self, status: StatusCode, reason: Option<&str>, caller: &Caller, route: &Route) {
         match status {
             StatusCode::UNAUTHORIZED => self.unauthorized.fetch_add(1, Ordering::Relaxed),
             StatusCode::FORBIDDEN => self.forbidden.fetch_add(1, Ordering::Relaxed),
             _ => return,
         };
-        attempt.route.log_denial(status, caller);
+        self.log_refusal(status, reason, caller, route);
+    }
+
+    fn log_refusal(
+        &self,
+        status: StatusCode,
+        reason: Option<&str>,
+        caller: &Caller,
+        route: &Route,
+    ) {
+        let method = &route.method;
+        let route = route.pattern.as_ref().map(MatchedPath::as_str);
+        let status = status.as_u16();
+        let by = caller;
+        if !matches!(caller, Caller::Anonymous { .. }) {
+            info!(target: LOG, %method, route, status, %by, "API request denied");
+        } else if self.may_warn() {
+            warn!(target: LOG, %method, route, status, %by, reason, "API request denied");
+        } else {
+            debug!(target: LOG, %method, route, status, %by, reason, "API request denied");
+        }
+    }
+
+    fn may_warn(&self) -> bool {
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(Instant::now());
+        }
+        is_due
     }
 }
 
@@ -125,24 +134,12 @@ impl Route {
             }
         }
     }
-
-    fn log_denial(&self, status: StatusCode, caller: &Caller) {
-        let method = &self.method;
-        let route = self.pattern.as_ref().map(MatchedPath::as_str);
-        let status = status.as_u16();
-        // Callers without a token must not be able to fill the log.
-        if matches!(caller, Caller::Token { .. } | Caller::Handler { .. }) {
-            info!(target: LOG, %method, route, status, by = %caller, "API request denied");
-        } else {
-            debug!(target: LOG, %method, route, status, by = %caller, "API request denied");
-        }
-    }
 }
 
 async fn check(
     State((control, declarations)): State<(Arc<AccessControl>, Declarations)>,
     Extension(peer): Extension<Caller>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
     let route = Route {
@@ -150,35 +147,35 @@ async fn check(
         pattern: request.extensions().get().cloned(),
         declarations,
     };
-    let Caller::Network { at, tls, .. } = peer else {
+    let Caller::Network { at, loopback, tls } = peer else {
         let admitted = if peer.scopes().is_some() { route.admit(&peer) } else { Ok(()) };
         return match admitted {
             Ok(()) => next.run(request).await,
             Err(problem) => {
-                route.log_denial(StatusCode::FORBIDDEN, &peer);
+                control.log_refusal(StatusCode::FORBIDDEN, None, &peer, &route);
                 problem.into_response()
             }
         };
     };
-    let presented = bearer(request.headers());
-    let trust = request.extensions().get().cloned();
-    let attempt = Arc::new(Attempt { peer, at, tls, presented, trust, route });
-    let mut tokens = control.tokens.subscribe();
-    let caller = attempt.identify(&tokens.borrow_and_update());
-    let response = match attempt.admit(&caller) {
-        Err(problem) => problem.into_response(),
-        Ok(()) => {
-            request.extensions_mut().insert(caller.clone());
-            let mut revoked = Box::pin(Arc::clone(&attempt).revoked(caller.clone(), tokens));
-            tokio::select! {
-                // A reload that revokes its own token still gets its response.
-                biased;
-                response = next.run(request) => until_revoked(response, revoked),
-                problem = &mut revoked => problem.context(INTERRUPTED).into_response(),
-            }
-        }
+    let (mut head, body) = request.into_parts();
+    let presented = bearer(&head.headers);
+    let connection = Connection { loopback, tls };
+    let attempt = Arc::new(Attempt { at, connection, presented, route });
+    let mut policies = control.policy.subscribe();
+    let (caller, admitted) = attempt.judge(&policies.borrow_and_update(), &head);
+    if let Err(problem) = admitted {
+        control.record(problem.status(), Some(problem.detail()), &caller, &attempt.route);
+        return problem.into_response();
+    }
+    head.extensions.insert(caller.clone());
+    let mut revoked = Box::pin(Arc::clone(&attempt).revoked(caller.clone(), policies));
+    let response = tokio::select! {
+        // A reload that revokes its own token still gets its response.
+        biased;
+        response = next.run(Request::from_parts(head, body)) => until_revoked(response, revoked),
+        problem = &mut revoked => problem.context(INTERRUPTED).into_response(),
     };
-    control.record(response.status(), &caller, &attempt);
+    control.record(response.status(), None, &caller, &attempt.route);
     response
 }
 
@@ -192,53 +189,84 @@ fn bearer(headers: &HeaderMap) -> Option<TokenHash> {
 
 /// The properties of a request that decide whether it is allowed.
 struct Attempt {
-    /// The caller as the connection identifies it.
-    peer: Caller,
     at: SocketAddr,
-    tls: bool,
+    connection: Connection,
     presented: Option<TokenHash>,
-    trust: Option<Arc<Trust>>,
     route: Route,
 }
 
 impl Attempt {
     fn is_confidential(&self) -> bool {
-        self.tls || self.at.ip().to_canonical().is_loopback()
+        self.connection.tls || self.at.ip().to_canonical().is_loopback()
     }
 
-    fn identify(&self, tokens: &Tokens) -> Caller {
-        let Some(tokens) = tokens else { return self.peer.clone() };
-        if let Some(hash) = self.presented
-            && self.is_confidential()
-            && let Some(token) = tokens.by_hash.get(&hash)
-        {
-            return Caller::Token { at: self.at, token: Arc::clone(token) };
-        }
-        match self.peer {
-            // A client whose token is wrong must learn that.
-            Caller::Network { loopback, .. }
-                if tokens.anyone_may_read && self.presented.is_none() =>
-            {
-                Caller::Reader { at: self.at, loopback }
+    /// Identifies the caller of a new request, and decides whether it is allowed.
+    fn judge(&self, policy: &Policy, head: &Parts) -> (Caller, Result<(), Problem>) {
+        let caller = self.identify(policy);
+        let admitted = self.admit(policy, &caller).and_then(|()| match caller {
+            // A client without any scope gets only the page on which it signs in.
+            Caller::Anonymous { scopes, .. } if !scopes.is_empty() => {
+                browser::check_without_token(head, self.connection, Some(&policy.host_names))
             }
-            _ => Caller::Anonymous { at: self.at },
+            _ => browser::check_with_token(head),
+        });
+        (caller, admitted)
+    }
+
+    fn identify(&self, policy: &Policy) -> Caller {
+        let at = self.at;
+        match self.presented {
+            Some(hash) if policy.checks_tokens() => match policy.tokens.get(&hash) {
+                Some(token) if self.is_confidential() => {
+                    Caller::Token { at, token: Arc::clone(token) }
+                }
+                // A client whose token is wrong must learn that.
+                _ => Caller::Anonymous { at, scopes: &[] },
+            },
+            _ => Caller::Anonymous { at, scopes: policy.scopes(at.ip(), self.connection.loopback) },
         }
     }
 
-    fn admit(&self, caller: &Caller) -> Result<(), Problem> {
-        match (caller, self.route.requirement()) {
-            (Caller::Network { .. }, _) => {
-                caller.check_method(&self.route.method, self.trust.as_deref())
+    fn admit(&self, policy: &Policy, caller: &Caller) -> Result<(), Problem> {
+        let admitted = self.route.admit(caller);
+        let Caller::Anonymous { scopes, .. } = caller else { return admitted };
+        match self.route.requirement() {
+            Some(Requirement::Public) => Ok(()),
+            _ if admitted.is_ok() && !scopes.is_empty() => Ok(()),
+            // The response is 405.
+            None if caller.may_write() => Ok(()),
+            requirement if scopes.is_empty() && policy.checks_tokens() => {
+                Err(self.unauthenticated(requirement))
             }
-            (Caller::Anonymous { .. }, Some(Requirement::Public)) => Ok(()),
-            (Caller::Anonymous { .. }, requirement) => Err(self.unauthenticated(requirement)),
-            (Caller::Reader { .. }, _) => self.route.admit(caller).map_err(|_| {
-                let detail = "the API is read-only without a token, because http_auth is \
-                              `read-only`; use the control socket or a token";
-                Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail)
-            }),
-            _ => self.route.admit(caller),
+            _ => Err(self.needs_token(policy, scopes)),
         }
+    }
+
+    /// Explains why the `scopes` of a client without a token do not suffice.
+    fn needs_token(&self, policy: &Policy, scopes: &[Scope]) -> Problem {
+        let client = self.at.ip().to_canonical();
+        let (code, detail) = if policy.without_token == WithoutToken::ReadOnly {
+            let detail = "the API is read-only without a token, because http_auth is `read-only`; \
+                          use the control socket or a token";
+            (ProblemCode::ReadOnly, detail.into())
+        } else if self.connection.loopback {
+            let detail = "this request needs the scope `admin`, which a client without a token \
+                          lacks; use the control socket or a token, or set `http_auth = \"off\"`";
+            (ProblemCode::MissingScope, detail.into())
+        } else {
+            let (code, limit) = match scopes {
+                [] => (ProblemCode::Denied, "may not use this API"),
+                _ => {
+                    (ProblemCode::ReadOnly, "can only read cluster data on a non-loopback address")
+                }
+            };
+            let remedy = match policy.networks {
+                Some(_) => "add it to consul.trusted_networks",
+                None => "use the control socket",
+            };
+            (code, format!("without a token, {client} {limit}; {remedy}, or configure tokens"))
+        };
+        Problem::new(StatusCode::FORBIDDEN, code, detail)
     }
 
     fn unauthenticated(&self, requirement: Option<Requirement>) -> Problem {
@@ -269,17 +297,18 @@ impl Attempt {
         }
     }
 
-    /// Completes when a change of the tokens disallows the request, for which `admitted` was
+    /// Completes when a change of the policy disallows the request, for which `admitted` was
     /// identified.
     async fn revoked(
         self: Arc<Self>,
         admitted: Caller,
-        mut tokens: watch::Receiver<Tokens>,
+        mut policies: watch::Receiver<Policy>,
     ) -> Problem {
-        while tokens.changed().await.is_ok() {
-            let caller = self.identify(&tokens.borrow_and_update());
+        while policies.changed().await.is_ok() {
+            let policy = policies.borrow_and_update();
+            let caller = self.identify(&policy);
             if let Err(problem) =
-                self.admit(&caller).and_then(|()| self.check_prefixes(&admitted, &caller))
+                self.admit(&policy, &caller).and_then(|()| self.check_prefixes(&admitted, &caller))
             {
                 return problem;
             }

@@ -1,22 +1,20 @@
 //! Identifies the client of a connection and authorises its requests.
 
+use super::browser::{self, Connection};
 use super::problem::{Problem, abridge};
 use super::token::Token;
-use super::trust::Trust;
-use axum::http::{Method, StatusCode, header, request::Parts};
+use axum::http::{StatusCode, request::Parts};
 use bruit_api::access::Scope;
 use bruit_api::problem::ProblemCode;
 use std::fmt;
 use std::fs::Metadata;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use tokio::net::unix::UCred;
 
 /// The file mode bit that grants write permission to other users.
 const OTHERS_WRITE: u32 = 0o002;
-const HTTP: &str = "http://";
-const HTTPS: &str = "https://";
 
 /// The client at the other end of a connection.
 #[derive(Clone, Debug)]
@@ -39,7 +37,8 @@ pub enum Caller {
         /// What the socket allows.
         scopes: Arc<[Scope]>,
     },
-    /// A client connected over TCP to a server that requires no token.
+    /// A client connected over TCP. [`AccessControl`](crate::AccessControl) turns it into one of
+    /// the next two. Without that, it may do anything on loopback, and only read elsewhere.
     Network {
         /// The client's address.
         at: SocketAddr,
@@ -48,17 +47,12 @@ pub enum Caller {
         /// Whether the connection uses TLS.
         tls: bool,
     },
-    /// A client without a valid token, on a server that requires one.
+    /// A client without a valid token.
     Anonymous {
         /// The client's address.
         at: SocketAddr,
-    },
-    /// A client without a token, on a server that requires one only for more than reading.
-    Reader {
-        /// The client's address.
-        at: SocketAddr,
-        /// Whether the listener is bound to a loopback address.
-        loopback: bool,
+        /// What the listener's [policy](crate::Policy) allows it.
+        scopes: &'static [Scope],
     },
     /// A client with a valid token.
     Token {
@@ -90,18 +84,17 @@ impl Caller {
         }
     }
 
-    /// Returns the caller's scopes, or `None` if it needs no token.
+    /// Returns the caller's scopes, or `None` if scopes do not apply to it.
     pub fn scopes(&self) -> Option<&[Scope]> {
         match self {
             Caller::Process { .. } | Caller::Network { .. } => None,
             Caller::Handler { scopes, .. } => Some(scopes),
-            Caller::Anonymous { .. } => Some(&[]),
-            Caller::Reader { .. } => Some(&[Scope::Read]),
+            Caller::Anonymous { scopes, .. } => Some(scopes),
             Caller::Token { token, .. } => Some(&token.scopes),
         }
     }
 
-    /// Returns whether the caller has `scope` or needs no token.
+    /// Returns whether the caller has `scope` or needs none.
     pub fn has(&self, scope: &Scope) -> bool {
         self.scopes().is_none_or(|scopes| scopes.iter().any(|held| held.includes(scope)))
     }
@@ -159,109 +152,29 @@ impl Caller {
         self.require(&Scope::WriteKv(key.into()))
     }
 
-    /// Refuses changes on a listener that is read-only because it has no tokens.
-    pub(super) fn check_method(
-        &self,
-        method: &Method,
-        trust: Option<&Trust>,
-    ) -> Result<(), Problem> {
-        let Caller::Network { at, loopback: false, .. } = self else { return Ok(()) };
-        if is_read(method) || trust.is_some_and(|trust| trust.has_client(at.ip())) {
-            return Ok(());
-        }
-        let remedy = match trust {
-            Some(_) => &format!("add {} to consul.trusted_networks", at.ip().to_canonical()),
-            None => "use the control socket to make changes",
-        };
-        let detail = format!(
-            "the API is read-only on a non-loopback address; {remedy}, or configure tokens"
-        );
-        Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail))
-    }
-
-    /// Checks everything about `request` except its scope.
+    /// Checks what the connection alone decides about `request`.
     pub(super) fn authorize(&self, request: &Parts) -> Result<(), Problem> {
-        let trust = request.extensions.get::<Arc<Trust>>().map(Arc::as_ref);
-        self.check_method(&request.method, trust)?;
-        match self {
+        match *self {
             Caller::Process { trusted: false, user, .. } => {
                 let detail =
                     format!("user {user} is not allowed to use this agent's control socket");
                 Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::Denied, detail))
             }
-            Caller::Network { loopback: false, .. } if is_read(&request.method) => Ok(()),
-            // A web page from another origin must not modify this agent (CSRF), or read from it
-            // through DNS rebinding.
-            Caller::Network { loopback, tls, .. } => {
-                let host = host_name(request);
-                check_host(host, trust)?;
-                // Someone else may serve a page under a listed name, so that counts as foreign too.
-                let own_scheme =
-                    (*loopback && is_literal(host)).then_some(if *tls { HTTPS } else { HTTP });
-                check_origin(request, own_scheme.as_slice())
+            Caller::Network { loopback: true, tls, .. } => {
+                browser::check_without_token(request, Connection { loopback: true, tls }, None)
             }
-            Caller::Reader { loopback: true, .. } => check_host(host_name(request), trust),
-            // A rebound page has no token, so any host name will do. A local proxy may have
-            // terminated TLS.
-            Caller::Token { .. } | Caller::Anonymous { .. } | Caller::Reader { .. } => {
-                check_origin(request, &[HTTP, HTTPS])
+            Caller::Network { .. } if !request.method.is_safe() => {
+                let detail = "the API is read-only on a non-loopback address";
+                Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ReadOnly, detail))
             }
-            Caller::Process { .. } | Caller::Handler { .. } => Ok(()),
+            _ => Ok(()),
         }
     }
-}
-
-fn check_host(host: &str, trust: Option<&Trust>) -> Result<(), Problem> {
-    if is_literal(host) || trust.is_some_and(|trust| trust.has_name(host)) {
-        return Ok(());
-    }
-    let mut detail =
-        "without tokens, the Host header must be an IP address or localhost".to_owned();
-    if trust.is_some() && !host.is_empty() {
-        detail += &format!("; to allow `{}`, add it to consul.host_names", abridge(host));
-    }
-    Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail))
-}
-
-fn check_origin(request: &Parts, schemes: &[&str]) -> Result<(), Problem> {
-    if is_read(&request.method) || !is_cross_origin(request, schemes) {
-        return Ok(());
-    }
-    let detail = "cross-origin writes are not allowed";
-    Err(Problem::new(StatusCode::FORBIDDEN, ProblemCode::ForeignPage, detail))
 }
 
 /// Returns whether a user is root or the one that runs this process.
 fn is_owner(user: u32) -> bool {
     [0, rustix::process::geteuid().as_raw()].contains(&user)
-}
-
-fn is_read(method: &Method) -> bool {
-    [Method::GET, Method::HEAD].contains(method)
-}
-
-/// Returns whether the request comes from a web page that this server did not serve with one of
-/// `schemes`.
-fn is_cross_origin(request: &Parts, schemes: &[&str]) -> bool {
-    let Some(origin) = request.headers.get(header::ORIGIN) else { return false };
-    let host = request.headers.get(header::HOST).map_or(&b""[..], |host| host.as_bytes());
-    let is_host = |at: &[u8]| at.eq_ignore_ascii_case(host);
-    !schemes
-        .iter()
-        .any(|scheme| origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(is_host))
-}
-
-/// Returns the `Host` header without its port.
-fn host_name(request: &Parts) -> &str {
-    let host =
-        request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    host.rsplit_once(':').filter(|x| !x.1.ends_with(']')).map_or(host, |x| x.0)
-}
-
-/// Returns whether `name` is an IP address or `localhost`, neither of which DNS can rebind.
-fn is_literal(name: &str) -> bool {
-    name.eq_ignore_ascii_case("localhost")
-        || name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
 }
 
 /// Returns whether a process is in the group that owns the socket file. Peer credentials include
@@ -288,9 +201,7 @@ impl Caller {
     pub fn identity(&self) -> String {
         match self {
             Caller::Process { user, .. } | Caller::Handler { user, .. } => format!("user {user}"),
-            Caller::Network { at, .. } | Caller::Anonymous { at } | Caller::Reader { at, .. } => {
-                at.ip().to_string()
-            }
+            Caller::Network { at, .. } | Caller::Anonymous { at, .. } => at.ip().to_string(),
             Caller::Token { token, .. } => format!("token {}", token.name),
         }
     }
@@ -303,9 +214,7 @@ impl fmt::Display for Caller {
                 write!(f, "user {user}")?;
                 pid.map_or(Ok(()), |pid| write!(f, ", process {pid}"))
             }
-            Caller::Network { at, .. } | Caller::Anonymous { at } | Caller::Reader { at, .. } => {
-                at.fmt(f)
-            }
+            Caller::Network { at, .. } | Caller::Anonymous { at, .. } => at.fmt(f),
             Caller::Token { at, token } => write!(f, "token {}, {at}", token.name),
         }
     }
@@ -371,36 +280,9 @@ mod tests {
             ("LocalHost:80", true),
             ("[::1]", true),
             ("rebound.example.org:80", false),
-            ("", false),
+            ("", true),
         ] {
             assert_eq!(is_allowed(local, "GET", &[("host", host)]), allowed, "{host}");
-        }
-    }
-
-    #[test]
-    fn origin_is_checked_over_tls_and_host_names_need_a_token() {
-        let at = "127.0.0.1:5".parse().expect("an address");
-        let token = Arc::new(Token {
-            name: "ci".into(),
-            hash: crate::TokenHash::of(b"x"),
-            scopes: vec![Scope::Admin],
-        });
-        let (open, with_token) =
-            (&Caller::Network { at, loopback: true, tls: true }, &Caller::Token { at, token });
-        for (host, origin, expected) in [
-            ("127.0.0.1:1", "https://127.0.0.1:1", [true, true]),
-            ("127.0.0.1:1", "http://127.0.0.1:1", [false, true]),
-            ("a.example.org", "https://a.example.org", [false, true]),
-            ("a.example.org", "https://b.example.org", [false, false]),
-        ] {
-            assert_eq!(
-                [open, with_token].map(|caller| is_allowed(
-                    caller,
-                    "POST",
-                    &[("host", host), ("origin", origin)]
-                )),
-                expected
-            );
         }
     }
 

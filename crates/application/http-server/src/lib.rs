@@ -3,6 +3,7 @@
 //! ([`AccessControl`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
 
 mod access;
+mod browser;
 mod budget;
 mod caller;
 mod connection_limit;
@@ -11,13 +12,13 @@ mod extract;
 mod files;
 mod keepalive;
 mod overload;
+mod policy;
 mod problem;
 mod router;
 mod server;
 mod throttle;
 mod tls;
 mod token;
-mod trust;
 
 pub use access::AccessControl;
 pub use bruit_api::problem::ProblemCode;
@@ -28,9 +29,9 @@ pub use descriptors::{connections, raise_descriptors};
 pub use extract::{Body, Path, Query, body_bytes, body_json};
 pub use files::Files;
 pub use keepalive::keep_alive;
+pub use policy::{Policy, WithoutToken};
 pub use problem::{JsonResult, Problem, abridge};
 pub use router::{MAX_BODY, Routes, guarded, restricted, router};
 pub use server::{HeaderCase, Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};
-pub use trust::Trust;

@@ -61,6 +61,10 @@ impl Problem {
         }
     }
 
+    pub(super) fn status(&self) -> StatusCode {
+        self.status
+    }
+
     /// Returns the machine-readable cause of the error.
     pub fn code(&self) -> &ProblemCode {
         &self.code

@@ -113,7 +113,7 @@ impl KvWorkload {
         } else {
             Interface::Http
         };
-        if api.write(interface, mutations, ack) {
+        if api.write(interface, mutations, ack.min(cx.layout.max_ack(api.node))) {
             self.written.lock().expect("no thread panics with the lock").extend(new_keys);
         }
     }
@@ -152,7 +152,7 @@ impl KvWorkload {
             });
         }
         let agrees = disagreements(&replicas, cx.history.now()).is_empty();
-        let flushed = agrees && Api::new(cx, Node(0)).flush();
+        let flushed = agrees && Api::new(cx, cx.layout.counter_of_all()).flush();
         (Snapshot { replicas, flushed }, is_settled && flushed)
     }
 }

@@ -123,7 +123,8 @@ fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed()
     let [mut stream, mut kept_alive] = [(); 2].map(|()| TcpStream::connect(&address).unwrap());
     assert_contains(&send(&mut stream, "GET /v1/stream"), " 200 ");
     configure(&entry);
-    assert_contains(&send(&mut kept_alive, "POST /v1/reload"), " 200 ");
+    assert_contains(&send(&mut kept_alive, "HEAD /v1/members"), " 200 ");
+    site.run("reload", 0);
     let refusal = send(&mut kept_alive, "GET /v1/members");
     assert!(refusal.contains(" 401 ") && refusal.contains("www-authenticate: Bearer"), "{refusal}");
     assert_contains(

@@ -45,15 +45,18 @@ fn generated_token_is_private_and_never_overwritten() {
 }
 
 #[test]
-fn listener_beyond_loopback_warns_unless_it_has_tokens_and_tls() {
+fn listener_beyond_loopback_needs_access_rules_and_warns_of_tokens_without_tls() {
     let site = Site::new(&[("ci", "read")]);
     let validate = |flags: &str| site.run(&format!("config validate {flags}"), 0);
-    assert_contains(
-        &validate("--http 0.0.0.0:0"),
-        "anyone who can reach it can read the whole key-value store",
-    );
+    for command in ["config validate", "agent"] {
+        assert_contains(&site.run(&format!("{command} --http 0.0.0.0:0"), 78), "no access rules");
+    }
     assert_contains(&validate("--http 0.0.0.0:0 --http-auth require"), "has no certificate");
-    for flags in ["--http 127.0.0.1:0", "--http 0.0.0.0:0 -c bruit.toml"] {
+    for flags in [
+        "--http 127.0.0.1:0",
+        "--http 0.0.0.0:0 -c bruit.toml",
+        "--http 0.0.0.0:0 --http-auth read-only",
+    ] {
         assert_eq!(validate(flags), "the settings are valid\n");
     }
 }

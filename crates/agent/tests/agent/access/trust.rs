@@ -5,23 +5,24 @@ use crate::share;
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
 
-/// Writes a key at the host name `consul`, and returns the response.
-fn put(port: u16) -> String {
+/// Sends a request such as `GET /`, and returns the response.
+fn send(port: u16, host: &str, line: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
-    stream.write_all(b"PUT /v1/kv/a HTTP/1.0\r\nHost: consul:8500\r\n\r\n").expect("a request");
+    write!(stream, "{line} HTTP/1.0\r\nHost: {host}:8500\r\n\r\n").expect("a request");
     read_to_string(stream).expect("a response")
 }
 
 #[test]
-fn the_lists_are_reloaded_and_open_only_consuls_api() {
+fn the_lists_are_reloaded_and_let_only_consuls_clients_write() {
     let machine = Machine::new();
     let ports = [share::port(), share::port()];
     let [consul, http] = ports.map(|port| format!("0.0.0.0:{port}"));
     let file = machine.write("bruit.toml", "");
-    let _agent = machine.start("a", &["-c", &file, "--consul", &consul, "--http", &http]);
+    let _agent = machine
+        .start("a", &["-c", &file, "--consul", &consul, "--http", &http, "--http-auth", "off"]);
     assert_exit(&machine.run("wait"), 0);
     for (networks, names, expected) in [
-        ("", "", "add 127.0.0.1 to consul.trusted_networks"),
+        ("", "", "add it to consul.trusted_networks"),
         ("'127.0.0.0/8'", "", "to allow `consul`, add it to consul.host_names"),
         ("'127.0.0.0/8'", "'Consul.'", "200 OK"),
         ("'127.0.0.2'", "'consul'", "403 Forbidden"),
@@ -29,10 +30,17 @@ fn the_lists_are_reloaded_and_open_only_consuls_api() {
         let settings = format!("[consul]\ntrusted_networks = [{networks}]\nhost_names = [{names}]");
         machine.write("bruit.toml", settings);
         assert_exit(&machine.run("reload"), 0);
-        let [consul, http] = ports.map(put);
+        let [consul, http] = ports.map(|port| send(port, "consul", "PUT /v1/kv/a"));
         assert!(consul.contains(expected), "{consul}");
         assert!(http.contains("read-only"), "{http}");
     }
+    for (host, status) in [("consul", "200 OK"), ("a", "200 OK"), ("other", "403 Forbidden")] {
+        for (port, line) in ports.into_iter().zip(["GET /v1/agent/self", "GET /v1/info"]) {
+            let response = send(port, host, line);
+            assert!(response.contains(status), "{host} {line}: {response}");
+        }
+    }
+    assert!(send(ports[0], "other", "GET /v1/status/leader").contains("200 OK"));
     for name in ["consul:8500", "*", "10.0.0.1"] {
         let out = machine.bruit(&["agent", "--consul-host-name", name]);
         assert_stderr(&out, 78, &["is not a host name"]);

@@ -5,7 +5,8 @@ use crate::machine::{Machine, assert_exit, assert_stderr, start_one};
 use std::fs;
 
 /// Listens on all interfaces, but advertises only loopback.
-const EXPOSED: [&str; 6] = ["--node", "a", "--bind", "0.0.0.0:0", "--advertise", "127.0.0.1"];
+const EXPOSED: [&str; 8] =
+    ["--node", "a", "--bind", "0.0.0.0:0", "--data-dir", "none", "--advertise", "127.0.0.1"];
 
 #[test]
 fn plaintext_beyond_loopback_and_writable_http_need_the_flag() {
@@ -38,7 +39,7 @@ fn handlers_run_beside_a_read_only_dashboard() {
 fn agent_is_checked_again_after_a_restart() {
     let machine = Machine::new();
     // On other addresses than loopback, the API is read-only.
-    let a = machine.start("a", &["--http", "0.0.0.0:0"]);
+    let a = machine.start("a", &["--http", "0.0.0.0:0", "--http-auth", "off"]);
     let mut handler = Process::handle(&machine, &["user"], &ECHO);
     drop(a);
     let _a = machine.start("a", &["--http", "127.0.0.1:0"]);

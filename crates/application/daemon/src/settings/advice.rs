@@ -1,8 +1,9 @@
 //! Suggests fixes for common mistakes in the configuration file.
 
 use super::SETTINGS;
-use super::fault::{Fault, Location, nearest};
+use super::fault::{Fault, Invalid, Location, nearest};
 use super::value::same_name;
+use toml::de::DeValue;
 
 /// Suggests a fix for a common syntax error in the line that contains offset `at`.
 pub(super) fn remedy(text: &str, at: usize) -> Option<String> {
@@ -73,16 +74,33 @@ pub(super) fn unknown(word: &str, at: Location) -> Fault {
     Fault { message: format!("unknown key `{word}`"), at, help: Some(help) }
 }
 
-pub(super) fn is_top_level(key: &str) -> bool {
+fn is_top_level(key: &str) -> bool {
     SETTINGS.iter().any(|setting| !setting.name.contains('.') && same_name(setting.name, key))
 }
 
-pub(super) fn setting_as_tag(name: &str, at: Location) -> Fault {
+/// Returns an error if an entry of `table`, which takes any name, has that of a setting or of one
+/// of the enclosing table's `fields`.
+pub(super) fn misplaced_entry(
+    table: &str,
+    key: &str,
+    value: &DeValue<'_>,
+    fields: &[&str],
+) -> Option<Invalid> {
+    let (name, place) = if fields.iter().any(|field| same_name(field, key)) {
+        (key.to_owned(), "this table's header")
+    } else {
+        let dotted = value.as_table().into_iter().flatten();
+        let dotted = dotted.map(|(inner, _)| format!("{key}.{}", inner.get_ref()));
+        let mut names = [key.to_owned()].into_iter().chain(dotted);
+        let is_setting = |name: &String| SETTINGS.iter().any(|it| same_name(it.name, name));
+        (names.find(is_setting)?, "the first [table]")
+    };
+    let message = format!("`{name}` is a setting, but here it would be an entry of `{table}`");
     let help = format!(
-        "move it above the first [table] if it is the setting, or else write `tags = {{ {name} = \
-         \"...\" }}`"
+        "move it above {place}; for an entry of that name, replace this table with the line \
+         `{table} = {{ {name} = \"...\" }}`"
     );
-    Fault { message: format!("`{name}` is read as a tag, not as a setting"), at, help: Some(help) }
+    Some(Invalid { message, help: Some(help) })
 }
 
 /// Returns where a key belongs that is unknown in its table, if it is a setting of another one.

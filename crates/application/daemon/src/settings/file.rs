@@ -1,6 +1,6 @@
 //! Reads the TOML configuration file.
 
-use super::advice::{is_top_level, remedy, setting_as_tag, unknown};
+use super::advice::{misplaced_entry, remedy, unknown};
 use super::fault::{Fault, Faults, Location};
 use super::secrets::{find_private_key, without_header_values};
 use super::text::{Text, read_bytes};
@@ -11,21 +11,16 @@ use std::path::Path;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-/// Reads the file, and adds its errors to `faults` and its likely mistakes to `warnings`. If the
-/// agent already has settings from the file (`had_settings`), an empty file is an error.
-pub(super) fn read(
-    path: &Path,
-    had_settings: bool,
-    faults: &mut Faults,
-    warnings: &mut Vec<Fault>,
-) -> Layer {
+/// Reads the file, and adds its errors to `faults`. If the agent already has settings from the file
+/// (`had_settings`), an empty file is an error.
+pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Layer {
     let name = path.display().to_string();
     let (message, help) = match read_bytes(path) {
         Err(error) => (format!("cannot read the file: {error}"), None),
         Ok(bytes) => {
             let text = Text::read(&bytes);
             if !(had_settings && text.is_blank()) {
-                return parse(&name, &text, faults, warnings);
+                return parse(&name, &text, faults);
             }
             let help = "restore the file: a full disk or a failed template may have truncated it; \
                         to use the defaults, put a comment in the file";
@@ -39,12 +34,7 @@ pub(super) fn read(
     Vec::new()
 }
 
-fn parse(
-    path: &str,
-    Text { text, invalid_offsets }: &Text,
-    faults: &mut Faults,
-    warnings: &mut Vec<Fault>,
-) -> Layer {
+fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
     let shown = &without_header_values(text);
     let locate = |span: Range<usize>| Location::span(path, shown, span);
@@ -81,15 +71,8 @@ fn parse(
             help,
         }));
     }
-    let mut parser = Parser {
-        path,
-        text,
-        shown,
-        is_valid_toml: errors.is_empty(),
-        faults,
-        warnings,
-        layer: Vec::new(),
-    };
+    let mut parser =
+        Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
     parser.table("", table.get_ref());
     parser.layer.sort_by_key(|(_, value)| value.at.line());
     parser.layer
@@ -117,7 +100,6 @@ struct Parser<'a> {
     /// are suppressed.
     is_valid_toml: bool,
     faults: &'a mut Faults,
-    warnings: &'a mut Vec<Fault>,
     layer: Layer,
 }
 
@@ -175,16 +157,25 @@ impl Parser<'_> {
         value: &Spanned<DeValue<'_>>,
         word: &Location,
     ) {
-        // A line that is appended to the file ends up below `[tags]` if that is the last table.
-        if self.text.get(value.span()).is_some_and(|header| header.starts_with('[')) {
-            for name in all.keys().filter(|name| is_top_level(name.get_ref())) {
-                self.warnings.push(setting_as_tag(name.get_ref(), self.at(name.span())));
-            }
-        }
+        self.refuse_settings(key.name, value, &[]);
         let mut texts = Vec::new();
         self.tag("", all, &mut texts);
         let origin = Origin::File { path: self.path.into(), line: word.line() };
         self.layer.push((key, Value { texts, origin, at: self.at(value.span()) }));
+    }
+
+    /// Reports the settings in a table that takes any name. A line that is appended to the file
+    /// ends up below the last header, where it would be ignored and published. `fields` are those
+    /// of the enclosing table.
+    fn refuse_settings(&mut self, table: &str, value: &Spanned<DeValue<'_>>, fields: &[&str]) {
+        let has_header = self.text.get(value.span()).is_some_and(|text| text.starts_with('['));
+        for (word, value) in value.get_ref().as_table().into_iter().flatten() {
+            let at = self.at(word.span());
+            match misplaced_entry(table, word.get_ref(), value.get_ref(), fields) {
+                Some(invalid) if has_header => self.faults.add(invalid.at(at)),
+                _ => self.refuse_settings(table, value, fields),
+            }
+        }
     }
 
     /// Appends the tags of a table to `texts`. A dotted key becomes a tag name that contains a dot.
@@ -203,10 +194,6 @@ impl Parser<'_> {
                 }
                 Some(text) => {
                     texts.push(start + &text);
-                    continue;
-                }
-                None if is_top_level(&name) && !is_scalar(value.get_ref()) => {
-                    self.faults.add(setting_as_tag(&name, self.at(word.span())));
                     continue;
                 }
                 None => {
@@ -252,7 +239,11 @@ impl Parser<'_> {
                 texts.push(format!("{field}="));
                 continue;
             }
-            let values = self.field(field, (tables.field_shape)(field), value);
+            let shape = (tables.field_shape)(field);
+            if matches!(shape, Shape::Table) {
+                self.refuse_settings(field, value, tables.fields);
+            }
+            let values = self.field(field, shape, value);
             texts.extend(values.into_iter().map(|text| format!("{field}={text}")));
         }
         texts
@@ -370,7 +361,7 @@ mod tests {
 
     fn read(text: &[u8]) -> (Vec<(&'static str, String)>, String) {
         let mut faults = Faults::default();
-        let layer = parse("f.toml", &Text::read(text), &mut faults, &mut Vec::new());
+        let layer = parse("f.toml", &Text::read(text), &mut faults);
         (
             layer.into_iter().map(|(key, value)| (key.name, value.texts.join(" "))).collect(),
             faults.to_string(),
@@ -470,19 +461,25 @@ mod tests {
     }
 
     #[test]
-    fn setting_below_the_tags_header_is_reported() {
-        let warnings = |text: &str| {
-            let mut warnings = Vec::new();
-            parse("f.toml", &Text::read(text.as_bytes()), &mut Faults::default(), &mut warnings);
-            warnings.iter().map(|it| format!("{} {}", it.at, it.message)).collect::<Vec<_>>()
-        };
-        let appended = "[tags]\nrole = \"web\"\nlog = \"debug\"\n";
-        assert_eq!(warnings(appended), ["f.toml:3:1 `log` is read as a tag, not as a setting"]);
-        assert_parses(appended, &[("tags", "log=debug role=web")]);
-        for explicit in ["tags = { log = \"debug\" }\n", "tags.log = \"debug\"\n"] {
-            assert!(warnings(explicit).is_empty(), "{explicit}");
+    fn setting_below_the_header_of_a_table_that_takes_any_name_is_an_error() {
+        for (header, line, remedy) in [
+            ("tags", "log = 'debug'", "`tags = { log = \"...\" }`"),
+            ("tags", "Data-Dir = 'data'", "move it above the first [table]"),
+            ("tags", "join = ['a:1']", "move it above the first [table]"),
+            ("tags", "dns.address = '127.0.0.1:1'", "`tags = { dns.address = \"...\" }`"),
+            ("tags.rack", "key_file = 'key'", "move it above the first [table]"),
+            ("services.web.meta", "check_http = 'http://a/'", "`meta = { check_http = \"...\" }`"),
+            ("services.web.tags", "port = 80", "move it above this table's header"),
+            ("services.web.headers", "http_auth = 'require'", "move it above the first [table]"),
+        ] {
+            let text = format!("[{header}]\nrole = 'web'\n{line}\n");
+            assert_rejects(text.as_bytes(), &["f.toml:3:1", remedy]);
         }
-        assert_rejects(b"[tags]\njoin = [\"a:1\"]\n", &["f.toml:2:1", "move it above", "1 error"]);
+        for explicit in ["tags = { log = 'debug' }\n", "tags.log = 'debug'\n"] {
+            assert_parses(explicit, &[("tags", "log=debug")]);
+        }
+        assert_parses("[tags]\ndns = 'a'\nport = 1\n", &[("tags", "dns=a port=1")]);
+        assert_parses("[services.web]\nmeta = { port = 1 }\n", &[("services", "web meta=port=1")]);
     }
 
     #[test]

@@ -1,9 +1,11 @@
-//! Prevents accidental plaintext traffic. An agent that binds a non-loopback address, or that
-//! currently encrypts, needs either a key or an explicit `encrypt = "off"`.
+//! The choices that an operator must make beyond loopback, where a guess could lose or leak data.
+//! On loopback, an agent needs no setting.
 
 use super::fault::{Fault, Location};
-use super::{Loaded, Origin, Settings, Values, address};
-use bruit::Encrypt;
+use super::value::first_text;
+use super::{Loaded, Origin, Setting, Settings, Values, address, fault};
+use crate::features::FEATURES;
+use bruit::{Encrypt, Membership};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
 /// The state of a running agent that is needed to validate a reload.
@@ -25,13 +27,77 @@ impl Running {
     }
 }
 
-const HELP: &str = "create a key with `bruit keys generate --out cluster.key` and use it with \
-                    `bruit agent --key-file cluster.key` (key_file, BRUIT_KEY_FILE); if you trust \
-                    every host on the network, pass `--encrypt off`";
+const ADD_KEY: &str = "create a key with `bruit keys generate --out cluster.key`, copy it to every \
+                       host, and add `key_file = \"cluster.key\"` (--key-file cluster.key); if you \
+                       trust every host on the network, add `encrypt = \"off\"` (--encrypt off)";
+const ADD_DATA_DIR: &str = "add `data_dir = \"/var/lib/bruit\"` (--data-dir /var/lib/bruit); to \
+                            keep everything in memory, add `data_dir = \"none\"` (--data-dir none), \
+                            which needs no `bootstrap`";
+const ADD_BOOTSTRAP: &str = "add `bootstrap = \"manual\"` (--bootstrap manual); in a new cluster, \
+                             give each agent the others' addresses in `join` (--join HOST), and \
+                             then run `bruit init` once; for a fleet that keeps no disks, add \
+                             `bootstrap = \"auto\"` (--bootstrap auto) instead";
+
+/// Returns an error for each choice that the settings still lack. On a reload, `running` describes
+/// the running agent.
+pub(super) fn missing_choices(
+    settings: &Settings,
+    values: &Values,
+    running: Option<&Running>,
+    has_empty_key_file: bool,
+) -> Vec<Fault> {
+    let is_set = |name| values.iter().any(|x| x.0.name == name && x.1.origin != Origin::Default);
+    let exposed = exposed_gossip(settings, values, running);
+    let mut faults = Vec::new();
+    if !is_set("key_file") && settings.encrypt != Some(Encrypt::Off) {
+        let missing = has_empty_key_file.then(empty_key_file);
+        faults
+            .extend(missing.or_else(|| missing_key(settings, values, running, exposed.as_deref())));
+    }
+    if let Some(address) = exposed {
+        let mut require = |lack: &str, help| {
+            let message = format!("{address} is not a loopback address, and {lack}");
+            faults.push(fault(values, "bind", message, help));
+        };
+        if !is_set("data_dir") && settings.membership != Membership::Partial {
+            let lack = "no data directory is set: all keys would be lost once the agents have \
+                        stopped together";
+            require(lack, ADD_DATA_DIR);
+        }
+        let keeps_no_disk = is_set("data_dir") && settings.data_dir.is_none();
+        let has_bootstrap = is_set("bootstrap") || is_set("bootstrap_expect");
+        if settings.membership == Membership::Full && !keeps_no_disk && !has_bootstrap {
+            let lack = "`bootstrap` is not set: an empty agent that reaches no other would create \
+                        a second cluster";
+            require(lack, ADD_BOOTSTRAP);
+        }
+    }
+    for (listener, value) in values.iter().filter(|(setting, _)| setting.is_api) {
+        let address = first_text(&value.texts);
+        let has_rules = FEATURES.iter().any(|it| it.has_access_rules(settings, listener));
+        if !has_rules && is_beyond_loopback(address) {
+            faults.push(open_api(values, listener, address));
+        }
+    }
+    faults
+}
+
+/// Returns the gossip address, configured or bound, if it is not on loopback.
+fn exposed_gossip(
+    settings: &Settings,
+    values: &Values,
+    running: Option<&Running>,
+) -> Option<String> {
+    if settings.bind.as_ref().is_some_and(|(host, _)| !is_loopback(host)) {
+        return values.iter().find(|x| x.0.name == "bind").map(|x| first_text(&x.1.texts).into());
+    }
+    let bound = running?.bound;
+    (!bound.ip().to_canonical().is_loopback()).then(|| bound.to_string())
+}
 
 /// An empty variable counts as unset, but this one usually comes from a failed template and must
 /// not turn encryption off.
-pub(super) fn empty_key_file() -> Fault {
+fn empty_key_file() -> Fault {
     Fault {
         message: "the variable is empty and no other setting names a key file, so traffic would \
                   not be encrypted"
@@ -44,53 +110,60 @@ pub(super) fn empty_key_file() -> Fault {
     }
 }
 
-/// Checks settings that have no key. Returns an error if they request encryption, the running agent
-/// encrypts, or the address is not loopback, unless encryption is explicitly off.
-pub(super) fn check_plaintext(
+/// Returns an error if settings without a key request encryption, the running agent encrypts, or
+/// its gossip is `exposed`.
+fn missing_key(
     settings: &Settings,
     values: &Values,
     running: Option<&Running>,
+    exposed: Option<&str>,
 ) -> Option<Fault> {
-    match settings.encrypt {
-        Some(Encrypt::Off) => return None,
-        Some(Encrypt::Permissive | Encrypt::Require) => {
-            return Some(super::fault(
-                values,
-                "encrypt",
-                "encryption is enabled, but no key file is set",
-                HELP,
-            ));
-        }
-        None => {}
+    if settings.encrypt.is_some() {
+        let message = "encryption is enabled, but no key file is set";
+        return Some(fault(values, "encrypt", message, ADD_KEY));
     }
     if running.is_some_and(|running| running.settings.encrypt_mode() != Encrypt::Off) {
         let message =
-            "the running agent encrypts its traffic, but the new settings have no key file".into();
-        let help = "set key_file again, or set `encrypt = \"off\"` to switch to plaintext".into();
-        return Some(Fault {
-            message,
-            at: Location::Argument("key_file".into()),
-            help: Some(help),
-        });
+            "the running agent encrypts its traffic, but the new settings have no key file";
+        let help = "set key_file again, or set `encrypt = \"off\"` to switch to plaintext";
+        return Some(fault(values, "key_file", message, help));
     }
-    let configured = settings.bind.as_ref().filter(|(host, _)| !is_loopback(host)).map(|_| {
-        let bind = values.iter().find(|x| x.0.name == "bind").and_then(|x| x.1.texts.first());
-        bind.cloned().unwrap_or_default()
-    });
-    let bound = running
-        .map(|running| running.bound)
-        .filter(|bound| !bound.ip().to_canonical().is_loopback());
-    let exposed = configured.or_else(|| bound.map(|bound| bound.to_string()))?;
     let message = format!(
-        "{exposed} is not a loopback address and no encryption key is set: any host that can \
-         reach it could read all data, join the cluster, forge members and report them as failed"
+        "{} is not a loopback address, and no encryption key is set: any host that can reach it \
+         could read all data, join the cluster, forge members and report them as failed",
+        exposed?
     );
-    Some(super::fault(values, "bind", message, HELP))
+    Some(fault(values, "bind", message, ADD_KEY))
+}
+
+fn open_api(values: &Values, listener: &Setting, address: &str) -> Fault {
+    let message = format!(
+        "{address} is not a loopback address, and `{}` has no access rules: any host that can \
+         reach it could read all keys and services",
+        listener.name
+    );
+    let networks = match listener.name {
+        "http" => "",
+        _ => {
+            "add `consul.trusted_networks = [\"172.17.0.0/16\"]` (--consul-trusted-network) with \
+             the networks of its clients, or "
+        }
+    };
+    let help = format!(
+        "{networks}add a token from `bruit tokens generate`, with `tls_cert` and `tls_key`; to let \
+         every host read, add `http_auth = \"read-only\"` (--http-auth read-only)"
+    );
+    fault(values, listener.name, message, &help)
+}
+
+/// Returns whether a listener at `address`, a `host:port`, can be reached from other hosts.
+pub(crate) fn is_beyond_loopback(address: &str) -> bool {
+    address.rsplit_once(':').is_some_and(|(host, _)| !is_loopback(host))
 }
 
 /// Returns whether `host` resolves only to loopback addresses. An unresolvable host passes, because
 /// binding it fails anyway.
-pub(crate) fn is_loopback(host: &str) -> bool {
+fn is_loopback(host: &str) -> bool {
     let loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
     let all = || format!("{host}:0").to_socket_addrs();
     address::ip(host)
@@ -100,6 +173,42 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns the messages and remedies of the errors in settings such as `bind=0.0.0.0`.
+    fn errors(settings: &str) -> Vec<String> {
+        let pairs = settings.split_whitespace().filter_map(|pair| pair.split_once('='));
+        let variables = pairs.map(|(name, text)| (format!("BRUIT_{name}"), text.into())).collect();
+        let faults = super::super::load_with(&Default::default(), None, variables).err();
+        faults.iter().flat_map(|faults| faults.iter()).map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn every_missing_choice_is_named_at_once_with_its_line() {
+        const PUBLIC: &str = "bind=0.0.0.0 encrypt=off";
+        for (first, rest, lines) in [
+            ("", "http=127.0.0.1:1 consul_address=[::1]:2", &[][..]),
+            (
+                "bind=0.0.0.0",
+                "http=0.0.0.0:1 consul_address=[::]:2",
+                &["`key_file =", "`data_dir =", "`bootstrap =", "`http_auth =", "_networks ="],
+            ),
+            (PUBLIC, "data_dir=d", &["`bootstrap = \"manual\"`"]),
+            (PUBLIC, "bootstrap=auto", &["`data_dir ="]),
+            (PUBLIC, "membership=both", &["`data_dir ="]),
+            (PUBLIC, "membership=partial", &[]),
+            (PUBLIC, "data_dir=none", &[]),
+            (PUBLIC, "data_dir=d bootstrap=auto", &[]),
+            (PUBLIC, "data_dir=d bootstrap_expect=1", &[]),
+            ("http=0.0.0.0:1 consul_address=0.0.0.0:2", "http_auth=read-only", &[]),
+            ("http=0.0.0.0:1 consul_address=0.0.0.0:2", "http_auth=off", &[]),
+            ("consul_address=0.0.0.0:2", "consul_trusted_networks=10.0.0.0/8", &[]),
+            ("http=0.0.0.0:1", "consul_trusted_networks=10.0.0.0/8", &["`http_auth ="]),
+        ] {
+            let errors = errors(&format!("{first} {rest}"));
+            let has_lines = errors.iter().zip(lines).all(|(error, line)| error.contains(line));
+            assert!(errors.len() == lines.len() && has_lines, "{first} {rest}: {errors:#?}");
+        }
+    }
 
     #[test]
     fn loopback_addresses_are_recognised() {

@@ -95,12 +95,9 @@ pub fn to_toml(listed: &Value, origin: bool) -> String {
     };
     let entries = |object: &Value| object.as_object().cloned().unwrap_or_default();
     let mut text = keys(None);
-    let tags = entries(&listed["tags"]);
-    if !tags.is_empty() {
-        text += "\n[tags]\n";
-        for (name, entry) in tags.iter() {
-            text += &line(&quoted(name), entry, origin);
-        }
+    // Below a header, a tag could not have the name of a setting.
+    for (name, entry) in entries(&listed["tags"]) {
+        text += &line(&format!("tags.{}", quoted(&name)), &entry, origin);
     }
     let mut tables: Vec<&str> = scalars().filter_map(table).collect();
     tables.dedup();

@@ -98,22 +98,25 @@ const COMMON: &[Setting] = &[
              a key requires off",
         ),
     Setting::new("data_dir", Text, |s, v| {
-        read::path(v, "a directory").map(|x| s.data_dir = Some(x))
+        let path = read::path(v, "a directory")?;
+        s.data_dir = (!first_text(v).eq_ignore_ascii_case("none")).then_some(path);
+        Ok(())
     })
     .flag("--data-dir", "DIR")
-    .takes("a path")
+    .takes("a path, or `none`")
     .help(
         "Data directory for state that survives a restart: incarnation, known members, delivered \
-         events, history, changed tags, services, rotated keys and the key-value store. By \
-         default, nothing is persisted",
+         events, history, changed tags, services, rotated keys and the key-value store. With none, \
+         nothing is persisted. That is the default on loopback and with partial membership; any \
+         other agent needs this setting",
     ),
     Setting::new("http", Text, |s, v| read::host_port(v).map(|x| s.http = Some(x)))
         .flag("--http", "HOST:PORT")
         .takes("`host:port`")
         .serves_api()
         .help(
-            "Also serve the HTTP API on this TCP address. Without tokens, it is read-only unless \
-             the address is loopback",
+            "Also serve the HTTP API on this TCP address. Beyond loopback, this needs tokens or \
+             http_auth",
         ),
     Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
         .flag("--metrics", "HOST:PORT")

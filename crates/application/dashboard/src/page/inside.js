@@ -64,7 +64,7 @@ export function inside(container, details, world) {
 /** @param {Decoded[]} packets */
 function packetsTitle({ length }) {
   if (length > 0) return `Last ${count(length, "packet")}`;
-  return usesTokens() ? "Packets: shown to a token with the scope admin" : "Packets: none yet, or hidden by read-only access";
+  return usesTokens() ? "Packets: shown to a token with the scope admin" : "Packets: none yet, or hidden without the scope admin";
 }
 
 /** @param {unknown} health Lifeguard's local health score, where 0 is healthy. */

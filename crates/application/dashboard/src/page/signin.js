@@ -82,9 +82,7 @@ async function check(secret) {
     .then((response) => (response.ok ? response.json() : null))
     .catch(() => null);
   if (!access) return "The agent is not responding.";
-  // The agent no longer requires a token.
-  if (!access.scopes) return access;
-  if (!access.token) return "The agent does not accept this token.";
-  const mayRead = access.scopes.some((scope) => ["read", "admin"].includes(scope));
-  return mayRead ? access : `Token ${access.token} lacks the scope read.`;
+  // This also holds if the agent no longer requires a token.
+  if (access.scopes?.some((scope) => ["read", "admin"].includes(scope))) return access;
+  return access.token ? `Token ${access.token} lacks the scope read.` : "The agent does not accept this token.";
 }

@@ -14,15 +14,20 @@ use std::sync::Arc;
 /// All that the handler of a [`listing`] can learn about its caller.
 #[derive(Clone, Copy, Debug)]
 pub struct Audience {
-    /// Whether the caller has the scope `admin`, or needs no token.
+    /// Whether the caller has the scope `admin`.
     pub is_admin: bool,
+    /// Whether the caller has the scope `write:services`.
+    pub may_change_services: bool,
 }
 
 impl Audience {
     fn of(head: &Parts) -> Audience {
         let caller = head.extensions.get::<Caller>();
-        let is_admin = caller.is_some_and(|caller| caller.has(&Scope::Admin));
-        head.extensions.get().copied().unwrap_or(Audience { is_admin })
+        let has = |scope| caller.is_some_and(|caller| caller.has(&scope));
+        head.extensions.get().copied().unwrap_or_else(|| Audience {
+            is_admin: has(Scope::Admin),
+            may_change_services: has(Scope::WriteServices),
+        })
     }
 }
 

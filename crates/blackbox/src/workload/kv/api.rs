@@ -26,7 +26,7 @@ const EXIT_CONFLICT: i32 = 7;
 /// The key-value API of one node.
 pub(super) struct Api<'a> {
     cx: &'a Context,
-    node: Node,
+    pub(super) node: Node,
 }
 
 impl<'a> Api<'a> {

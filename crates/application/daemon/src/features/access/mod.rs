@@ -5,13 +5,14 @@ mod expiry;
 mod settings;
 pub(crate) mod tokens;
 
+use super::consul::trust;
 use super::{
-    Agent, CallError, Exposition, Fault, Feature, Freshness, Health, Launch, Outcome, Problem,
-    Setting, Settings, Stopped, Values, async_trait,
+    Agent, CallError, Exposition, Fault, Feature, Freshness, Health, Launch, Node, Outcome,
+    Problem, Setting, Settings, Stopped, Values, async_trait,
 };
 use crate::api::Http;
 use bruit_api::health::HealthCheck;
-use bruit_http::Certificate;
+use bruit_http::{Certificate, Policy, WithoutToken};
 use settings::{AccessSettings, HttpAuth};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -32,12 +33,21 @@ impl Feature for AccessFeature {
         settings::errors(settings, values)
     }
 
+    fn has_access_rules(&self, settings: &Settings, _: &Setting) -> bool {
+        requires_token(settings) || settings.get::<AccessSettings>().http_auth.is_some()
+    }
+
     fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
         settings::warnings(settings, values)
     }
 
     fn prepare(&self, launch: &Launch) {
-        apply(&launch.http, &launch.settings);
+        apply(&launch.http, &launch.settings, launch.settings.node.as_deref());
+    }
+
+    /// A node without a configured name has one only now.
+    fn subscribe(&self, launch: &Launch, node: &Node) {
+        apply(&launch.http, &launch.settings, Some(node.name()));
     }
 
     fn spawn(&self, agent: &Arc<Agent>) {
@@ -45,7 +55,7 @@ impl Feature for AccessFeature {
     }
 
     async fn reload(&self, agent: &Agent, new: &Settings, _: &[&str]) -> Outcome<CallError> {
-        apply(&agent.http, new);
+        apply(&agent.http, new, Some(agent.node.name()));
         Ok(())
     }
 
@@ -102,14 +112,21 @@ pub(super) fn protects_changes(settings: &Settings) -> bool {
     requires_token(settings) || is_read_only(settings)
 }
 
-fn apply(http: &Http, settings: &Settings) {
+fn apply(http: &Http, settings: &Settings, node: Option<&str>) {
     let access = settings.get::<AccessSettings>();
     http.certificate.send_replace(access.certificate.clone());
-    let tokens = requires_token(settings).then(|| access.tokens.values().cloned().collect());
-    http.other_access.set_tokens(tokens.clone());
-    if is_read_only(settings) {
-        http.access.set_read_only(tokens.unwrap_or_default());
-    } else {
-        http.access.set_tokens(tokens);
-    }
+    let trust = trust(settings);
+    let policy = |without_token, networks| {
+        let host_names = trust.host_names.iter().cloned().chain(node.map(Into::into)).collect();
+        Policy { without_token, host_names, networks, ..Policy::default() }
+            .with_tokens(access.tokens.values().cloned())
+    };
+    let without_token = match access.http_auth {
+        _ if requires_token(settings) => WithoutToken::Refused,
+        Some(_) => WithoutToken::Open,
+        None => WithoutToken::Local,
+    };
+    http.other_access.set_policy(policy(without_token, Some(trust.networks.clone())));
+    let on_http = if is_read_only(settings) { WithoutToken::ReadOnly } else { without_token };
+    http.access.set_policy(policy(on_http, None));
 }

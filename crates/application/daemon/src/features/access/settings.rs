@@ -1,9 +1,11 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{certificate, expiry, is_read_only, requires_token, tokens};
+use super::{certificate, expiry, requires_token, tokens};
 use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::{choice, first_text};
-use crate::settings::{Fault, Location, Setting, Settings, Values, fault, is_loopback, read};
+use crate::settings::{
+    Fault, Location, Setting, Settings, Values, fault, is_beyond_loopback, read,
+};
 use bruit_http::{Certificate, Token};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -37,8 +39,10 @@ pub(super) const SETTINGS: &[Setting] = &[
     .takes("`require`, `read-only`, `off`")
     .reloads(reload)
     .help(
-        "Whether --http and --consul require a token: require (the default if there are tokens) or \
-         off. With read-only, --http needs one for all but reading, and --consul keeps its default",
+        "What a client without a token may do on --http and --consul: nothing (require, the default \
+         if there are tokens), read (read-only, which leaves --consul writable on loopback), or \
+         read anywhere and do everything on loopback (off). If unset, it may do all but administer \
+         the agent, and only on loopback",
     ),
     Setting::new("tokens", Tables(&tokens::TABLES), |s, v| {
         tokens::add(&mut s.edit::<AccessSettings>().tokens, v)
@@ -61,7 +65,6 @@ pub(super) enum HttpAuth {
 
 const AUTH_MODES: [(&str, HttpAuth); 3] =
     [("require", HttpAuth::Require), ("read-only", HttpAuth::ReadOnly), ("off", HttpAuth::Off)];
-const ADD_TOKEN: &str = "add a token with `bruit tokens generate`";
 
 fn reload(settings: &mut Settings, new: &Settings) {
     settings.edit::<AccessSettings>().clone_from(&new.get());
@@ -129,13 +132,13 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
     let listeners = values.iter().filter(|(setting, _)| setting.is_api);
     let mut warnings: Vec<Fault> = listeners
         .filter_map(|(setting, value)| {
-            exposure(settings, values, setting, first_text(&value.texts))
+            missing_certificate(settings, values, setting, first_text(&value.texts))
         })
         .collect();
     if access.was_required && access.tokens.is_empty() && access.http_auth.is_none() {
         warnings.push(Fault {
-            message: "the last token was removed: --http refuses every request for data now, but \
-                      would accept it after a restart"
+            message: "the last token was removed: the API refuses every request for data now, \
+                      but only until the agent restarts"
                 .into(),
             at: Location::Argument("tokens".into()),
             help: Some(
@@ -163,48 +166,19 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
     warnings
 }
 
-/// Returns the warning for a listener beyond loopback that lacks tokens or TLS.
-fn exposure(
+/// Returns the warning for a listener beyond loopback that needs tokens, and cannot accept them.
+fn missing_certificate(
     settings: &Settings,
     values: &Values,
     listener: &Setting,
     address: &str,
 ) -> Option<Fault> {
-    address.rsplit_once(':').filter(|(host, _)| !is_loopback(host))?;
     let (flag, _) = listener.flag?;
-    if is_read_only(settings) && listener.name == "http" {
-        let message = format!(
-            "{flag} {address} is read-only without a token: anyone who can reach it can read the \
-             whole key-value store, the services, and the members and their tags"
-        );
-        let help = "bind it to 127.0.0.1, or set `http_auth = \"require\"`";
-        return Some(fault(values, listener.name, message, help));
-    }
-    if !requires_token(settings) {
-        let data = match listener.name {
-            "http" => {
-                "the members and their tags, endpoint state, events, the settings and decrypted \
-                 packets"
-            }
-            _ => "the services, and the members and their tags",
-        };
-        let message = format!(
-            "{flag} {address} has no tokens: anyone who can reach it can read the whole key-value \
-             store, {data}"
-        );
-        return Some(fault(
-            values,
-            listener.name,
-            message,
-            &format!("use --metrics for Prometheus and probes, or {ADD_TOKEN}"),
-        ));
-    }
     let message = format!(
         "{flag} {address} has no certificate, so it refuses the tokens of all other machines"
     );
-    settings
-        .get::<AccessSettings>()
-        .tls_cert
-        .is_none()
-        .then(|| fault(values, listener.name, message, "set tls_cert and tls_key"))
+    let is_missing = requires_token(settings)
+        && settings.get::<AccessSettings>().tls_cert.is_none()
+        && is_beyond_loopback(address);
+    is_missing.then(|| fault(values, listener.name, message, "set tls_cert and tls_key"))
 }

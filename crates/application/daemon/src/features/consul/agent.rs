@@ -10,7 +10,7 @@ use crate::features::service::{InstanceOverview, Local, Overview};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bruit_http::{Path, Problem, ProblemCode, Room, abridge};
+use bruit_http::{Audience, Path, Problem, ProblemCode, Room, abridge};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -35,8 +35,9 @@ struct Health<'a> {
 }
 
 impl Snapshot<'_> {
-    fn of(consul: &Consul) -> Snapshot<'_> {
-        Snapshot { node: consul.agent.node.name(), overview: Local::of(&consul.agent).overview() }
+    fn of(consul: &Consul, audience: Audience) -> Snapshot<'_> {
+        let overview = Local::of(&consul.agent).overview().shown_to(audience);
+        Snapshot { node: consul.agent.node.name(), overview }
     }
 
     fn instances(&self) -> impl Iterator<Item = &InstanceOverview> {
@@ -84,8 +85,17 @@ fn not_found(what: &str, given: &str) -> Problem {
 }
 
 /// Takes the snapshot in a turn of the budget, so that requests hold no copy while they queue.
-async fn read(consul: &Consul, render: impl Fn(&Snapshot<'_>, Room) -> Outcome) -> Outcome {
-    consul.agent.http.budget.render(|room| ready(render(&Snapshot::of(consul), room))).await
+async fn read(
+    consul: &Consul,
+    audience: Audience,
+    render: impl Fn(&Snapshot<'_>, Room) -> Outcome,
+) -> Outcome {
+    consul
+        .agent
+        .http
+        .budget
+        .render(|room| ready(render(&Snapshot::of(consul, audience), room)))
+        .await
 }
 
 pub(super) fn json_response(room: Room, value: &impl Serialize) -> Outcome {
@@ -93,9 +103,13 @@ pub(super) fn json_response(room: Room, value: &impl Serialize) -> Outcome {
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
-pub(super) async fn services(State(consul): Shared, parameters: Parameters) -> Outcome {
+pub(super) async fn services(
+    State(consul): Shared,
+    audience: Audience,
+    parameters: Parameters,
+) -> Outcome {
     let filter = parameters.filter(Shape::SERVICE)?;
-    read(&consul, |local, room| {
+    read(&consul, audience, |local, room| {
         let all =
             local.instances().map(|one| (one.service.id(), ServiceEntry::local(&one.service)));
         json_response(room, &BTreeMap::from_iter(all.filter(|(_, entry)| filter.admits(entry))))
@@ -105,22 +119,27 @@ pub(super) async fn services(State(consul): Shared, parameters: Parameters) -> O
 
 pub(super) async fn service(
     State(consul): Shared,
+    audience: Audience,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Outcome {
     if parameters.get("hash").is_some() {
         return Err(unsupported("`hash` is not supported: wait on /v1/catalog/node with `index`"));
     }
-    read(&consul, |local, room| {
+    read(&consul, audience, |local, room| {
         let instance = local.find(&id).ok_or_else(|| not_found("ID", &id))?;
         json_response(room, &ServiceEntry::local(&instance.service))
     })
     .await
 }
 
-pub(super) async fn checks(State(consul): Shared, parameters: Parameters) -> Outcome {
+pub(super) async fn checks(
+    State(consul): Shared,
+    audience: Audience,
+    parameters: Parameters,
+) -> Outcome {
     let filter = parameters.filter(Shape::CHECK)?;
-    read(&consul, |local, room| {
+    read(&consul, audience, |local, room| {
         let all = local.node_checks().chain(local.instances().flat_map(|one| local.checks_of(one)));
         let mut by_id = BTreeMap::<String, Check<'_>>::new();
         // Checks of different instances can share an id, and none may hide a worse one.
@@ -136,11 +155,12 @@ pub(super) async fn checks(State(consul): Shared, parameters: Parameters) -> Out
 
 pub(super) async fn health_by_id(
     State(consul): Shared,
+    audience: Audience,
     Path(id): Path<String>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Outcome {
-    read(&consul, |local, room| {
+    read(&consul, audience, |local, room| {
         let health = local.find(&id).map(|instance| local.health(instance));
         let status = health.as_ref().map(|health| health.aggregated_status);
         let body = if wants_text(&parameters, &headers) {
@@ -158,11 +178,12 @@ pub(super) async fn health_by_id(
 
 pub(super) async fn health_by_name(
     State(consul): Shared,
+    audience: Audience,
     Path(name): Path<String>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Outcome {
-    read(&consul, |local, room| {
+    read(&consul, audience, |local, room| {
         let named = local.instances().filter(|instance| model::name(&instance.service) == name);
         let all: Vec<_> = named.map(|instance| local.health(instance)).collect();
         let status = (!all.is_empty()).then(|| worst(all.iter().map(|one| one.aggregated_status)));

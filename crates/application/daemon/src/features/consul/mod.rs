@@ -31,7 +31,7 @@ pub(super) use definitions::Definitions;
 pub(super) use keys::Keys;
 pub(super) use registration::SeparateCheck;
 pub use router::routes;
-pub(super) use settings::datacenter;
+pub(super) use settings::{datacenter, trust};
 
 use super::{
     Agent, Event, Exposition, Fault, Feature, Launch, Node, Outcome, Problem, Setting, Settings,
@@ -65,6 +65,10 @@ impl Feature for ConsulFeature {
 
     fn errors(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
         settings::errors(settings, values)
+    }
+
+    fn has_access_rules(&self, settings: &Settings, listener: &Setting) -> bool {
+        listener.name == "consul.address" && !trust(settings).networks.is_empty()
     }
 
     fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {

@@ -1,14 +1,13 @@
 //! The routes, their scopes, and the middleware that speaks Consul's dialect of tokens and errors.
 
 use super::{Consul, agent, catalog, cluster, commands, events, keys, redirect, unsupported};
-use crate::agent::Agent;
 use crate::features::kv::large;
 use crate::startup::LOADING;
 use axum::Router;
 use axum::body::to_bytes;
-use axum::extract::{Query, Request, State};
+use axum::extract::{Query, Request};
 use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
-use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, put};
 use bruit_api::access::{Requirement, Scope};
@@ -76,11 +75,10 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
 
 pub(super) fn router(consul: Arc<Consul>) -> Router {
     let access = Arc::clone(&consul.agent.http.other_access);
-    let adapter = from_fn_with_state(Arc::clone(&consul.agent), adapt);
     let router = bruit_http::router(routes(), consul)
         .fallback(refuse)
         .method_not_allowed_fallback(refuse_method);
-    access.protect(restricted(router), requirement).layer(adapter)
+    access.protect(restricted(router), requirement).layer(from_fn(adapt))
 }
 
 /// Returns the router of an agent that is still loading its data directory.
@@ -118,10 +116,9 @@ async fn refuse(method: Method, uri: Uri) -> Response {
     unsupported(format!("{method} {} is not supported: {reason}", abridge(path))).into_response()
 }
 
-/// Gives the access control the token and the trusted hosts and networks, and translates errors.
-/// This is one layer, because each layer clones all those below it for every request.
-async fn adapt(State(agent): State<Arc<Agent>>, mut request: Request, next: Next) -> Response {
-    request.extensions_mut().insert(super::settings::trust(&agent.loaded().settings));
+/// Gives the access control the token, and translates errors. This is one layer, because each layer
+/// clones all those below it for every request.
+async fn adapt(request: Request, next: Next) -> Response {
     with_plain_error(next.run(with_bearer_token(request)).await).await
 }
 

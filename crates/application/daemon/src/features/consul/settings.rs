@@ -6,8 +6,7 @@ use crate::settings::value::{choice, first_text};
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read};
 use bruit::Membership;
 use bruit::service::Address;
-use bruit_http::Trust;
-use std::sync::Arc;
+use ipnet::IpNet;
 
 pub(super) const SETTINGS: &[Setting] = &[
     Setting::new("consul.address", Text, |s, v| {
@@ -42,20 +41,20 @@ pub(super) const SETTINGS: &[Setting] = &[
     })
     .flag("--consul-host-name", "NAME")
     .takes("any number of host names, such as `consul`")
-    .reloads(|s, new| edit_trust(s).host_names = trust(new).host_names.clone())
+    .reloads(|s, new| edit_trust(s).host_names = trust(new).host_names)
     .help(
-        "Name by which clients without a token may address --consul, besides localhost and IP \
-         addresses. Can be repeated",
+        "Name by which clients without a token may address --consul and --http, besides localhost, \
+         IP addresses and the node's name. Can be repeated",
     ),
     Setting::new("consul.trusted_networks", List, |s, v| {
         read::networks(v).map(|x| edit_trust(s).networks = x)
     })
     .flag("--consul-trusted-network", "ADDR/BITS")
     .takes("any number of networks, such as `172.17.0.0/16`")
-    .reloads(|s, new| edit_trust(s).networks = trust(new).networks.clone())
+    .reloads(|s, new| edit_trust(s).networks = trust(new).networks)
     .help(
-        "Network whose clients may make changes on --consul while it requires no token, such as a \
-         container bridge. Can be repeated",
+        "Network whose clients may read and write on --consul while it requires no token, such as a \
+         container bridge. Other hosts are then refused. Can be repeated",
     ),
 ];
 
@@ -67,15 +66,22 @@ pub(super) struct ConsulSettings {
     pub(super) address: Option<String>,
     datacenter: String,
     pub(super) hashes_keys: bool,
-    pub(super) trust: Arc<Trust>,
+    trust: Trust,
 }
 
-pub(super) fn trust(settings: &Settings) -> Arc<Trust> {
-    Arc::clone(&settings.get::<ConsulSettings>().trust)
+/// The host names and networks that are accepted from clients without a token.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trust {
+    pub(crate) host_names: Vec<String>,
+    pub(crate) networks: Vec<IpNet>,
+}
+
+pub(crate) fn trust(settings: &Settings) -> Trust {
+    settings.get::<ConsulSettings>().trust.clone()
 }
 
 fn edit_trust(settings: &mut Settings) -> &mut Trust {
-    Arc::make_mut(&mut settings.edit::<ConsulSettings>().trust)
+    &mut settings.edit::<ConsulSettings>().trust
 }
 
 fn host_names(texts: &mut [String]) -> Result<Vec<String>, Invalid> {

@@ -132,7 +132,8 @@ const SETTINGS: &[Setting] = &[
         .takes("`auto`, `manual`")
         .help(
             "Who creates the cluster: auto (agents that find none) or manual (only `bruit init`). \
-             Use manual in production. It needs a data directory, and refuses other clusters",
+             Use manual in production. It needs a data directory, and refuses other clusters. \
+             Beyond loopback, an agent with a data directory needs this or bootstrap_expect",
         ),
     Setting::new("bootstrap_expect", Number, |s, v| {
         number(v, "a number of agents").map(|x| s.bootstrap_expect = x)

@@ -1,5 +1,6 @@
 //! The routes of this agent's own instances and checks.
 
+use super::local::hide_outputs;
 use super::refusal::{Refusal, refused};
 use super::registry::Checks;
 use super::{Local, Removable};
@@ -10,7 +11,9 @@ use axum::http::StatusCode;
 use bruit::text::name_some;
 use bruit_api::check::{Check, CheckReport, CheckStatus, LocalCheck, LocalChecks, OwnerQuery};
 use bruit_api::service::{FailureReport, LocalService, NodeDrain, ReportQuery};
-use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, Query, body_bytes, body_json};
+use bruit_http::{
+    Audience, Body, JsonResult, Path, Problem, ProblemCode, Query, body_bytes, body_json,
+};
 use std::sync::Arc;
 
 type Answer = JsonResult<LocalService>;
@@ -113,8 +116,13 @@ pub(super) async fn report(
         .map(list)
 }
 
-pub(super) async fn checks(State(agent): State<Arc<Agent>>) -> Json<LocalChecks> {
-    list(Local::of(&agent).checks())
+pub(super) async fn checks(
+    State(agent): State<Arc<Agent>>,
+    audience: Audience,
+) -> Json<LocalChecks> {
+    let mut checks = Local::of(&agent).checks();
+    hide_outputs(checks.iter_mut(), audience);
+    list(checks)
 }
 
 pub(super) async fn add_check(

@@ -13,7 +13,7 @@ use crate::agent::Agent;
 use bruit::service::{Service, ServiceError};
 use bruit_api::check::{self as api, CheckReport, CheckStatus, LocalCheck, MAX_OUTPUT_BYTES};
 use bruit_api::service::{LocalService, NodeDrain, Registration};
-use bruit_http::{Problem, abridge};
+use bruit_http::{Audience, Problem, abridge};
 use std::sync::Arc;
 
 /// The instances of an agent at one moment.
@@ -22,6 +22,29 @@ pub(crate) struct Overview {
     pub(crate) drain_note: String,
     pub(crate) node_checks: Vec<LocalCheck>,
     pub(crate) instances: Vec<InstanceOverview>,
+}
+
+impl Overview {
+    /// Leaves out what `audience` [may not see](hide_outputs).
+    pub(crate) fn shown_to(mut self, audience: Audience) -> Overview {
+        let of_instances = self.instances.iter_mut().flat_map(|instance| &mut instance.checks);
+        hide_outputs(self.node_checks.iter_mut().chain(of_instances), audience);
+        self
+    }
+}
+
+/// Replaces each output with the reason, unless `audience` may change services.
+///
+/// An output comes from a script or a private port, and can hold secrets that no mask recognises.
+pub(super) fn hide_outputs<'a>(
+    checks: impl Iterator<Item = &'a mut LocalCheck>,
+    audience: Audience,
+) {
+    if !audience.may_change_services {
+        for check in checks {
+            check.output = check.reason.clone().unwrap_or_default();
+        }
+    }
 }
 
 pub(crate) struct InstanceOverview {

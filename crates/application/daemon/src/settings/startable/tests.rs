@@ -63,7 +63,13 @@ fn listeners_and_groups_must_not_collide() {
         ("[::]:9000", ("BRUIT_MULTICAST", "239.77.0.1"), true),
     ] {
         assert_eq!(
-            load(&[("BRUIT_ENCRYPT", "off"), ("BRUIT_BIND", bind), other]).is_ok(),
+            load(&[
+                ("BRUIT_ENCRYPT", "off"),
+                ("BRUIT_DATA_DIR", "none"),
+                ("BRUIT_BIND", bind),
+                other
+            ])
+            .is_ok(),
             is_valid,
             "{bind} {other:?}"
         );

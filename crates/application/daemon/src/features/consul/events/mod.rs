@@ -115,7 +115,7 @@ pub(super) async fn fire(
     await_start(&consul.agent).await;
     let node = &consul.agent.node;
     require_cluster(node)?;
-    let (name, payload) = content.encode(!matches!(caller, Caller::Network { .. }));
+    let (name, payload) = content.encode(matches!(caller, Caller::Token { .. }));
     let id = node.event(&name, payload).await.map_err(|error| {
         Problem::from(error).context(&format!("cannot send the event as {:?}", abridge(&name)))
     })?;
