@@ -98,7 +98,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
-            # Clients may make changes only under these names. They have no effect without the ConfigMap below.
+            # Clients may use Consul's API only under these names, or by address. They have no effect without the ConfigMap below.
             - name: BRUIT_CONSUL_HOST_NAMES
               value: bruit-api,bruit-api.$(POD_NAMESPACE),bruit-api.$(POD_NAMESPACE).svc,bruit-api.$(POD_NAMESPACE).svc.cluster.local
           # From applications/access.yaml.

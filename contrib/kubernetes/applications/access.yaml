@@ -1,8 +1,45 @@
 # Lets applications use the cluster of ../agent.yaml. docs/kubernetes.md has the steps.
 #
-# Whoever can reach an agent's pod may then read all keys and services. Every pod in the trusted network, in any namespace, may also
-# write any key, register or remove any instance, and have checks send requests to other pods. So may the nodes, and whatever they
-# forward, if they use an address in that network. To admit fewer clients, add a NetworkPolicy for the ports 8500 and 8600.
+# Every pod that the NetworkPolicy admits may then read and write any key, register or remove any instance, and have checks send
+# requests to other pods. So may the nodes, and whatever they forward, if they use an address in the trusted network.
+# A network plugin that does not enforce policies admits all pods.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: bruit-clients
+spec:
+  podSelector:
+    matchExpressions:
+      - {key: app, operator: In, values: [bruit, bruit-node]}
+  policyTypes: [Ingress]
+  ingress:
+    # Gossip, which needs the cluster key, and the metrics and probes.
+    - ports:
+        - {protocol: UDP, port: 7946}
+        - {protocol: TCP, port: 7946}
+        - {protocol: TCP, port: 9946}
+    # The pods of this namespace, and of those with the label.
+    - from:
+        - podSelector: {}
+        - namespaceSelector:
+            matchLabels:
+              bruit-client: "true"
+      ports:
+        - {protocol: TCP, port: 8500}
+        - {protocol: UDP, port: 8600}
+        - {protocol: TCP, port: 8600}
+    # CoreDNS, which forwards the lookups of all pods.
+    - from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: kube-system
+          podSelector:
+            matchLabels:
+              k8s-app: kube-dns
+      ports:
+        - {protocol: UDP, port: 8600}
+        - {protocol: TCP, port: 8600}
+---
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,6 @@
 # A sample application whose pods register as instances of `web`. To register your own, copy the container `register`, or point a
-# client library for Consul at the same address. From another namespace, add that of the agents: `bruit-node.bruit:8500`.
+# client library for Consul at the same address. From another namespace, add that of the agents, `bruit-node.bruit:8500`, and
+# give your namespace the label `bruit-client=true`.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
