@@ -17,7 +17,7 @@ step "start the agents"
 for file in bruit.toml cluster.key fullchain.pem privkey.pem; do
     for machine in m2 m3; do copy m1 $machine $file; done
 done
-each "$(guide 'install -m 644 bruit.toml')"
+each "$(guide 'install -m 640 -g bruit bruit.toml')"
 each "$(guide 'enable --now bruit')"
 
 step "create the cluster, and check it"

@@ -35,6 +35,6 @@ assert_keys "$(key_ids m1 "$key")"
 prints m3 'bruit kv get colour' '^blue$'
 
 step "an agent without the key can no longer join"
-on m3 'systemd-run bruit agent --node outsider --bind 192.0.2.3:7950 --encrypt off; bruit wait --agent outsider'
+on m3 'systemd-run bruit agent --node outsider --bind 192.0.2.3:7950 --encrypt off --data-dir none; bruit wait --agent outsider'
 exits 1 m3 'bruit join 192.0.2.1:7946 --agent outsider'
 exits 1 m1 'bruit members | grep outsider'

@@ -9,7 +9,7 @@ on m4 'apt-get install -y /packages/new.deb'
 # start_outsider KEY-FILE: starts an agent on m4 with the key in a file of m1.
 start_outsider() {
     copy m1 m4 "$1" /etc/leaked.key
-    on m4 'systemd-run --unit outsider bruit agent --bind 192.0.2.4:7946 --key-file /etc/leaked.key; bruit wait'
+    on m4 'systemd-run --unit outsider bruit agent --bind 192.0.2.4:7946 --key-file /etc/leaked.key --data-dir none; bruit wait'
 }
 
 # write_keys SCRIPT: replaces each key file with a script's output. Like many editors, this leaves a new file that belongs to root.

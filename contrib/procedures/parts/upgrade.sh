@@ -18,12 +18,18 @@ handlers=$(main_pid m1 bruit-handle@web)
 on m2 'bruit event deploy v1'
 await_deployed m1 v1
 
+step "the package leaves an agent running whose settings lack a choice"
+pid=$(main_pid m3)
+prints m3 'apt-get install -y -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
+assert_pid m3 "$pid"
+
 for machine in m1 m2 m3; do
     step "upgrade $machine"
+    set_setting $machine bootstrap '"auto"'
     pid=$(main_pid $machine) before=$(on $machine "cat $settings")
     on $machine 'dpkg-deb --extract /packages/new.deb unpacked'
     on $machine "$(manual docs/operations.md 'config validate' | sed 's|sudo bruit|unpacked/usr/bin/bruit|')"
-    on $machine 'apt-get install -y -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1 | tee upgrade.log; bruit wait'
+    on $machine 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1 | tee upgrade.log; bruit wait'
     on $machine "test ! -e /proc/$pid; cmp unpacked/usr/bin/bruit /proc/$(main_pid $machine)/exe; systemctl is-enabled bruit"
     [[ $(on $machine "cat $settings") == "$before" ]]
     assert_whole

@@ -14,7 +14,11 @@ sed -i -E '/^bruit(-handlers)?:/d' /etc/passwd /etc/group /etc/shadow /etc/gshad
 
 # A mock of systemd records what the package asks of it.
 mkdir -p /run/systemd/system
-printf '#!/bin/sh\necho "$*" >>/tmp/systemctl.log\n' >"$(command -v systemctl)"
+cat >"$(command -v systemctl)" <<'END'
+#!/bin/sh
+if [ "$1" = show ]; then cat /tmp/main-pid; else echo "$*" >>/tmp/systemctl.log; fi
+END
+echo 0 >/tmp/main-pid
 requests() { sed -E '/daemon-reload/d; s/--[a-z]+ //g' /tmp/systemctl.log && : >/tmp/systemctl.log; }
 
 # Installing neither enables nor starts the agent.
@@ -22,9 +26,10 @@ package --install /tmp/bruit.deb
 [[ $(requests) == "" && $(find /etc/systemd -name 'bruit*') == "" ]]
 [[ $(getent passwd bruit) == */nologin ]]
 getent group bruit-handlers
+[[ $(stat -c '%a %U %G' /etc/bruit/bruit.toml) == "640 root bruit" ]]
 for file in /lib/systemd/system/bruit{,-handle@}.service /usr/share/man/man1/bruit{,-agent,-kv-put}.1.gz \
     /usr/share/{bash-completion/completions/bruit,zsh/vendor-completions/_bruit,fish/vendor_completions.d/bruit.fish} \
-    /usr/share/doc/bruit/{copyright,{deploy,compatibility,SECURITY,reference/health}.md,examples/alerts.yml,examples/dashboard.json}; do
+    /usr/share/doc/bruit/{copyright,{deploy,compatibility,SECURITY,CHANGELOG,reference/health}.md,examples/alerts.yml,examples/dashboard.json}; do
     test -s "$file"
 done
 zgrep -q '^==== tokio ' /usr/share/doc/bruit/third-party-licences.gz
@@ -57,8 +62,19 @@ bruit keys ls | grep -F "$(bruit keys ls /tmp/new.key | grep -Eo '\b[0-9a-f]{8}\
 # An upgrade keeps edited settings, and restarts the agent only if it is running.
 echo 'log = "warn"' >>/etc/bruit/bruit.toml
 package --install /tmp/bruit.deb
+[[ $(requests) == "" ]]
+echo "$agent" >/tmp/main-pid
+package --install /tmp/bruit.deb
 [[ $(requests) == "try-restart bruit.service" ]]
 grep -q '^log = "warn"$' /etc/bruit/bruit.toml
+
+# It leaves the agent running if the new release refuses its settings. The unit's flags count.
+sed -i 's/^bind = .*/bind = "0.0.0.0:7946"/' /etc/bruit/bruit.toml
+report=$(package --install /tmp/bruit.deb 2>&1)
+[[ $(requests) == "" && $report == *'bootstrap = "manual"'*"1 error"*"keeps running"* ]]
+echo 'bootstrap = "manual"' >>/etc/bruit/bruit.toml
+package --install /tmp/bruit.deb
+[[ $(requests) == "try-restart bruit.service" ]]
 
 # after VERSION: configures the package as dpkg does after that version, or after none.
 after() { DPKG_MAINTSCRIPT_PACKAGE=bruit DPKG_MAINTSCRIPT_NAME=postinst /tmp/dpkg/info/bruit.postinst configure "$1"; }
