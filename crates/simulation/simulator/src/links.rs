@@ -218,6 +218,8 @@ pub enum Direction {
 pub enum PathFault {
     /// All TCP segments.
     Tcp,
+    /// All datagrams.
+    Udp,
     /// The packets above an MTU.
     LargePackets(PathMtu),
 }
@@ -307,6 +309,7 @@ impl Network {
     pub(crate) fn drops_datagram(&self, from: u32, to: u32, payload: usize) -> bool {
         self.cuts.has(from, to)
             || self.path_mtu(from, to).is_some_and(|mtu| mtu.drops_datagram(payload))
+            || self.path_faults.get(&(from, to)) == Some(&PathFault::Udp)
             || self.udp_blocks.contains_key(&to)
             || self.udp_blocks.get(&from) == Some(&Direction::Both)
     }

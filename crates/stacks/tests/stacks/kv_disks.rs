@@ -4,7 +4,7 @@
 use crate::cluster::world::{self, Hosts, until};
 use crate::cluster::{MS, SECOND};
 use bruit_proto::Duration;
-use bruit_sim::World;
+use bruit_sim::{PathFault, World};
 use bruit_stacks::Full;
 use bruit_stacks::kv::{self, Ack, Mutation, SyncState};
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
@@ -93,6 +93,16 @@ fn a_writer_finds_the_few_disks_of_a_large_cluster_and_remembers_them() {
     // A simulated disk takes up to 100 ms, and a search two retries of 100 ms each.
     let (copies, took) = cluster.put(0, 3);
     assert!(copies == (3, 0, true) && took < 150 * MS, "{copies:?} after {took:?}");
+}
+
+#[test]
+fn a_write_reaches_a_replica_that_it_needs_although_udp_is_blocked_between_the_two() {
+    for (disks, nodes) in [(2, 2), (4, 4)] {
+        let mut cluster = Cluster::new(4, disks, 7);
+        cluster.world.run(30 * SECOND);
+        cluster.world.break_paths(0, &[1], PathFault::Udp);
+        assert_eq!(cluster.put(0, nodes).0, (nodes, 0, true));
+    }
 }
 
 #[test]

@@ -24,6 +24,9 @@ const MAX_REQUESTS: usize = 1024;
 /// The first and the longest interval at which unanswered requests are sent again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// After this long, a write tests the paths to the replicas that it still asks, in case they need
+/// a [tunnel](crate::tunnels). Most writes are done in milliseconds.
+const PATH_TEST_DELAY: Duration = Duration::from_millis(500);
 /// The maximum number of requests, of one packet each, that are sent again to one peer at a time.
 const MAX_REPEATED_REQUESTS: usize = 4;
 /// A request whose data has not arrived is dropped this long after it was last received.
@@ -82,6 +85,8 @@ pub(super) struct PendingWrite {
     stream_to: Vec<PeerId>,
     deadline: Time,
     retry_at: Time,
+    /// When to test the paths, unless that is done.
+    test_at: Option<Time>,
 }
 
 impl PendingWrite {
@@ -106,6 +111,7 @@ impl PendingWrite {
             stream_to: Vec::new(),
             deadline: now + ack.within,
             retry_at: now,
+            test_at: Some(now + PATH_TEST_DELAY),
         }
     }
 
@@ -331,7 +337,11 @@ impl Kv {
             self.search_disks(cx);
         }
         let peers = self.choose_peers_to_ask(cx, write);
+        let tests_paths = write.test_at.take_if(|at| cx.now >= *at).is_some();
         for peer in &peers {
+            if tests_paths {
+                self.send_handshake(cx, *peer);
+            }
             for (id, versions) in write.unanswered(*peer) {
                 self.send_to_replica(cx, *peer, Message::Have(id, versions));
             }
