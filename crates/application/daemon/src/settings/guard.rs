@@ -35,7 +35,7 @@ const ADD_DATA_DIR: &str = "add `data_dir = \"/var/lib/bruit\"` (--data-dir /var
                             which needs no `bootstrap`";
 const ADD_BOOTSTRAP: &str = "add `bootstrap = \"manual\"` (--bootstrap manual); in a new cluster, \
                              give each agent the others' addresses in `join` (--join HOST), and \
-                             then run `bruit init` once; for a fleet that keeps no disks, add \
+                             then run `bruit init` once; for a fleet whose disks are not kept, add \
                              `bootstrap = \"auto\"` (--bootstrap auto) instead";
 
 /// Returns an error for each choice that the settings still lack. On a reload, `running` describes

@@ -141,11 +141,7 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
                       but only until the agent restarts"
                 .into(),
             at: Location::Argument("tokens".into()),
-            help: Some(
-                "set `http_auth = \"require\"` to keep it closed, or `http_auth = \"off\"` to \
-                 open it"
-                    .into(),
-            ),
+            help: Some("set `http_auth = \"require\"` to keep it closed".into()),
         });
     }
     if let Some(why) = &access.kept_because {
