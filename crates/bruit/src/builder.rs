@@ -11,13 +11,11 @@ use crate::node::events::{
     is_user_event, log_member_change, map_manual_mismatch, map_mismatch, report_missed,
 };
 use crate::node::extension::Extensions;
-use crate::node::join::DetectsAddress;
-use crate::node::member_watch::LocalRecord;
+use crate::node::local_record::LocalRecord;
 use crate::node::metrics::{StartTime, Transitions};
 use crate::node::progress::log_stalls;
 use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
-use crate::runtime::address;
 use crate::runtime::disk::SeparateLog;
 use crate::runtime::driver::{Bound, Local};
 use crate::runtime::task::Hooks;
@@ -166,7 +164,6 @@ impl Builder {
             seeds: &seeds,
             has_disk,
         })?;
-        let detects_address = driver.detects_address();
         let kv_log = SeparateLog {
             prefix: KV_KEY_PREFIX,
             options: Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true },
@@ -186,8 +183,10 @@ impl Builder {
             let mut extensions = Extensions::default();
             let transitions = Transitions::default();
             extensions.add(transitions.clone());
-            let (local_record, update_local_record) = LocalRecord::new();
+            let (local_record, update_local_record) = LocalRecord::new(bound.record());
             extensions.add(local_record);
+            let addresses = Arc::clone(&bound.addresses);
+            extensions.add(Arc::clone(&addresses));
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
@@ -223,20 +222,14 @@ impl Builder {
             };
             let (handle, gate) = bound.spawn(loaded, make, hooks)?;
             extensions.add(StartTime(handle.platform().wall_clock()));
-            let detects_address = detects_address && handle.local_addr().ip().is_unspecified();
-            if detects_address {
-                extensions.add(DetectsAddress);
-            }
             let node = Node::new(handle, status, extensions);
             features.attach(&node);
             let run = move |node: &Node| {
                 features.start(node);
                 node.spawn(log_stalls(node.handle().commands().clone()));
                 node.spawn(log_splits(node.handle().commands().clone()));
-                if detects_address {
-                    let commands = node.handle().commands().clone();
-                    node.spawn(address::follow(commands, node.local_addr(), seeds.clone()));
-                }
+                let commands = node.handle().commands().clone();
+                node.spawn(async move { addresses.follow(commands).await });
                 if !seeds.is_empty() {
                     node.spawn(keep_joining(node, seeds));
                 }

@@ -13,6 +13,7 @@ pub(crate) mod extension;
 pub(crate) mod health;
 pub(crate) mod identity;
 mod inspection;
+pub(crate) mod local_record;
 pub(crate) mod member_watch;
 pub(crate) mod metrics;
 pub(crate) mod network_fault;

@@ -3,7 +3,7 @@
 use crate::debian::{require, run};
 use crate::machine::{Agent, Machine};
 use crate::namespaces::{Network, network};
-use crate::wait::poll;
+use crate::wait::{poll, until};
 use std::net::IpAddr;
 
 /// The hosts that run an agent. Host N + 3 can be the router of host N.
@@ -12,6 +12,11 @@ const HOSTS: [u32; 3] = [1, 2, 3];
 // The scripts run on each host, whose number is `$n`. Its `eth0` leads to the other hosts.
 const PRIVATE: &str = "ip addr add 10.0.0.$n/24 dev eth0";
 const PRIVATE_V6: &str = "ip addr add fd00::$n/64 dev eth0 nodad";
+/// The same, beside a temporary address that outgoing connections prefer.
+const TEMPORARY_V6: &str = "
+    sysctl -qw net.ipv6.conf.eth0.use_tempaddr=2 net.ipv6.conf.eth0.accept_dad=0
+    ip addr add fd00::$n/64 dev eth0 nodad mngtmpaddr
+    timeout 60 sh -c 'until ip addr show temporary -tentative | grep -q fd00; do sleep 0.1; done'";
 const NO_PRIVATE: &str = "ip addr flush dev eth0";
 const GATEWAY: &str = "ip route add default via 10.0.0.254";
 /// A second interface, which leads nowhere.
@@ -20,6 +25,10 @@ const PUBLIC: &str = "ip addr add 203.0.113.$n/24 dev eth1; ip route add default
 /// The public network beside a VPN, on which the hosts also reach each other.
 const SHARED_PUBLIC: &str = "ip addr add 203.0.113.$n/24 dev eth0
                              ip route add default via 203.0.113.254";
+/// Host 3 has a route for all private addresses on eth1, and the others reach its address there.
+const MANAGEMENT_VPN: &str = "[ $n = 3 ] || exec ip route add 10.200.0.0/24 dev eth0
+                              ip addr add 10.200.0.3/24 dev eth1
+                              ip route add 10.0.0.0/8 via 10.200.0.254";
 const VAGRANT: &str = "ip addr add 10.0.2.15/24 dev eth1; ip route add default via 10.0.2.2";
 const DOCKER: &str = "ip link add docker0 up type bridge; ip addr add 172.17.0.1/16 dev docker0
                       ip link set eth1 master docker0";
@@ -46,14 +55,20 @@ struct Step {
     addresses: [&'static str; 3],
     /// Whether the hosts reach their seeds, so that the cluster has to work.
     is_connected: bool,
+    /// Whether all agents are killed before the scripts, and started again after them.
+    is_restart: bool,
 }
 
 const fn up(scripts: &'static [&'static str], addresses: [&'static str; 3]) -> Step {
-    Step { scripts, addresses, is_connected: true }
+    Step { scripts, addresses, is_connected: true, is_restart: false }
 }
 
 const fn down(scripts: &'static [&'static str], addresses: [&'static str; 3]) -> Step {
-    Step { scripts, addresses, is_connected: false }
+    Step { scripts, addresses, is_connected: false, is_restart: false }
+}
+
+const fn restart(step: Step) -> Step {
+    Step { is_restart: true, ..step }
 }
 
 struct Layout {
@@ -64,7 +79,7 @@ struct Layout {
     steps: &'static [Step],
 }
 
-const LAYOUTS: [Layout; 11] = [
+const LAYOUTS: [Layout; 15] = [
     Layout {
         name: "a late VPN, which then fails on all hosts",
         edit: unchanged,
@@ -95,9 +110,38 @@ const LAYOUTS: [Layout; 11] = [
         steps: &[up(&[ETH1, VAGRANT, PRIVATE], AT_PRIVATE)],
     },
     Layout {
-        name: "Vagrant with `bruit join`",
+        name: "Vagrant with `bruit join`, and a restart without seeds",
         edit: |settings, _| settings.replace("join =", "# join ="),
-        steps: &[up(&[ETH1, VAGRANT, PRIVATE], AT_PRIVATE)],
+        steps: &[up(&[ETH1, VAGRANT, PRIVATE], AT_PRIVATE), restart(up(&[], AT_PRIVATE))],
+    },
+    Layout {
+        name: "a restart while only the default route leads to the seeds",
+        edit: unchanged,
+        steps: &[
+            up(&[ETH1, PUBLIC, PRIVATE], AT_PRIVATE),
+            restart(down(&["ip route del 10.0.0.0/24"], AT_PRIVATE)),
+            up(&["ip route add 10.0.0.0/24 dev eth0"], AT_PRIVATE),
+        ],
+    },
+    Layout {
+        name: "a link failure beside a management VPN",
+        edit: unchanged,
+        steps: &[
+            up(&[ETH1, PRIVATE, GATEWAY, MANAGEMENT_VPN], AT_PRIVATE),
+            down(&["[ $n != 3 ] || ip link set eth0 down"], ["10.0.0.1", "10.0.0.2", "10.200.0.3"]),
+            up(&["[ $n = 3 ] || exit 0", "ip link set eth0 up", GATEWAY], AT_PRIVATE),
+        ],
+    },
+    Layout {
+        name: "an advertised network, whose only seed is a floating address",
+        edit: |settings, _| {
+            let others = settings.replace("join =", "# join =");
+            format!("advertise = '10.0.0.0/24'\njoin = ['10.0.0.100']\n{others}")
+        },
+        steps: &[up(
+            &[ETH1, PUBLIC, PRIVATE, "[ $n != 1 ] || ip addr add 10.0.0.100/32 dev eth0"],
+            AT_PRIVATE,
+        )],
     },
     Layout {
         name: "a Docker bridge",
@@ -109,14 +153,11 @@ const LAYOUTS: [Layout; 11] = [
         edit: |settings, n| format!("advertise = ['10.0.0.{n}:7946']\n{settings}"),
         steps: &[up(&[CONTAINER], AT_PRIVATE)],
     },
+    Layout { name: "IPv6 only", edit: ipv6_seeds, steps: &[up(&[PRIVATE_V6], AT_PRIVATE_V6)] },
     Layout {
-        name: "IPv6 only",
-        edit: |settings, _| {
-            let to_v6 =
-                |all: String, n| all.replace(&format!("10.0.0.{n}"), &format!("[fd00::{n}]"));
-            both_families(HOSTS.into_iter().fold(settings, to_v6))
-        },
-        steps: &[up(&[PRIVATE_V6], AT_PRIVATE_V6)],
+        name: "temporary IPv6 addresses",
+        edit: ipv6_seeds,
+        steps: &[up(&[TEMPORARY_V6], AT_PRIVATE_V6)],
     },
     Layout {
         name: "dual stack",
@@ -152,6 +193,11 @@ const LAYOUTS: [Layout; 11] = [
 
 fn unchanged(settings: String, _: u32) -> String {
     settings
+}
+
+fn ipv6_seeds(settings: String, _: u32) -> String {
+    let to_v6 = |all: String, n| all.replace(&format!("10.0.0.{n}"), &format!("[fd00::{n}]"));
+    both_families(HOSTS.into_iter().fold(settings, to_v6))
 }
 
 fn both_families(settings: String) -> String {
@@ -235,6 +281,13 @@ fn check(index: usize, layout: &Layout) {
         site.network.exec(n, "ip -4 addr flush dev eth0");
     }
     for step in layout.steps {
+        if step.is_restart {
+            for (n, ip) in HOSTS.into_iter().zip(step.addresses) {
+                let file = site.machine.path(&format!("data{n}/address"));
+                until(&file, || std::fs::read_to_string(&file).is_ok_and(|it| it.trim() == ip));
+            }
+            agents.clear();
+        }
         for n in HOSTS {
             site.script(n, &step.scripts.join("\n")).expect("the network is configured");
         }

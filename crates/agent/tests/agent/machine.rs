@@ -188,10 +188,15 @@ impl Drop for Machine {
 impl Agent {
     /// Spawns the command and waits for the log line that the agent is running.
     pub(crate) fn spawn(command: &mut Command) -> Agent {
+        Agent::spawn_until(command, "agent started")
+    }
+
+    /// Spawns the command and waits until it has logged this message.
+    pub(crate) fn spawn_until(command: &mut Command, message: &str) -> Agent {
         let mut child = command.stderr(Stdio::piped()).spawn().expect("the process starts");
         let mut log = BufReader::new(child.stderr.take().expect("piped"));
         let mut logged = String::new();
-        while !logged.contains("agent started") {
+        while !logged.contains(message) {
             assert_ne!(
                 log.read_line(&mut logged).expect("UTF-8 text"),
                 0,

@@ -7,6 +7,7 @@
 #![cfg(target_os = "linux")]
 
 mod access;
+mod advertise;
 mod aggregate;
 mod api;
 mod bench;

@@ -96,7 +96,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     supervisor::finish();
     Ok(done.unwrap_or_else(|error| {
         let is_permanent = match error.downcast_ref() {
-            Some(StartError::DataLater { .. }) => true,
+            Some(StartError::DataLater { .. } | StartError::NetworkNotBound { .. }) => true,
             // A full or failing disk may recover, so a service manager should retry.
             Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
             _ => error.is::<Permanent>(),
@@ -153,9 +153,19 @@ fn run_on(
 ) -> Result<ExitCode> {
     // Install the handlers first, so that a signal that arrives during startup is handled
     // afterwards.
-    let signals =
+    let mut signals =
         runtime.block_on(async { signals::Signals::new() }).context("cannot listen for signals")?;
     let (node, prepared, mut listening) = runtime.block_on(open(launch))?;
+    let has_address = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = startup::await_address(&node, &listening) => true,
+            () = signals.termination() => false,
+        }
+    });
+    if !has_address {
+        return Ok(ExitCode::SUCCESS);
+    }
     let node = startup::load(runtime, node);
     runtime.block_on(async {
         let outcome =

@@ -29,13 +29,16 @@ impl Monitoring {
     /// Starts serving. Until [`attach`](Self::attach), the responses describe an agent that is
     /// alive but not ready.
     pub(super) fn start(listener: TcpListener) -> Monitoring {
-        let loading = startup::probes()
-            .route("/metrics", get(async || metrics::response(metrics::while_starting())));
-        let (router, routes) = startup::delegate(guarded(loading), startup::PROBE_WAIT);
+        let (router, routes) = startup::delegate(starting(startup::LOADING), startup::PROBE_WAIT);
         // If file descriptors are scarce, most of them remain for the API and the peers.
         let limit = ConnectionLimit::new(MAX_CONNECTIONS.min(connections().div_ceil(4)));
         let router = router.layer(map_response(close_connection));
         Monitoring { server: Server::start(Listener::Tcp(listener), limit, router, None), routes }
+    }
+
+    /// Gives this reason why the agent has not started yet.
+    pub(super) fn explain(&self, reason: &str) {
+        self.routes.send_replace(Some(starting(reason)));
     }
 
     /// Serves the metrics and probes of the started agent from now on.
@@ -48,6 +51,11 @@ impl Monitoring {
         drop(self.routes);
         self.server.stop().await;
     }
+}
+
+fn starting(reason: &str) -> Router {
+    let metrics = get(async || metrics::response(metrics::while_starting()));
+    guarded(startup::probes(reason).route("/metrics", metrics))
 }
 
 /// Closes each connection after one response. Otherwise busy scrapers could hold all connections

@@ -27,7 +27,7 @@ mod table;
 mod text;
 pub(crate) mod value;
 
-pub(crate) use address::{PORT, seed};
+pub(crate) use address::{Advertise, PORT, seed};
 pub(crate) use advice::misplaced;
 pub use fault::Faults;
 pub(crate) use fault::{Fault, Invalid, Location, invalid, nearest};
@@ -70,7 +70,7 @@ pub(crate) struct Settings {
     pub(crate) node: Option<String>,
     /// The host and port to bind. Without a port, the agent takes the first free one.
     pub(crate) bind: Option<(String, Option<u16>)>,
-    pub(crate) advertise: Vec<SocketAddr>,
+    pub(crate) advertise: Vec<Advertise>,
     pub(crate) join: Vec<String>,
     pub(crate) bootstrap: Bootstrap,
     pub(crate) bootstrap_expect: u32,

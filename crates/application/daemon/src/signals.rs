@@ -26,6 +26,14 @@ impl Signals {
         })
     }
 
+    /// Waits for SIGTERM or SIGINT.
+    pub(super) async fn termination(&mut self) {
+        tokio::select! {
+            _ = self.term.recv() => {}
+            _ = self.int.recv() => {}
+        }
+    }
+
     pub(super) async fn handle(mut self, agent: Arc<Agent>) {
         let mut count = 0;
         loop {

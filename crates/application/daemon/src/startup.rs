@@ -1,5 +1,7 @@
-//! Keeps the agent's HTTP servers responsive while its data directory loads.
+//! Keeps the agent's HTTP servers responsive while it waits for an address, and while its data
+//! directory loads.
 
+use crate::{LOG, Listening, supervisor};
 use anyhow::{Context, Result};
 use axum::Router;
 use axum::extract::{Request, State};
@@ -9,18 +11,23 @@ use axum::routing::{any, get};
 use bruit::Starting;
 use bruit_api::access::Requirement;
 use bruit_http::{AccessControl, Problem, ProblemCode, guarded};
+use sd_notify::NotifyState;
+use std::future::{Ready, ready};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::{oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tower_service::Service;
+use tracing::warn;
 
 /// How long a request waits for the agent to start. Clients give up after 65 s.
 pub(crate) const REQUEST_WAIT: Duration = Duration::from_secs(30);
 /// How long a health check waits: enough for a small data directory, and less than the 1 s timeout
 /// of a Kubernetes probe.
 pub(super) const PROBE_WAIT: Duration = Duration::from_millis(250);
+/// The interval between checks of an agent that waits for an address.
+const ADDRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) const LOADING: &str =
     "the agent is starting and has not loaded its data directory yet; try again";
@@ -32,18 +39,42 @@ type Started = watch::Receiver<Option<Router>>;
 /// delegates every request to them. Other requests wait for the routes, so a client that connects
 /// early gets the same response as one that connects later.
 pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Option<Router>>) {
-    let starting =
-        async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Starting, LOADING);
-    let loading = guarded(probes().route("/{*path}", any(starting)).route("/", any(starting)));
-    delegate(access.protect(loading, |_, _| Some(Requirement::Public)), REQUEST_WAIT)
+    delegate(refusals(access, LOADING), REQUEST_WAIT)
 }
 
-/// Returns the probes of an agent that is starting.
-pub(super) fn probes() -> Router {
-    Router::new().route("/livez", get(async || "ok\n")).route(
-        "/readyz",
-        get(async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotReady, LOADING)),
-    )
+/// Returns the API of an agent that has not started for this reason.
+fn refusals(access: &Arc<AccessControl>, reason: &str) -> Router {
+    let starting = any(unavailable(ProblemCode::Starting, reason));
+    let routes = probes(reason).route("/{*path}", starting.clone()).route("/", starting);
+    access.protect(guarded(routes), |_, _| Some(Requirement::Public))
+}
+
+/// Returns the probes of an agent that has not started for this reason.
+pub(super) fn probes(reason: &str) -> Router {
+    let not_ready = unavailable(ProblemCode::NotReady, reason);
+    Router::new().route("/livez", get(async || "ok\n")).route("/readyz", get(not_ready))
+}
+
+fn unavailable(code: ProblemCode, reason: &str) -> impl Fn() -> Ready<Problem> + Clone + use<> {
+    let reason = reason.to_owned();
+    move || ready(Problem::new(StatusCode::SERVICE_UNAVAILABLE, code.clone(), reason.clone()))
+}
+
+/// Waits until the node has an address to advertise. Meanwhile the API, the probes and the service
+/// manager's status name the network that it waits for.
+pub(super) async fn await_address(node: &Starting, listening: &Listening) {
+    let Some(fault) = node.network_fault() else { return };
+    let reason = fault.to_string();
+    warn!(target: LOG, "{reason}");
+    supervisor::notify(&[NotifyState::Status(&reason)]);
+    listening.routes.send_replace(Some(refusals(&listening.launch.http.access, &reason)));
+    let explain = |reason| listening.monitoring.as_ref().map(|it| it.explain(reason));
+    explain(&reason);
+    while node.network_fault().is_some() {
+        sleep(ADDRESS_INTERVAL).await;
+    }
+    listening.routes.send_replace(None);
+    explain(LOADING);
 }
 
 /// Returns a router that delegates to the routes that are sent. A request that has waited `wait`

@@ -2,6 +2,7 @@
 
 use crate::features::Features;
 use crate::node::Node;
+use crate::node::network_fault::NetworkFault;
 use crate::runtime::driver::{Bound, Loaded};
 use crate::types::error::StartError;
 use bruit_stacks::Full;
@@ -39,6 +40,13 @@ impl Starting {
     /// Returns the node's name.
     pub fn name(&self) -> &str {
         self.bound.record().name()
+    }
+
+    /// Returns the fault for which a start would wait now: the machine has no address in an
+    /// [advertised network](crate::Builder::advertise_network).
+    pub fn network_fault(&self) -> Option<NetworkFault> {
+        let addresses = &self.bound.addresses;
+        if addresses.initial().is_empty() { NetworkFault::no_address(addresses) } else { None }
     }
 
     /// Loads the data directory on this thread, which blocks and needs no runtime.
@@ -136,9 +144,10 @@ impl Starting {
 
     /// Compiles the future in this crate instead of the caller's.
     #[inline(never)]
-    fn boxed(self) -> Pin<Box<dyn Future<Output = Result<Built, StartError>> + Send>> {
+    fn boxed(mut self) -> Pin<Box<dyn Future<Output = Result<Built, StartError>> + Send>> {
         Box::pin(async move {
             let contents = self.bound.load(self.load).await?;
+            self.bound.await_address().await?;
             (self.finish)(self.bound, contents)
         })
     }

@@ -149,11 +149,10 @@ impl Node {
         self.handle.local_addr()
     }
 
-    /// Returns the addresses that the node advertised at startup, in order of preference. A node
-    /// bound to all interfaces follows address changes of its machine; the first entry of
-    /// [`members`](Node::members) has the current addresses.
+    /// Returns the addresses that the node advertises now, in order of preference. Those of a node
+    /// that is bound to all interfaces can change with the addresses and routes of its machine.
     pub fn advertised(&self) -> &[SocketAddr] {
-        self.handle.record().addresses()
+        self.local_record().addresses()
     }
 
     /// Returns the name of the member with this id, such as

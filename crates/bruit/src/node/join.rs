@@ -2,10 +2,8 @@
 
 use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
-use crate::node::extension::Extension;
 use crate::node::identity::RefusedCluster;
 use crate::node::seeds::join;
-use crate::runtime::address::prepare_join;
 use crate::runtime::resolve::{Contact, resolve_all};
 use crate::types::address;
 use crate::types::error::{JoinError, Stopped};
@@ -23,12 +21,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The interval at which a join checks whether its members are on disk. A disk that stalls is
 /// awaited for a second.
 const STORE_POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-/// Marks a node that is bound to all interfaces and chooses the address that it advertises.
-#[derive(Debug)]
-pub(crate) struct DetectsAddress;
-
-impl Extension for DetectsAddress {}
 
 impl Node {
     /// Joins the cluster through these [seeds](crate::Builder::seeds), and waits until one of them
@@ -72,9 +64,7 @@ impl Node {
         {
             return Err(error);
         }
-        if self.extension::<DetectsAddress>().is_some() {
-            prepare_join(self.handle.commands(), self.local_addr(), &addresses).await?;
-        }
+        self.addresses().prepare_join(self.handle.commands(), &addresses).await?;
         let mut events = self.internal_events();
         let mut pending: Vec<(PeerId, SocketAddr)> =
             join(self.handle.commands(), addresses.clone())

@@ -1,7 +1,7 @@
 //! Watching the live members that match a filter, and what such watches have in common.
 
 use crate::node::Node;
-use crate::node::extension::Extension;
+use crate::node::local_record::Own;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::request::{ChangeWaiter, Request};
 use crate::runtime::subscribers::Events;
@@ -16,32 +16,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// The digest of the local node's record while it is live. No event reports its changes.
-#[derive(Debug)]
-pub(crate) struct LocalRecord(watch::Receiver<Option<u64>>);
-
-impl Extension for LocalRecord {}
-
-impl LocalRecord {
-    /// Also returns the function that updates it, which must run after each turn.
-    pub(crate) fn new() -> (LocalRecord, impl Fn(&Full) + Send) {
-        let (sender, receiver) = watch::channel(None);
-        let update = move |full: &Full| {
-            let me = full.swim().me();
-            let digest = me.is_live().then(|| me.record.digest());
-            sender.send_if_modified(|last| std::mem::replace(last, digest) != digest);
-        };
-        (LocalRecord(receiver), update)
-    }
-}
-
 /// The successive values of a view of the live members. It is read again after each event that may
 /// have changed it, but only when its reader asks for the next value.
 pub(crate) struct Snapshots<T> {
     is_affected: Box<dyn Fn(&Event) -> bool + Send + Sync>,
     read: Arc<dyn Fn(&Full) -> T + Send + Sync>,
     events: Events<Event>,
-    local: watch::Receiver<Option<u64>>,
+    local: watch::Receiver<Own>,
     local_waiter: ChangeWaiter,
     /// Not a [`Node`], which would keep the node running.
     commands: CommandSender<Full>,
@@ -59,7 +40,7 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Snapshots<T> {
             is_affected: Box::new(is_affected),
             read: Arc::new(read),
             events: node.internal_events(),
-            local: node.extension::<LocalRecord>().expect("every node has it").0.clone(),
+            local: node.local_record().subscribe(),
             local_waiter: ChangeWaiter::default(),
             commands: node.handle().commands().clone(),
             request: Request::default(),

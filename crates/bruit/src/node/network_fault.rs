@@ -2,11 +2,13 @@
 
 use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
+use crate::runtime::address::{Addresses, list};
 use crate::types::error::Stopped;
 use crate::types::reason::OTHER_CLUSTER;
 use bruit_node::{Mismatch, Refusal};
 use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
+use ipnet::IpNet;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
@@ -24,6 +26,8 @@ pub enum NetworkFaultKind {
     DuplicateName(SocketAddr),
     /// No member has ever connected to this node, as behind NAT.
     NoInboundConnections,
+    /// The machine has no address in an [advertised network](crate::Builder::advertise_network).
+    NoAddress,
 }
 
 /// A fault that keeps a node from exchanging data with members that it still considers alive. Its
@@ -39,13 +43,26 @@ pub struct NetworkFault {
     pub peers: Vec<String>,
     advertised: Vec<SocketAddr>,
     is_inbound_blocked: bool,
+    awaited: Vec<IpNet>,
+}
+
+impl NetworkFault {
+    pub(crate) fn no_address(addresses: &Addresses) -> Option<NetworkFault> {
+        Some(NetworkFault {
+            kind: NetworkFaultKind::NoAddress,
+            is_local: true,
+            peers: Vec::new(),
+            advertised: Vec::new(),
+            is_inbound_blocked: false,
+            awaited: addresses.awaited()?,
+        })
+    }
 }
 
 impl fmt::Display for NetworkFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let peers = self.peers.join(", ");
-        let advertised =
-            self.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let advertised = list(&self.advertised);
         let others = if self.is_local { "the other members" } else { &peers };
         match self.kind {
             NetworkFaultKind::UdpBlocked if self.is_inbound_blocked => write!(
@@ -76,6 +93,12 @@ impl fmt::Display for NetworkFault {
                 "no member has connected to this node, although {peers} tries every minute, so \
                  large values and direct messages do not get through; if it is behind NAT or a \
                  firewall, forward TCP and UDP to {advertised}, or use a VPN"
+            ),
+            NetworkFaultKind::NoAddress => write!(
+                f,
+                "this node is waiting for its host to have an address in {}; bring that network \
+                 up, or correct `advertise` and restart",
+                list(&self.awaited)
             ),
             NetworkFaultKind::DuplicateName(other) => write!(
                 f,
@@ -146,9 +169,11 @@ impl Node {
                 peers,
                 advertised: swim.me().record.addresses().to_vec(),
                 is_inbound_blocked: swim.is_inbound_blocked(),
+                awaited: Vec::new(),
             })
         });
-        find.await
+        let observed = find.await?;
+        Ok(NetworkFault::no_address(self.addresses()).or(observed))
     }
 
     /// Returns the sender of the latest input that this node rejected in the last minute, and the

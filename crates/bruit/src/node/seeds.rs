@@ -2,10 +2,12 @@
 
 use crate::node::Node;
 use crate::node::events::SETUP_LOG_TARGET;
+use crate::node::local_record::Own;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::interfaces::Interfaces;
 use crate::runtime::resolve::{LOOKUP_TIMEOUT, SeedNames, resolve_all};
 use crate::runtime::subscribers::Subscribers;
+use crate::runtime::watch;
 use crate::types::address::{HostPort, parse};
 use crate::types::error::Stopped;
 use crate::types::event::Event;
@@ -37,17 +39,16 @@ pub(crate) struct OwnAddresses {
 
 impl OwnAddresses {
     pub(crate) fn of(node: &Node) -> OwnAddresses {
-        let mut own = OwnAddresses {
-            bound: node.local_addr(),
-            advertised: node.advertised().to_vec(),
-            interfaces: None,
-        };
-        own.refresh();
+        let mut own =
+            OwnAddresses { bound: node.local_addr(), advertised: Vec::new(), interfaces: None };
+        own.refresh(node.advertised());
         own
     }
 
-    /// Reads the machine's addresses again.
-    fn refresh(&mut self) {
+    /// Reads the machine's addresses again. One that the node has advertised may have moved to a
+    /// seed.
+    fn refresh(&mut self, advertised: &[SocketAddr]) {
+        self.advertised = advertised.to_vec();
         self.interfaces = self.bound.ip().is_unspecified().then(Interfaces::read);
     }
 
@@ -109,6 +110,7 @@ struct SeedResolver {
     subscribers: Arc<Subscribers<Event>>,
     names: Arc<SeedNames>,
     own: OwnAddresses,
+    local: watch::Receiver<Own>,
     seeds: Vec<Resolved>,
 }
 
@@ -133,6 +135,7 @@ pub(crate) fn keep_joining(
         subscribers: Arc::clone(node.handle().subscribers()),
         names: Arc::clone(node.names()),
         own: OwnAddresses::of(node),
+        local: node.local_record().subscribe(),
         seeds: seeds.into_iter().map(unresolved).collect(),
     };
     async move { _ = resolver.run().await }
@@ -155,7 +158,7 @@ impl SeedResolver {
                 sleep(if has_names { remaining.min(RESCHEDULE_INTERVAL) } else { remaining }).await;
                 interval = self.commands.call(|node, _| node.protocol().lookup_interval()).await?;
             }
-            self.own.refresh();
+            self.own.refresh(self.local.borrow().record.addresses());
         }
     }
 

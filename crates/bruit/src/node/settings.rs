@@ -186,9 +186,29 @@ impl Builder {
     /// eight. Each node uses the first to which it has a route. Port 0 stands for the bound port.
     ///
     /// The default is the bound address. A node bound to all interfaces uses the source address of
-    /// the route to a seed, or else that of the default route.
+    /// the route to a seed, or else that of the default route. With a [data
+    /// directory](Builder::data_dir), it restarts from its last routed address.
     pub fn advertise(mut self, address: SocketAddr) -> Builder {
         self.driver = self.driver.advertise(address);
+        self
+    }
+
+    /// Like [`advertise`](Builder::advertise), for the machine's first address in `network` that is
+    /// not temporary, with the bound port. The node follows changes of that address.
+    ///
+    /// A network in which the machine has no address is skipped. If that leaves nothing to
+    /// advertise, the start waits, and a running node keeps its last address and reports a
+    /// [network fault](crate::Node::network_fault). A node without a [name](Builder::name) already
+    /// waits in [`open`](Builder::open).
+    ///
+    /// ```no_run
+    /// # async fn f() -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = bruit::Node::bind("0.0.0.0:7946").advertise_network("10.8.0.0/24".parse()?);
+    /// let node = builder.key_file("cluster.key").start().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn advertise_network(mut self, network: ipnet::IpNet) -> Builder {
+        self.driver = self.driver.advertise_network(network);
         self
     }
 

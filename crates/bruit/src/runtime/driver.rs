@@ -1,6 +1,6 @@
 //! Starts a node: binds its sockets, establishes its identity and spawns its task.
 
-use crate::runtime::address;
+use crate::runtime::address::{Addresses, Advertise};
 use crate::runtime::disk::{
     DataDirectory, Disk, Recovered, SeparateLog, SmallFiles, StartWriters, WriterSettings, Writers,
 };
@@ -9,7 +9,6 @@ use crate::runtime::faults::InjectedFaults;
 use crate::runtime::handle::{CommandSender, Handle, Inner};
 use crate::runtime::owned_task::OwnedTask;
 use crate::runtime::platform::{self, Platform};
-use crate::runtime::sockets::Sockets;
 use crate::runtime::subscribers::{EVENT_QUEUE_CAPACITY, Lagged, Notification, Subscribers};
 use crate::runtime::task::{Hooks, Resources, Task};
 use crate::runtime::traffic::Meter;
@@ -79,7 +78,7 @@ pub struct Driver {
     name: Option<String>,
     label: String,
     tags: Vec<(String, String)>,
-    advertise: Vec<SocketAddr>,
+    advertise: Vec<Advertise>,
     seeds: Vec<String>,
     packet: usize,
     multicast: Option<SocketAddr>,
@@ -142,19 +141,21 @@ impl Driver {
     /// The default is the bound address. A node bound to all interfaces uses the source address of
     /// the route to a seed, or else that of the default route.
     pub fn advertise(mut self, address: SocketAddr) -> Driver {
-        self.advertise.push(address);
+        self.advertise.push(Advertise::Address(address));
+        self
+    }
+
+    /// Adds the machine's address in a network.
+    pub(crate) fn advertise_network(mut self, network: ipnet::IpNet) -> Driver {
+        self.advertise.push(Advertise::Network(network));
         self
     }
 
     /// Returns whether the node's address is the same in every process, so that others may know it
     /// before it starts.
     pub(crate) fn has_fixed_address(&self) -> bool {
-        !self.bind.ends_with(":0") || !self.advertise.is_empty()
-    }
-
-    /// Returns whether the advertised address is detected rather than configured.
-    pub(crate) fn detects_address(&self) -> bool {
-        self.advertise.is_empty()
+        !self.bind.ends_with(":0")
+            || self.advertise.iter().any(|it| matches!(it, Advertise::Address(_)))
     }
 
     /// Sets the seeds whose routes select the advertised address of a node that is bound to all
@@ -329,7 +330,11 @@ impl Driver {
         };
         let mut sockets = platform.bind(&self.bind).await?;
         let group = self.multicast.map(|group| sockets.join(group)).transpose()?;
-        let local = self.local(&*platform, sockets.local()).await?;
+        let small_files = dir.as_ref().map(|dir| SmallFiles::new(dir, Arc::clone(&platform)));
+        let addresses =
+            Addresses::new(sockets.local(), &self.advertise, &self.seeds, small_files.clone())
+                .await?;
+        let local = self.local(&*platform, &addresses, sockets.local()).await?;
         let process = Process { session: local.record.session(), platform: Arc::clone(&platform) };
         let encryption = std::mem::take(&mut self.keys).encryption_config(
             self.encrypt,
@@ -341,7 +346,8 @@ impl Driver {
             .packet(self.packet);
         Ok(Bound {
             driver: self,
-            small_files: dir.as_ref().map(|dir| SmallFiles::new(dir, Arc::clone(&platform))),
+            small_files,
+            addresses: Arc::new(addresses),
             platform,
             dir,
             sockets,
@@ -371,14 +377,17 @@ impl Driver {
         }
     }
 
-    async fn local(&self, platform: &dyn Platform, bound: SocketAddr) -> Result<Local, StartError> {
-        let mut addresses: Vec<SocketAddr> =
-            self.advertise.iter().copied().map(Sockets::inward).collect();
-        for a in addresses.iter_mut().filter(|a| a.port() == 0) {
-            a.set_port(bound.port());
-        }
+    async fn local(
+        &self,
+        platform: &dyn Platform,
+        source: &Addresses,
+        bound: SocketAddr,
+    ) -> Result<Local, StartError> {
+        let mut addresses =
+            if self.name.is_some() { source.initial() } else { source.wait().await };
         if addresses.is_empty() {
-            addresses.push(address::initial(bound, &self.seeds).await?);
+            // `Bound::await_address` replaces this before the node starts.
+            addresses.push(bound);
         }
         let name = self.name.clone().unwrap_or_else(|| addresses[0].to_string());
         let entropy = || platform.entropy().map_err(|error| StartError::Entropy(error.to_string()));
@@ -415,6 +424,7 @@ pub(crate) struct Bound {
     dir: Option<Arc<dyn DataDirectory>>,
     small_files: Option<SmallFiles>,
     sockets: Box<dyn Transport>,
+    pub(crate) addresses: Arc<Addresses>,
     local: Local,
     settings: Settings,
 }
@@ -422,6 +432,15 @@ pub(crate) struct Bound {
 impl Bound {
     pub(crate) fn record(&self) -> &Arc<Record> {
         &self.local.record
+    }
+
+    /// Waits until the node has an address to advertise, and puts the current ones in its record.
+    pub(crate) async fn await_address(&mut self) -> Result<(), StartError> {
+        let addresses = self.addresses.wait().await;
+        let old = &self.local.record;
+        let record = Record::new(old.name(), old.session(), addresses, old.tags().clone())?;
+        self.local.record = Arc::new(record);
+        Ok(())
     }
 
     /// Returns the encryption with which the node will start.
@@ -476,8 +495,9 @@ impl Bound {
         make: impl FnOnce(&mut Local) -> P,
         hooks: Hooks<P, E>,
     ) -> Result<(Handle<P, E>, Gate<E>), StartError> {
-        let Bound { driver, platform, dir: _lock, small_files, sockets, mut local, settings } =
-            self;
+        let Bound {
+            driver, platform, dir: _lock, small_files, sockets, mut local, settings, ..
+        } = self;
         local.restored = found.restored;
         let at = sockets.local();
         let record = Arc::clone(&local.record);

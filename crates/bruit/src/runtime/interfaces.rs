@@ -1,11 +1,20 @@
 //! This machine's addresses and routes.
 
-use if_addrs::Interface;
+use if_addrs::{IfAddr, Interface};
+use ipnet::IpNet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// The discard port (RFC 863), for sockets that are connected only to select a route.
 pub(crate) const DISCARD_PORT: u16 = 9;
+
+// The flags of an IPv6 address, from Linux's `if_addr.h`.
+/// It is for outgoing connections, and expires within days (RFC 8981).
+const TEMPORARY: u32 = 0x01;
+/// It still works, but is about to expire.
+const DEPRECATED: u32 = 0x20;
+/// Duplicate address detection has not ended, or has failed.
+const TENTATIVE: u32 = 0x40;
 
 /// A snapshot of the interface list. A successful `bind` is no substitute: under `ip_nonlocal_bind`
 /// it accepts any address.
@@ -31,6 +40,36 @@ impl Interfaces {
     /// The index of the interface that has this address.
     pub(crate) fn index_of(&self, ip: IpAddr) -> Option<u32> {
         self.iter().find(|interface| interface.ip() == ip)?.index
+    }
+
+    /// The subnet in which the machine has this address.
+    pub(crate) fn subnet_of(&self, ip: IpAddr) -> Option<IpNet> {
+        let length = match &self.iter().find(|interface| interface.ip() == ip)?.addr {
+            IfAddr::V4(address) => address.prefixlen,
+            IfAddr::V6(address) => address.prefixlen,
+        };
+        IpNet::new(ip, length).ok()
+    }
+
+    /// The machine's first usable address in `network` that is not temporary. On one interface that
+    /// is the oldest, so that a floating address does not take its place. A loopback or link-local
+    /// address counts only in a network of that kind.
+    pub(crate) fn first_in(&self, network: IpNet) -> Option<IpAddr> {
+        let mut all: Vec<_> = self.iter().map(|it| (it.index, it.ip())).collect();
+        if self.0.is_none() {
+            // The route into the network still shows one.
+            let inside = network.hosts().nth(1).unwrap_or(network.addr());
+            all.extend(source_for((inside, DISCARD_PORT).into()).map(|ip| (None, ip)));
+        }
+        // Linux lists the newest IPv6 address of an interface first.
+        if cfg!(target_os = "linux") && network.addr().is_ipv6() {
+            all.reverse();
+        }
+        let is_local = |ip: IpAddr| ip.is_loopback() || is_link_local(ip);
+        all.retain(|(_, ip)| network.contains(ip) && is_local(*ip) == is_local(network.network()));
+        let flagged = all.into_iter().map(|(index, ip)| (flags(ip), index, ip));
+        let usable = flagged.filter(|(flags, ..)| flags & (TEMPORARY | TENTATIVE) == 0);
+        usable.min_by_key(|(flags, index, _)| (flags & DEPRECATED, *index)).map(|(.., ip)| ip)
     }
 
     /// The addresses of running interfaces, except loopback and link-local ones.
@@ -60,6 +99,28 @@ impl Interfaces {
     }
 }
 
+/// The flags of one of this machine's addresses. Only IPv6 addresses on Linux have any.
+fn flags(ip: IpAddr) -> u32 {
+    let IpAddr::V6(ip) = ip else { return 0 };
+    // The columns are address, interface index, prefix length, scope, flags and interface name.
+    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    let address = format!("{:032x}", ip.to_bits());
+    let row = table.lines().find(|row| row.starts_with(&address));
+    row.and_then(|row| u32::from_str_radix(row.split_whitespace().nth(4)?, 16).ok()).unwrap_or(0)
+}
+
+/// Whether this is one of the machine's temporary IPv6 addresses.
+pub(crate) fn is_temporary(ip: IpAddr) -> bool {
+    flags(ip) & TEMPORARY != 0
+}
+
+pub(crate) fn is_link_local(ip: IpAddr) -> bool {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    }
+}
+
 /// The source address that the routing table selects for a destination, or `None` if there is no
 /// route. Nothing is sent.
 pub(crate) fn source_for(destination: SocketAddr) -> Option<IpAddr> {
@@ -76,7 +137,7 @@ pub(crate) fn source_for(destination: SocketAddr) -> Option<IpAddr> {
 /// Whether this machine has a route to a member's address. A link-local address counts as having
 /// one, since it is on the link of the bound address.
 pub(crate) fn has_route(to: SocketAddr) -> bool {
-    let is_link_local = |ip| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let is_link_local = |ip: IpAddr| ip.is_ipv6() && is_link_local(ip);
     // A router may announce a default route to a host that has no IPv6 address of wider scope.
     is_link_local(to.ip()) || source_for(to).is_some_and(|source| !is_link_local(source))
 }
@@ -112,6 +173,7 @@ mod tests {
                         && interfaces.contains([127, 0, 1, 1].into())
                         && !interfaces.contains(other)
                 );
+                assert_eq!(interfaces.first_in("10.1.0.0/24".parse().unwrap()), Some(own));
             }
         })
         .await;

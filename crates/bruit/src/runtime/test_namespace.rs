@@ -8,6 +8,12 @@ const INSIDE: &str = "BRUIT_TEST_NAMESPACE";
 /// Loopback, and two links on which no other host answers.
 const LINKS: &str = "ip link set lo up && for i in 0 1; do ip link add eth$i type veth peer name \
                      far$i && ip link set eth$i up && ip link set far$i up; done";
+/// Gives eth0 the address fd08::2 and a temporary one, which outgoing connections prefer.
+pub(crate) const TEMPORARY_ADDRESS: &str = "\
+    echo 2 >/proc/sys/net/ipv6/conf/eth0/use_tempaddr &&
+    echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad &&
+    ip addr add fd08::2/64 dev eth0 nodad mngtmpaddr &&
+    timeout 60 sh -c 'until ip addr show temporary -tentative | grep -q fd08; do sleep 0.1; done'";
 
 /// Runs `body` in a new namespace that the shell line `setup` has prepared, by running the calling
 /// test again in a child process.

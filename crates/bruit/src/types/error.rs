@@ -112,6 +112,17 @@ pub enum StartError {
         /// The bound address.
         bound: SocketAddr,
     },
+    /// The node is to advertise its address in a network, and is bound to no address there.
+    #[error(
+        "bound to {bound}, which receives nothing in the advertised network {network}; bind an \
+         address in it, or all interfaces (0.0.0.0 for IPv4, [::] for both families)"
+    )]
+    NetworkNotBound {
+        /// The bound address.
+        bound: SocketAddr,
+        /// The configured network.
+        network: ipnet::IpNet,
+    },
     /// There is no encryption key, although encryption was requested or the node is bound to a
     /// non-loopback address.
     #[error(

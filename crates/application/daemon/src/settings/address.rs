@@ -2,6 +2,8 @@
 
 use super::fault::{Invalid, invalid};
 use bruit::address::InvalidAddress;
+use ipnet::IpNet;
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 pub(crate) use bruit::address::{DEFAULT_PORT as PORT, HostPort, parse, seed};
@@ -18,8 +20,40 @@ pub(super) fn ip(host: &str) -> Option<IpAddr> {
     bare.split('%').next()?.parse().ok()
 }
 
+/// An entry of `advertise`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Advertise {
+    Address(SocketAddr),
+    /// The host's address in this network.
+    Network(IpNet),
+}
+
+impl Advertise {
+    pub(super) fn parse(text: &str) -> Result<Advertise, Invalid> {
+        if !text.contains('/') || text.contains("://") {
+            return advertised(text).map(Advertise::Address);
+        }
+        let network: IpNet = text.trim().parse().map_err(|_| Invalid {
+            message: format!("`{text}` is not a network"),
+            help: Some(
+                "write one without a port or brackets, as in 10.8.0.0/24 or fd00::/64".into(),
+            ),
+        })?;
+        Ok(Advertise::Network(network.trunc()))
+    }
+}
+
+impl fmt::Display for Advertise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Advertise::Address(address) => address.fmt(f),
+            Advertise::Network(network) => network.fmt(f),
+        }
+    }
+}
+
 /// Parses an advertised address. A missing port becomes 0, which stands for the bound port.
-pub(super) fn advertised(text: &str) -> Result<SocketAddr, Invalid> {
+fn advertised(text: &str) -> Result<SocketAddr, Invalid> {
     let text = &strip_zone(text.trim());
     let address = text
         .parse()
@@ -100,6 +134,20 @@ mod tests {
             assert!(seed(invalid).is_err(), "{invalid}");
         }
         assert!(seed(":7946").expect_err("no host").to_string().contains("10.0.0.1:7946"));
+    }
+
+    #[test]
+    fn advertise_takes_a_network() {
+        for (text, shown) in [
+            ("10.8.0.7/24", "10.8.0.0/24"),
+            ("fd00::/64", "fd00::/64"),
+            ("tcp://10.8.0.7:1/", "10.8.0.7:1"),
+        ] {
+            assert_eq!(Advertise::parse(text).expect(text).to_string(), shown);
+        }
+        for text in ["10.8.0.0/33", "10.8.0.0/24:7946", "[fd00::]/64"] {
+            assert!(Advertise::parse(text).expect_err(text).to_string().contains("not a network"));
+        }
     }
 
     #[test]

@@ -41,9 +41,11 @@ fn without_port(text: &str) -> Invalid {
     }
 }
 
-pub(crate) fn advertised(texts: &mut Vec<String>) -> Result<Vec<SocketAddr>, Invalid> {
-    let all: Vec<SocketAddr> =
-        address::items(texts)?.into_iter().map(address::advertised).collect::<Result<_, _>>()?;
+pub(crate) fn advertised(texts: &mut Vec<String>) -> Result<Vec<address::Advertise>, Invalid> {
+    let all: Vec<_> = address::items(texts)?
+        .into_iter()
+        .map(address::Advertise::parse)
+        .collect::<Result<_, _>>()?;
     if all.len() > Record::MAX_ADDRESSES {
         return Err(invalid(format!(
             "{} addresses are listed, but at most {} can be advertised",

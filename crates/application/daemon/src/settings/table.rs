@@ -40,8 +40,11 @@ const COMMON: &[Setting] = &[
         ),
     Setting::new("advertise", List, |s, v| read::advertised(v).map(|x| s.advertise = x))
         .flag("--advertise", "ADDR:PORT")
-        .takes("up to 8 `address:port` entries")
-        .help("Address at which other nodes reach this one, if it differs from the bound address"),
+        .takes("up to 8 entries, each `address:port` or a network")
+        .help(
+            "Address at which other nodes reach this one, if it differs from the bound address. A \
+             network, such as 10.8.0.0/24, stands for this host's address in it",
+        ),
     Setting::new("join", List, |s, v| read::seeds(v).map(|x| s.join = x))
         .flag("--join", "HOST:PORT")
         .takes("any number of `host:port`, `host`, or `_service._proto.name`")

@@ -29,6 +29,8 @@ pub use layer::Forwarding;
 
 use super::{Hop, MAX_FORWARDS, RingMember, RingState, Route};
 use crate::node::Node;
+use crate::node::local_record::Own;
+use crate::runtime::watch;
 use crate::types::error::CallError;
 use axum_core::body::Body;
 use bruit_proto::PeerId;
@@ -69,7 +71,7 @@ struct Shared {
     name: String,
     /// The hash of the cluster's label.
     cluster: PeerId,
-    addresses: Vec<IpAddr>,
+    local: watch::Receiver<Own>,
     ring: RingState,
     started: Instant,
     counts: [AtomicU64; 4],
@@ -83,8 +85,8 @@ impl Shared {
 
     /// Whether a member accepts requests on loopback although it appears to run on another host.
     fn is_remote_loopback(&self, member: &RingMember) -> bool {
-        let is_remote =
-            |ip: IpAddr| !ip.to_canonical().is_loopback() && !self.addresses.contains(&ip);
+        let is_own = |ip| self.local.borrow().record.addresses().iter().any(|at| at.ip() == ip);
+        let is_remote = |ip: IpAddr| !ip.to_canonical().is_loopback() && !is_own(ip);
         member.serves.is_some_and(|at| at.ip().to_canonical().is_loopback())
             && member.record.addresses().iter().all(|at| is_remote(at.ip()))
     }
@@ -115,7 +117,7 @@ impl Forward {
         let shared = Shared {
             name: node.name().into(),
             cluster: PeerId::named(node.handle().cluster_label()),
-            addresses: node.advertised().iter().map(|at| at.ip()).collect(),
+            local: node.local_record().subscribe(),
             ring: node.ring().watch()?.0,
             started: Instant::now(),
             counts: Default::default(),

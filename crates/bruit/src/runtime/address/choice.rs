@@ -23,6 +23,10 @@ impl Current {
         }
     }
 
+    pub(super) fn routed(self) -> Option<IpAddr> {
+        if let Current::Routed(ip) = self { Some(ip) } else { None }
+    }
+
     pub(super) fn works(self) -> bool {
         matches!(self, Current::Guessed(_) | Current::Routed(_))
     }
@@ -37,8 +41,8 @@ pub(super) struct Routes {
     pub(super) own_seeds: Vec<IpAddr>,
     /// The sources of the routes to live members on other machines, one for each.
     pub(super) to_members: Vec<IpAddr>,
-    /// The sources of the default routes.
-    pub(super) default: Vec<IpAddr>,
+    /// The sources of the default routes, except one whose own subnet contains a seed.
+    pub(super) weak: Vec<IpAddr>,
     /// The replacement for a lost address if nothing leads to the cluster.
     pub(super) guess: Option<IpAddr>,
 }
@@ -46,11 +50,12 @@ pub(super) struct Routes {
 /// Returns the address to advertise next.
 ///
 /// A default route leads to every address, so its source is weak evidence: it also "reaches" the
-/// seeds while their VPN is down. It therefore gives way to a more specific route, and never
-/// displaces a routed address that works. Members are weak evidence too, because they choose their
-/// own addresses, and after an outage of the VPN would keep each other on the wrong network.
+/// seeds while their VPN is down. It therefore gives way to a more specific route, and displaces a
+/// routed address that works only if a seed is in its own subnet. Members are weak evidence too,
+/// because they choose their own addresses, and after an outage of the VPN would keep each other on
+/// the wrong network.
 pub(super) fn choose(current: Current, routes: &Routes) -> Current {
-    let Routes { to_seeds, own_seeds, to_members, default, guess } = routes;
+    let Routes { to_seeds, own_seeds, to_members, weak, guess } = routes;
     let mut sources = if to_seeds.is_empty() { own_seeds.clone() } else { to_seeds.clone() };
     if sources.is_empty() && !current.works() {
         sources.clone_from(to_members);
@@ -58,7 +63,7 @@ pub(super) fn choose(current: Current, routes: &Routes) -> Current {
         sources.sort_by_key(|ip| to_members.iter().filter(|other| *other != ip).count());
     }
     let kept = current.ip().filter(|ip| sources.contains(ip));
-    let may_replace = |ip: &IpAddr| !matches!(current, Current::Routed(_)) || !default.contains(ip);
+    let may_replace = |ip: &IpAddr| !matches!(current, Current::Routed(_)) || !weak.contains(ip);
     match (kept.or_else(|| sources.into_iter().find(may_replace)), current) {
         (Some(ip), _) => Current::Routed(ip),
         (None, Current::Lost) => guess.map_or(Current::Lost, Current::Guessed),
@@ -82,7 +87,7 @@ mod tests {
             to_seeds: sources.to_vec(),
             own_seeds: Vec::new(),
             to_members: Vec::new(),
-            default: vec![UPLINK],
+            weak: vec![UPLINK],
             guess: Some(UPLINK),
         }
     }
@@ -97,6 +102,7 @@ mod tests {
         let one_of_the_seeds = Routes { own_seeds: vec![UPLINK], ..seeds(&[VPN]) };
         let members_elsewhere = Routes { to_members: vec![UPLINK], ..seeds(&[VPN]) };
         let no_network = Routes { guess: None, ..seeds(&[]) };
+        let on_the_uplink = Routes { weak: Vec::new(), ..seeds(&[UPLINK]) };
         let mostly_hosts = members(&[BRIDGE, VPN, VPN]);
         let mostly_containers = members(&[BRIDGE, BRIDGE, UPLINK]);
         for (case, current, routes, expected) in [
@@ -110,7 +116,13 @@ mod tests {
             ("the VPN of the only seed returns", Routed(UPLINK), only_seed(VPN), Routed(VPN)),
             ("a new subnet has a seed", Routed(UPLINK), seeds(&[BRIDGE, UPLINK]), Routed(UPLINK)),
             ("the default route takes all traffic", Routed(VPN), seeds(&[UPLINK]), Routed(VPN)),
-            ("and breaks the address", Unreachable(VPN), seeds(&[UPLINK]), Routed(UPLINK)),
+            ("the seeds' own link returns", Routed(VPN), on_the_uplink, Routed(UPLINK)),
+            (
+                "the default route breaks the address",
+                Unreachable(VPN),
+                seeds(&[UPLINK]),
+                Routed(UPLINK),
+            ),
             ("the routes vanish", Routed(VPN), seeds(&[]), Routed(VPN)),
             ("a lease arrives after the start", Guessed(BRIDGE), seeds(&[UPLINK]), Routed(UPLINK)),
             ("a requested join", Guessed(UPLINK), seeds(&[VPN]), Routed(VPN)),

@@ -91,6 +91,8 @@ pub(crate) struct DnsServer {
     zone: Mutex<Arc<Zone>>,
     /// Unset until the node has started.
     services: OnceLock<Services>,
+    /// The node whose address `ns.DOMAIN` has, if the server is bound to all interfaces.
+    node: OnceLock<Node>,
     hosts: Arc<Hosts>,
     pub(super) counters: Arc<Counters>,
 }
@@ -121,6 +123,7 @@ impl DnsServer {
             addresses,
             zone,
             services: OnceLock::new(),
+            node: OnceLock::new(),
             hosts: Arc::new(Hosts::new(Arc::clone(&counters))),
             counters,
         });
@@ -159,10 +162,8 @@ impl DnsServer {
     pub(crate) fn attach(&self, node: &Node) {
         let mut current = self.zone();
         let zone = Arc::make_mut(&mut current);
-        if let Some(advertised) = node.advertised().first()
-            && zone.server.is_unspecified()
-        {
-            zone.server = advertised.ip().to_canonical();
+        if zone.server.is_unspecified() {
+            self.node.get_or_init(|| node.clone());
         }
         zone.seed = BuildHasherDefault::<DefaultHasher>::new().hash_one(node.name());
         self.services.get_or_init(|| node.services());
@@ -184,9 +185,19 @@ impl DnsServer {
         self.zone.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the zone, with the address that the node advertises now.
+    fn current_zone(&self) -> Arc<Zone> {
+        let mut zone = self.zone();
+        let server = self.node.get().map_or(zone.server, |node| node.advertised()[0].ip());
+        if zone.server != server {
+            Arc::make_mut(&mut zone).server = server;
+        }
+        Arc::clone(&zone)
+    }
+
     /// Writes the response to `request` into `buffer`, from what is known now.
     fn draft(&self, request: &[u8], client: Client, rng: &mut Rng, buffer: &mut Vec<u8>) -> Draft {
-        let zone = Arc::clone(&self.zone());
+        let zone = self.current_zone();
         let catalog = self.services.get().and_then(|services| services.catalog().ok());
         let snapshot = catalog.map(|catalog| Snapshot {
             catalog,

@@ -5,6 +5,7 @@ mod health;
 use super::{
     Agent, Builder, Feature, Freshness, Health, Launch, Outcome, Prepared, Stopped, async_trait,
 };
+use crate::settings::Advertise;
 use std::sync::Arc;
 
 pub(super) struct NetworkFeature;
@@ -15,7 +16,10 @@ impl Feature for NetworkFeature {
         if let Some(group) = launch.settings.multicast {
             node = node.multicast(group);
         }
-        launch.settings.advertise.iter().fold(node, |node, at| node.advertise(*at))
+        launch.settings.advertise.iter().fold(node, |node, entry| match *entry {
+            Advertise::Address(address) => node.advertise(address),
+            Advertise::Network(network) => node.advertise_network(network),
+        })
     }
 
     fn spawn(&self, agent: &Arc<Agent>) {
