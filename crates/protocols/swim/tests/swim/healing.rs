@@ -2,24 +2,30 @@
 
 use crate::common::secs;
 use crate::effort;
-use crate::simulated::{detection_time, idle};
+use crate::simulated::{detection_time, idle, tolerate_outages};
 use bruit_proto::{Change, Duration, Peers, plant};
-use bruit_sim::{Links, id};
-use bruit_swim::Event;
+use bruit_sim::{Links, World, id};
+use bruit_swim::{Event, Swim};
 
 const MUTANT: &str = "verdict of a cut-off node spreads as a death";
 
-/// Cuts off the first `side` nodes, and heals the partition `delay` after the first death that they
-/// declare. Returns how often a node has listed a member of its own side as dead.
-fn false_deaths(n: u32, side: u32, seed: u64, delay: Duration) -> usize {
-    let mut world = idle(n, seed, Links::default());
+/// Cuts off the first `side` nodes, heals the partition some time after the first death that they
+/// declare, and calls `recover`. Returns how often a node has listed a member of its own side as
+/// dead. The delays range from zero to eight seconds, and most are short.
+fn false_deaths(
+    mut world: World<Swim>,
+    side: u32,
+    seed: u64,
+    recover: impl Fn(&mut World<Swim>),
+) -> usize {
+    let n = world.len();
     world.partition(&(0..side).collect::<Vec<_>>());
     world
         .run_until(secs(60), |world| (0..side).any(|i| world.protocol(i).len() < n - 1))
         .expect("a death is declared");
-    world.run(delay);
+    world.run(Duration::from_millis((seed % 20).pow(3) + seed / 20));
     world.heal();
-    world.run(secs(10));
+    recover(&mut world);
     world
         .run_until(secs(60), |world| (0..n).all(|i| world.protocol(i).len() == n - 1))
         .expect("the partition heals");
@@ -33,11 +39,11 @@ fn false_deaths(n: u32, side: u32, seed: u64, delay: Duration) -> usize {
         .count()
 }
 
-/// Returns the seeds with a false death. The delays range from zero to eight seconds, and most are
-/// short.
+/// Returns the seeds with a false death.
 fn failing_seeds(n: u32, side: u32, seeds: u64) -> Vec<u64> {
-    let delay = |seed: u64| Duration::from_millis((seed % 20).pow(3) + seed / 20);
-    (0..seeds).filter(|seed| false_deaths(n, side, *seed, delay(*seed)) > 0).collect()
+    let deaths =
+        |seed| false_deaths(idle(n, seed, Links::default()), side, seed, |it| it.run(secs(10)));
+    (0..seeds).filter(|seed| deaths(*seed) > 0).collect()
 }
 
 #[test]
@@ -58,6 +64,35 @@ fn no_side_of_a_partition_kills_a_member_of_the_other() {
         (64, 32, 20),
     ]) {
         assert_eq!(failing_seeds(n, side, seeds), [], "{side} of {n} nodes");
+    }
+}
+
+/// Returns the seeds with a false death if, as the partition heals, one agent of each side receives
+/// its packets up to `delay` late.
+fn failing_seeds_with_delay(n: u32, delay: Duration) -> Vec<u64> {
+    let recover = |world: &mut World<Swim>| {
+        for _ in 0..secs(10).as_millis() / delay.as_millis() {
+            for slow in [0, n - 1] {
+                world.clog(slow, delay - Duration::from_millis(1));
+            }
+            world.run(delay);
+        }
+    };
+    let fails = |seed: &u64| {
+        let mut world = idle(n, *seed, Links::default());
+        tolerate_outages(&mut world);
+        false_deaths(world, n / 2, *seed, recover) > 0
+    };
+    (0..60).filter(fails).collect()
+}
+
+/// A gossiped verdict waits only half a probe timeout for the answer to an earlier ping. The deaths
+/// of slower members are the fault that `docs/known-issues.md` describes.
+#[test]
+fn healing_kills_a_member_only_if_it_answers_slowly() {
+    for n in effort::sample([12, 24]) {
+        assert_eq!(failing_seeds_with_delay(n, Duration::from_millis(140)), [], "{n} nodes");
+        assert_ne!(failing_seeds_with_delay(n, Duration::from_millis(600)), [], "{n} nodes");
     }
 }
 
