@@ -1,11 +1,14 @@
-//! Decides when a bulk stream is idle, so that a transfer finishes however slow its link is.
+//! Decides when a bulk stream is idle, so that a transfer finishes however slow its link is. The
+//! bytes that keep it open are also what its protocol sees as [`Moved`].
 
-use bruit_proto::Time;
+use bruit_proto::{Moved, Time};
 use std::time::Duration;
 
 /// The part of a frame that counts as activity: most of a TCP segment. A trickle of single bytes
 /// must not keep a stream open.
 const MIN_INPUT: usize = 1_200;
+/// The part of a frame that shows that full TCP segments arrive.
+const MIN_BULK: usize = 2_048;
 /// The output that the slowest link delivers within one timeout.
 const MIN_OUTPUT: usize = 4 << 10;
 /// The most output that is assumed to be in transit.
@@ -25,11 +28,34 @@ pub(crate) struct IdleTimeout {
     arrived: usize,
     /// The output that the connection has accepted since the peer last sent a frame.
     in_transit: usize,
+    /// The bytes of the current frame that `moved` does not include.
+    uncounted: usize,
+    moved: Moved,
 }
 
 impl IdleTimeout {
     pub(crate) fn new(base: Duration, now: Time) -> IdleTimeout {
-        IdleTimeout { base, delay: Duration::ZERO, active_at: now, arrived: 0, in_transit: 0 }
+        IdleTimeout {
+            base,
+            delay: Duration::ZERO,
+            active_at: now,
+            arrived: 0,
+            in_transit: 0,
+            uncounted: 0,
+            moved: Moved::default(),
+        }
+    }
+
+    pub(crate) fn moved(&self) -> Moved {
+        self.moved
+    }
+
+    /// Counts input as moved, whether or not it restarts the timeout.
+    pub(crate) fn count_input(&mut self, bytes: usize) {
+        self.uncounted = self.uncounted.saturating_add(bytes);
+        if self.uncounted >= MIN_BULK {
+            self.moved.received += std::mem::take(&mut self.uncounted) as u64;
+        }
     }
 
     pub(crate) fn deadline(&self) -> Time {
@@ -53,6 +79,7 @@ impl IdleTimeout {
 
     pub(crate) fn on_frame(&mut self, now: Time) {
         self.in_transit = 0;
+        self.uncounted = 0;
         self.restart(now);
     }
 
@@ -62,7 +89,9 @@ impl IdleTimeout {
     }
 
     pub(crate) fn on_output(&mut self, now: Time, bytes: usize) {
-        self.in_transit = self.in_transit.saturating_add(bytes).min(MAX_IN_TRANSIT);
+        let accepted = self.in_transit.saturating_add(bytes);
+        self.in_transit = accepted.min(MAX_IN_TRANSIT);
+        self.moved.drained += (accepted - self.in_transit) as u64;
         self.restart(now);
     }
 
@@ -100,6 +129,21 @@ mod tests {
         assert_eq!(timeout.deadline(), at(30));
         timeout.on_input(at(29), 10, true);
         assert_eq!(timeout.deadline(), at(30));
+    }
+
+    #[test]
+    fn only_large_frames_and_output_beyond_the_buffers_have_moved() {
+        let mut timeout = IdleTimeout::new(10 * SECOND, at(0));
+        for _ in 0..10 {
+            timeout.count_input(1_300);
+            timeout.on_frame(at(0));
+        }
+        timeout.on_output(at(0), MAX_IN_TRANSIT);
+        assert_eq!(timeout.moved(), Moved::default());
+        timeout.count_input(1_400);
+        timeout.count_input(1_400);
+        timeout.on_output(at(1), 5_000);
+        assert_eq!((timeout.moved().received, timeout.moved().drained), (2_800, 5_000));
     }
 
     #[test]

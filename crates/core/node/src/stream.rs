@@ -1,6 +1,6 @@
 use crate::idle_timeout::IdleTimeout;
 use bruit_proto::boundary::Mark;
-use bruit_proto::{Class, CloseReason, PeerId, StreamId, Time, Wire};
+use bruit_proto::{Class, CloseReason, Moved, PeerId, StreamId, Time, Wire};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -173,9 +173,14 @@ impl Stream {
     /// Counts input as activity before its frame is complete, except for a stranger's first frame.
     pub(crate) fn on_received(&mut self, now: Time, bytes: usize) {
         let continues_frame = self.channel.buffered() > 0;
+        self.update_timeout(|timeout| timeout.count_input(bytes));
         if self.known {
             self.update_timeout(|timeout| timeout.on_input(now, bytes, continues_frame));
         }
+    }
+
+    pub(crate) fn moved(&self) -> Option<Moved> {
+        self.idle_timeout.as_ref().map(IdleTimeout::moved)
     }
 
     /// Returns whether the protocol may still write.

@@ -1,5 +1,5 @@
 use crate::stream::Stream;
-use bruit_proto::{CloseReason, StreamId, Time};
+use bruit_proto::{CloseReason, Moved, StreamId, Time};
 use bruit_wire::Channel;
 
 /// The maximum number of inbound streams, enough for a thousand nodes that join through one seed at
@@ -65,6 +65,11 @@ impl Streams {
 
     pub(crate) fn get(&mut self, id: StreamId) -> Option<&mut Stream> {
         self.table.as_mut()?.get(id)
+    }
+
+    pub(crate) fn moved(&self, id: StreamId) -> Option<Moved> {
+        let table = self.table.as_ref()?;
+        table.list[table.position(id).ok()?].1.moved()
     }
 
     /// Returns the ids of all streams, oldest first.

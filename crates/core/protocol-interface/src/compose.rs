@@ -2,7 +2,7 @@ use crate::context::{Batch, Receipt, Sink};
 use crate::peer::PeerId;
 use crate::protocol::Protocol;
 use crate::record::Record;
-use crate::stream::{Class, Origin, Path, StreamEvent, StreamId};
+use crate::stream::{Class, Moved, Origin, Path, StreamEvent, StreamId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -264,6 +264,9 @@ impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
     }
     fn is_filling(&self) -> bool {
         self.outer.is_filling()
+    }
+    fn moved(&self, stream: StreamId) -> Option<Moved> {
+        self.outer.moved(stream)
     }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);

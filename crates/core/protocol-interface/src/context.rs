@@ -4,7 +4,7 @@ use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::rng::Rng;
-use crate::stream::{Class, Origin, Path, StreamId};
+use crate::stream::{Class, Moved, Origin, Path, StreamId};
 use crate::time::{Time, Wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,11 @@ pub trait Sink<P: Protocol> {
     /// Returns whether the turn is a call of [`Protocol::fill`], for [`Context::is_filling`].
     fn is_filling(&self) -> bool {
         false
+    }
+    /// Returns what has moved on a stream, for [`Context::moved`]. By default that is unknown.
+    fn moved(&self, stream: StreamId) -> Option<Moved> {
+        let _ = stream;
+        None
     }
     /// Applies [`Context::set_boundary`]. Ignored by default.
     #[doc(hidden)]
@@ -146,6 +151,13 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// Closes the local side of a stream. `Closed(Done)` is delivered once both sides have closed.
     pub fn close(&mut self, stream: StreamId) {
         self.sink.close(stream);
+    }
+
+    /// Returns the bulk data that has moved on an inbound or [`Class::Bulk`] stream. Returns `None`
+    /// once the stream has closed, during [`fill`](Protocol::fill), and if the driver passes messages
+    /// without encoding them.
+    pub fn moved(&self, stream: StreamId) -> Option<Moved> {
+        self.sink.moved(stream)
     }
 
     /// Sets a timer to fire after `after`, replacing its previous deadline if it is already set.

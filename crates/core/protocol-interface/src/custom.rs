@@ -12,7 +12,7 @@ use crate::peer::{Change, PeerId};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::room::{Offer, Room};
-use crate::stream::{Class, Origin, Outlet, Path, StreamEvent, StreamId};
+use crate::stream::{Class, Moved, Origin, Outlet, Path, StreamEvent, StreamId};
 use crate::wire::{Malformed, Reader, Wire};
 use std::any::Any;
 use std::sync::Arc;
@@ -229,6 +229,9 @@ impl<P: Protocol<Message: Wire>> Sink<P> for EncodingSink<'_, P> {
     }
     fn is_filling(&self) -> bool {
         self.outer.is_filling()
+    }
+    fn moved(&self, stream: StreamId) -> Option<Moved> {
+        self.outer.moved(stream)
     }
     fn label(&mut self, stream: StreamId, exchange: &'static str) {
         self.outer.label(stream, exchange);

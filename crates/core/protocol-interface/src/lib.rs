@@ -83,7 +83,7 @@ pub use rng::Rng;
 pub use room::{FillSink, Offer, Room};
 pub use sorted_rows::SortedRows;
 pub use std::time::Duration;
-pub use stream::{Class, CloseReason, Origin, Outlet, Path, StreamEvent, StreamId};
+pub use stream::{Class, CloseReason, Moved, Origin, Outlet, Path, StreamEvent, StreamId};
 pub use time::{Time, Wall};
 pub use timers::Timers;
 pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};

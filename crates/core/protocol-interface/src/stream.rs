@@ -42,6 +42,17 @@ pub enum StreamEvent {
     Closed(CloseReason),
 }
 
+/// The bulk data that has moved on a stream, in bytes. Frames that fit in one TCP segment are not
+/// counted, because they also pass a path with a wrong MTU.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Moved {
+    /// The input, including the parts of a frame that is not complete yet.
+    pub received: u64,
+    /// The output that the connection has accepted beyond what its buffers can hold.
+    pub drained: u64,
+}
+
 /// The destination of the messages offered during [`fill`](crate::Protocol::fill).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outlet {
