@@ -25,6 +25,7 @@ mod stalls;
 mod targets;
 pub mod text;
 mod token_bucket;
+mod transfers;
 
 pub use backoff::{Backoff, Delay};
 pub use checksum_index::ChecksumIndex;
@@ -48,3 +49,4 @@ pub use spanning_tree::{Edges, Segment, SpanningTree};
 pub use stalls::{Recheck, STALL_AFTER, Stall, StallCause, Stalls};
 pub use targets::targets;
 pub use token_bucket::TokenBucket;
+pub use transfers::Transfers;

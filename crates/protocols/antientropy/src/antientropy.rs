@@ -3,10 +3,10 @@ use crate::fetch::FetchState;
 use crate::findings::Findings;
 use crate::message::{Flow, Message, NextMethod};
 use crate::pace::Pace;
-use crate::session::Session;
+use crate::session::{Coverage, Session};
 use crate::sketching::PartialSketch;
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Invalid, Ledger, Position};
+use bruit_kit::{Invalid, Ledger, Position, Transfers};
 use bruit_proto::{
     Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
 };
@@ -107,6 +107,7 @@ pub struct AntiEntropy<L: Ledger> {
     pub(crate) sessions: Vec<Session<L>>,
     pub(crate) fetching: Option<FetchState>,
     pub(crate) is_busy_elsewhere: bool,
+    pub(crate) transfers: Transfers,
     pub(crate) findings: Findings,
     pub(crate) counters: Counters,
 }
@@ -135,6 +136,7 @@ where
             sessions,
             fetching,
             is_busy_elsewhere: false,
+            transfers: Transfers::default(),
             findings: Findings::default(),
             counters,
         })
@@ -166,11 +168,24 @@ where
         if self.sessions.iter().any(|session| session.is_outbound && session.peer == Some(peer)) {
             return;
         }
+        let Some(at) = self.open(cx, peer) else {
+            self.counters.crowded += 1;
+            return;
+        };
+        self.sessions[at].coverage = Coverage::Sought;
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
+        let to = Destination::Stream(self.sessions[at].stream);
+        self.turn(cx, to, |this, turn| this.send_sketch(turn, flow));
+    }
+
+    /// Starts a Merkle exchange that only fetches items. It needs no stream to find a large
+    /// difference, but sends more than a sketch.
+    pub fn pull_by_datagram(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.counters.begun += 1;
+        let flow = Flow { gives: false, takes: true };
         self.turn(cx, Destination::Peer(peer), |this, turn| {
-            turn.by_stream();
-            this.send_sketch(turn, flow);
+            this.check(turn, flow, NextMethod::Merkle, Position::EDGE)
         });
     }
 
@@ -222,7 +237,8 @@ where
     /// Returns `true` if an exchange with `peer` may start. Slow ones do not overlap.
     pub(crate) fn admit_exchange(&mut self, cx: &Context<'_, Self>, peer: PeerId) -> bool {
         // Arriving bulk data fills the queue sooner than a probe shows it.
-        let least = if self.is_busy_beside(None) { self.config.every } else { Duration::ZERO };
+        let is_busy = self.is_busy_beside(Destination::Peer(peer));
+        let least = if is_busy { self.config.every } else { Duration::ZERO };
         self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every)
     }
 }
@@ -242,7 +258,7 @@ where
         let to =
             from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
         self.turn(cx, to, |this, turn| {
-            turn.output.is_requested = turn.stream().is_some() && message.is_request();
+            turn.output.is_requested = to.stream().is_some() && message.is_request();
             this.dispatch(turn, from, message);
         });
     }
@@ -289,17 +305,20 @@ where
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         self.findings.missing.clear();
+        // A peer that only fetches shows nothing about the items that are missing here.
         self.findings.is_located = matches!(
             message,
             Message::Give(_)
                 | Message::Items(_)
-                | Message::Want(_)
                 | Message::Places(_)
-                | Message::List { .. }
+                | Message::List { flow: Flow { gives: true, .. }, .. }
         );
         match (message, from.path.stream()) {
             (Message::Give(item), _) => self.on_item(cx, item),
-            (message, Some(stream)) => self.on_stream_message(cx, from, stream, message),
+            (message, Some(stream)) => {
+                self.on_stream_message(cx, from, stream, message);
+                self.update_transfers(cx);
+            }
             (message, None) => self.on_packet(cx, from, message),
         }
     }
@@ -308,6 +327,7 @@ where
         match timer {
             Timer::Cycle => {
                 self.cycle_bytes = 0;
+                self.update_transfers(cx);
                 self.ledger.expire(cx.wall);
                 cx.set(Timer::Cycle, self.config.every);
                 self.on_cycle(cx);
@@ -331,7 +351,8 @@ where
                 }
                 cx.wake(stream);
             }
-            StreamEvent::Closed(_) => {
+            StreamEvent::Closed(reason) => {
+                self.transfers.on_closed(stream, reason);
                 self.sessions.retain(|session| session.stream != stream);
                 self.on_transfer_interrupted(cx, stream);
             }

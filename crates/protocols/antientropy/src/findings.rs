@@ -1,6 +1,7 @@
 //! What exchanges reveal about differences and their repair, for a caller that watches progress.
 
 use crate::antientropy::AntiEntropy;
+use crate::session::Coverage;
 use bruit_kit::{Ledger, StallCause};
 use bruit_proto::{CloseReason, PeerId, StreamId, Wire};
 
@@ -30,5 +31,14 @@ where
             session.stream == stream && (session.is_outbound || session.awaits_items)
         })?;
         session.peer.zip(StallCause::of_stream(session.has_connected(), reason))
+    }
+
+    /// Returns the peer if closing for `reason` completes an [exchange on a
+    /// stream](Self::begin_on_stream) that has found a difference, and has fetched the local part of
+    /// it. Call it before the event is handled.
+    pub fn repaired(&self, stream: StreamId, reason: CloseReason) -> Option<PeerId> {
+        let session = self.sessions.iter().find(|session| session.stream == stream)?;
+        let is_complete = reason == CloseReason::Done && session.coverage == Coverage::Located;
+        if is_complete { session.peer } else { None }
     }
 }

@@ -9,18 +9,29 @@
 //!   takes part only in comparisons that a single packet resolves.
 //! * During a large comparison, a node starts no other. Two that have crossed both continue: their
 //!   ends do not agree on which came first, so each would abandon the other's.
+//! * A stream keeps other peers waiting only if it [counts](Transfers). One with a stuck peer delays
+//!   only the further streams of that peer.
 //!
 //! An offer is an ordinary list of versions, so earlier releases answer it.
 
 use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
 use crate::session::Session;
-use crate::turn::Turn;
-use bruit_kit::{Ledger, Order, Span, Version};
-use bruit_proto::{PeerId, StreamId, Time, Wire};
+use crate::turn::{Destination, Turn};
+use bruit_kit::{Ledger, Order, Span, Transfers, Version};
+use bruit_proto::{Context, Duration, PeerId, Wire};
 
 /// The number of versions in an offer.
 const SAMPLE_SIZE: usize = 8;
+
+/// The stream on which a node awaits bulk data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Source {
+    /// The peer that sends the data.
+    pub peer: PeerId,
+    /// For how long data has been arriving, or `None` if the stream has made no progress yet.
+    pub received_for: Option<Duration>,
+}
 
 /// The items of a session that wait for the peer's consent.
 pub(crate) struct Offer<K> {
@@ -87,42 +98,76 @@ where
         self.is_busy_elsewhere = is_busy;
     }
 
-    /// Returns the peer from which bulk data is arriving, and when its stream began.
-    pub fn source(&self) -> Option<(PeerId, Time)> {
-        self.sources().find_map(|session| Some((session.peer?, session.started)))
+    /// Returns the progress of the bulk streams.
+    pub fn transfers(&self) -> &Transfers {
+        &self.transfers
     }
 
-    fn sources(&self) -> impl Iterator<Item = &Session<L>> {
-        self.sessions
-            .iter()
-            .filter(|session| session.awaits_items || self.is_fetching_on(session.stream))
+    /// Returns that progress for writing, so that the caller can add bulk streams of its own.
+    pub fn transfers_mut(&mut self) -> &mut Transfers {
+        &mut self.transfers
     }
 
-    /// Returns `true` if bulk data is arriving in any other way than on `stream`.
-    fn is_receiving_beside(&self, stream: Option<StreamId>) -> bool {
-        self.is_busy_elsewhere || self.sources().any(|session| Some(session.stream) != stream)
+    pub(crate) fn update_transfers(&mut self, cx: &Context<'_, Self>) {
+        self.transfers.update(cx.now, |stream| cx.moved(stream));
     }
 
-    /// Returns `true` if an exchange on `stream`, or in datagrams, would duplicate the bulk data or
-    /// the large comparison of another.
-    pub(crate) fn is_busy_beside(&self, stream: Option<StreamId>) -> bool {
-        self.is_receiving_beside(stream) || (stream.is_none() && self.has_earlier_comparison(None))
+    /// Returns the stream whose bulk data this node is waiting for.
+    pub fn source(&self) -> Option<Source> {
+        let counts = |session: &&Session<L>| self.transfers.counts(session.stream);
+        let source = |session: &Session<L>| {
+            let received_for = self.transfers.received_for(session.stream);
+            Some(Source { peer: session.peer?, received_for })
+        };
+        let sources = self.sessions.iter().filter(|it| self.is_source(it)).filter(counts);
+        sources.filter_map(source).max_by_key(|source| source.received_for)
     }
 
-    /// Returns `true` if a large comparison runs on a stream that is older than `stream`, if any.
-    /// Its sketch is bulk data too.
-    pub(crate) fn has_earlier_comparison(&self, stream: Option<StreamId>) -> bool {
-        let mut earlier = self.sessions.iter().take_while(|session| Some(session.stream) != stream);
-        earlier.any(|session| session.is_comparing && session.has_connected())
+    fn is_source(&self, session: &Session<L>) -> bool {
+        session.awaits_items || self.is_fetching_on(session.stream)
+    }
+
+    /// Returns `true` if `session` can keep an exchange with `to` waiting.
+    fn can_delay(&self, session: &Session<L>, to: Destination) -> bool {
+        let peer = match to {
+            Destination::Peer(peer) => Some(peer),
+            Destination::Path(_, peer) => peer,
+            Destination::Stream(stream) if stream == session.stream => return false,
+            Destination::Stream(stream) => {
+                self.sessions.iter().find(|it| it.stream == stream).and_then(|it| it.peer)
+            }
+        };
+        self.transfers.counts(session.stream) || session.peer == peer
+    }
+
+    /// Returns the sessions whose items an exchange with `to` has to wait for.
+    fn sources_beside(&self, to: Destination) -> impl Iterator<Item = &Session<L>> {
+        self.sessions.iter().filter(move |it| self.is_source(it) && self.can_delay(it, to))
+    }
+
+    /// Returns `true` if an exchange with `to` would duplicate the bulk data or the large comparison
+    /// of another.
+    pub(crate) fn is_busy_beside(&self, to: Destination) -> bool {
+        self.is_busy_elsewhere
+            || self.sources_beside(to).next().is_some()
+            || (to.stream().is_none() && self.has_earlier_comparison(to))
+    }
+
+    /// Returns `true` if a large comparison runs on a stream that is older than that of `to`, if
+    /// any. Its sketch is bulk data too.
+    pub(crate) fn has_earlier_comparison(&self, to: Destination) -> bool {
+        let mut earlier = self.sessions.iter().take_while(|it| Some(it.stream) != to.stream());
+        earlier.any(|it| it.is_comparing && it.has_connected() && self.can_delay(it, to))
     }
 
     /// Ends a comparison if this node is busy, and returns whether it has. While data is arriving,
-    /// the peer gets an empty request, so that it does not take the silence for a fault. Another
-    /// comparison is no such assurance, because its sketch may never arrive.
+    /// the peer gets an empty request, so that it does not take the silence for a fault. A stream
+    /// without progress is no such assurance, and neither is another comparison.
     pub(crate) fn decline_if_busy(&self, turn: &mut Turn<'_, '_, L>) -> bool {
-        if self.is_receiving_beside(turn.stream()) {
+        let has_progress = |it: &Session<L>| self.transfers.received_for(it.stream).is_some();
+        if self.is_busy_elsewhere || self.sources_beside(turn.to).any(has_progress) {
             turn.send(Message::Places(Vec::new()));
         }
-        self.is_busy_beside(turn.stream())
+        self.is_busy_beside(turn.to)
     }
 }

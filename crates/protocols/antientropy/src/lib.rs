@@ -58,6 +58,7 @@ pub use config::{Compare, Config, Exchange};
 pub use database::{Database, Retention};
 pub use entry::{Body, Entry, Key};
 pub use findings::Findings;
+pub use intake::Source;
 pub use message::{Flow, Message, NextMethod, NextStep};
 pub use part::Part;
 pub use streams::IDLE_TIMEOUT;

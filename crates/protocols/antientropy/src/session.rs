@@ -26,6 +26,17 @@ enum Stage {
     Closed,
 }
 
+/// Whether a session fetches all that the local node lacks of the peer's items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Coverage {
+    /// It carries only a part of an exchange, or has left requests to another session.
+    Partial,
+    /// It carries a whole exchange, which has not found the differing items yet.
+    Sought,
+    /// That exchange has found them.
+    Located,
+}
+
 /// A sync session on one stream. The two sides take turns sending until one has nothing left to
 /// send.
 ///
@@ -64,6 +75,7 @@ pub(crate) struct Session<L: Ledger> {
     pub(crate) awaits_items: bool,
     /// Whether the session has carried a sketch, and its comparison has not reached the items yet.
     pub(crate) is_comparing: bool,
+    pub(crate) coverage: Coverage,
     donation: Option<Donation>,
     /// The reassembly buffer for the large item being received.
     reassembly: Vec<u8>,
@@ -136,6 +148,7 @@ where
             offer: Offer::new(),
             awaits_items: false,
             is_comparing: false,
+            coverage: Coverage::Partial,
             donation: None,
             reassembly: Vec::new(),
             sent: 0,
@@ -249,6 +262,9 @@ where
 
     /// Drops the queued requests for items.
     pub(crate) fn withdraw_requests(&mut self) {
+        if self.messages.iter().any(Message::is_request) {
+            self.coverage = Coverage::Partial;
+        }
         self.messages.retain(|message| !message.is_request());
         self.queued_bytes = self.messages.iter().map(Wire::size).sum();
     }

@@ -52,7 +52,7 @@ where
 {
     /// Starts a sketch exchange. A node that is busy with bulk data sends only a checksum.
     pub(crate) fn begin_with_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        if self.is_busy_beside(None) {
+        if self.is_busy_beside(turn.to) {
             self.check(turn, flow, NextMethod::Sketch, Position::EDGE);
         } else {
             self.send_sketch(turn, flow);
@@ -128,7 +128,7 @@ where
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
         if turn.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
-            if self.has_earlier_comparison(turn.stream()) {
+            if self.has_earlier_comparison(turn.to) {
                 return;
             }
             turn.by_stream();

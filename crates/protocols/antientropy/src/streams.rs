@@ -3,7 +3,7 @@
 
 use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
-use crate::session::Session;
+use crate::session::{Coverage, Session};
 use crate::turn::{Destination, StreamOutput};
 use bruit_kit::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
@@ -101,15 +101,31 @@ where
 
     /// Opens a stream and returns the index of its session, or `None` at the stream limit.
     pub(crate) fn open(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<usize> {
-        if self.sessions.iter().filter(|session| session.is_outbound).count() >= self.config.streams
-        {
+        if !self.has_room(Some(peer), true) {
             return None;
         }
         let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT);
         cx.label(stream, "anti-entropy");
         self.counters.opened += 1;
-        self.sessions.push(Session::new(stream, Some(peer), true, cx.now));
+        self.add_session(Session::new(stream, Some(peer), true, cx.now));
         Some(self.sessions.len() - 1)
+    }
+
+    /// Returns `true` if another session with `peer` may start in this direction. Stuck peers get
+    /// only half of the streams, because each holds its own until it times out.
+    fn has_room(&self, peer: Option<PeerId>, is_outbound: bool) -> bool {
+        let is_stuck = |peer: Option<PeerId>| peer.is_some_and(|it| self.transfers.is_stuck(it));
+        let sessions = self.sessions.iter().filter(|session| session.is_outbound == is_outbound);
+        let stuck = sessions.clone().filter(|session| is_stuck(session.peer)).count();
+        sessions.count() < self.config.streams
+            && (!is_stuck(peer) || stuck < self.config.streams.div_ceil(2))
+    }
+
+    fn add_session(&mut self, session: Session<L>) {
+        if let Some(peer) = session.peer {
+            self.transfers.watch(session.stream, peer);
+        }
+        self.sessions.push(session);
     }
 
     /// Returns `true` if the stream has a session, admitting a new inbound one if there is room.
@@ -124,11 +140,10 @@ where
             }
             is_kept
         });
-        let room = self.sessions.iter().filter(|session| !session.is_outbound).count()
-            < self.config.streams;
+        let room = self.has_room(from.peer, false);
         if room {
             self.counters.answered += 1;
-            self.sessions.push(Session::new(stream, from.peer, false, cx.now));
+            self.add_session(Session::new(stream, from.peer, false, cx.now));
         } else {
             self.counters.refused += 1;
             cx.reply(from.path, Message::Over(false));
@@ -164,6 +179,7 @@ where
                 for item in items.iter() {
                     session.on_received(item);
                 }
+                self.transfers.on_item(stream);
                 self.count_fetched(stream, items.len() as u64);
                 for item in items {
                     self.on_item(cx, item);
@@ -175,6 +191,7 @@ where
                     Ok(Some(item)) => {
                         session.on_received(&item);
                         self.counters.long += 1;
+                        self.transfers.on_item(stream);
                         self.count_fetched(stream, 1);
                         self.on_item(cx, item);
                     }
@@ -199,7 +216,20 @@ where
                 session.on_turn_end(has_sent);
                 cx.wake(stream);
             }
-            message => self.on_packet(cx, from, message),
+            // The peer is busy, and has declined the comparison.
+            Message::Places(key_hashes) if key_hashes.is_empty() => {}
+            message => {
+                self.on_packet(cx, from, message);
+                self.note_coverage(stream);
+            }
+        }
+    }
+
+    fn note_coverage(&mut self, stream: StreamId) {
+        for session in self.sessions.iter_mut().filter(|session| session.stream == stream) {
+            if self.findings.is_located && session.coverage == Coverage::Sought {
+                session.coverage = Coverage::Located;
+            }
         }
     }
 
@@ -210,7 +240,7 @@ where
         stream: StreamId,
         room: &mut Room<'_, Message<L::Key, L::Item>>,
     ) {
-        let is_busy = self.is_busy_beside(Some(stream));
+        let is_busy = self.is_busy_beside(Destination::Stream(stream));
         let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream)
         else {
             return;

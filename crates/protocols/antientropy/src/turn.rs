@@ -23,6 +23,12 @@ pub(crate) enum Destination {
     Stream(StreamId),
 }
 
+impl Destination {
+    pub(crate) fn stream(self) -> Option<StreamId> {
+        if let Destination::Stream(stream) = self { Some(stream) } else { None }
+    }
+}
+
 /// The output of a turn that is to be sent on a stream.
 pub(crate) struct StreamOutput<L: Ledger> {
     pub(crate) messages: Vec<Message<L::Key, L::Item>>,
@@ -45,7 +51,7 @@ where
     L::Item: Wire,
 {
     pub(crate) cx: &'a mut Context<'b, AntiEntropy<L>>,
-    to: Destination,
+    pub(crate) to: Destination,
     /// Whether further messages are sent on a stream.
     streams: bool,
     pub(crate) output: StreamOutput<L>,
@@ -96,11 +102,6 @@ where
             self.streams = true;
             self.left = MAX_STREAM_BYTES;
         }
-    }
-
-    /// Returns the stream that the input came from.
-    pub(crate) fn stream(&self) -> Option<StreamId> {
-        if let Destination::Stream(stream) = self.to { Some(stream) } else { None }
     }
 
     /// Returns `true` if further messages are sent on a stream.

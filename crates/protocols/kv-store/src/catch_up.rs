@@ -13,12 +13,17 @@
 //!    then vouch for the others.
 //! 3. It has asked them all, and for [`PROBE_TIMEOUT`] none has been synced or has received bulk
 //!    data. Without this escape, one mute member would block a restart of the whole cluster.
+//!
+//! It gives up only on peers that are mute or [stuck](Transfers). With any other that has replied
+//! without matching, it first completes a repair. That also holds if all its vouchers have restarted
+//! with it, because they may have given up on a peer that it can reach.
 
 #[cfg(test)]
 mod tests;
 
 use crate::compare::{PROBE_INTERVAL, Ranges};
 use crate::replicas::{Replicas, WITNESSES, choose};
+use bruit_kit::Transfers;
 use bruit_proto::{Duration, PeerId, Rng, Time, mutant};
 use std::collections::BTreeMap;
 
@@ -36,6 +41,10 @@ const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of replicas that one round asks. Their replies fit in a socket buffer.
 const MAX_SURVEYED: usize = 256;
 
+/// The interval between the attempts at a repair with peers that have not matched. They decline
+/// while they are busy.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
+
 /// What a replica reports about itself in the reply to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
@@ -51,6 +60,7 @@ pub(crate) enum Freshness {
 pub(crate) struct Evidence<'a> {
     pub(crate) now: Time,
     pub(crate) replicas: &'a Replicas,
+    pub(crate) transfers: &'a Transfers,
     pub(crate) is_coordinator: bool,
     /// Whether more witnesses may still announce themselves.
     pub(crate) expects_members: bool,
@@ -66,6 +76,10 @@ struct Replies {
     matched: Ranges,
     /// Since when its replies have shown it as synced.
     synced_since: Option<Time>,
+    /// Whether it has been catching up too.
+    was_stale: bool,
+    /// Whether a repair has fetched all that it had. Under steady writes, it may still never match.
+    is_repaired: bool,
 }
 
 /// The progress of a replica that is catching up.
@@ -89,6 +103,8 @@ pub(crate) struct CatchUp {
     vouched: Ranges,
     /// Whether a peer has replied that it is catching up too.
     has_met_stale_peer: bool,
+    /// When the next repairs are due. `None` unless they are all that the replica waits for.
+    next_repair: Option<Time>,
 }
 
 impl CatchUp {
@@ -142,8 +158,13 @@ impl CatchUp {
         now: Time,
         peer: PeerId,
         matching: Ranges,
-        freshness: Freshness,
+        mut freshness: Freshness,
+        is_stuck: bool,
     ) -> bool {
+        // A peer that has restarted too does not keep this one waiting by being the first to escape.
+        if is_stuck && self.replies.get(&peer).is_some_and(|replies| replies.was_stale) {
+            freshness = Freshness::Stale;
+        }
         let is_synced = freshness == Freshness::Synced;
         let is_first_synced = is_synced && self.is_searching() && self.synced_peers().is_empty();
         let replies = self.replies.entry(peer).or_default();
@@ -153,6 +174,7 @@ impl CatchUp {
             self.vouched.add(matching);
         } else {
             replies.synced_since = None;
+            replies.was_stale = true;
             self.has_met_stale_peer = true;
         }
         if freshness != Freshness::Stale && self.needs_voucher() {
@@ -174,6 +196,14 @@ impl CatchUp {
         replies.matched = Ranges::ALL;
         if replies.synced_since.is_some_and(|since| Some(since) <= self.copying_since) {
             self.vouched = Ranges::ALL;
+        }
+    }
+
+    /// Handles the end of a repair that has fetched all that `peer` had.
+    pub(crate) fn on_repaired(&mut self, now: Time, peer: PeerId) {
+        if let Some(replies) = self.replies.get_mut(&peer) {
+            replies.is_repaired = true;
+            self.next_repair = self.next_repair.map(|_| now);
         }
     }
 
@@ -199,7 +229,18 @@ impl CatchUp {
         };
         // A peer that never matches may be behind itself, or unreachable from here.
         let is_overdue = now.since(self.waited_at) >= self.survey_delay(evidence) + PROBE_TIMEOUT;
-        has_matched || (is_overdue && !evidence.awaits_data && self.matches() > 0)
+        let may_end = has_matched || (is_overdue && !evidence.awaits_data && self.matches() > 0);
+        self.next_repair = may_end.then(|| self.next_repair.unwrap_or(now));
+        may_end && self.unrepaired(evidence).is_empty()
+    }
+
+    /// Returns the peers with which to start a repair now, because only they delay the end.
+    pub(crate) fn begin_repairs(&mut self, evidence: &Evidence<'_>, rng: &mut Rng) -> Vec<PeerId> {
+        if self.next_repair.is_none_or(|due| evidence.now < due) {
+            return Vec::new();
+        }
+        self.next_repair = Some(evidence.now + REPAIR_INTERVAL);
+        choose(rng, &self.unrepaired(evidence), WITNESSES, |_| false)
     }
 
     /// Returns how long the replica has been probing.
@@ -244,6 +285,9 @@ impl CatchUp {
             };
             peers.extend(choose(rng, replicas.active(), WITNESSES, skip));
         }
+        if self.next_repair.is_some() {
+            peers.extend(choose(rng, &self.unrepaired(evidence), WITNESSES, |_| false));
+        }
         if self.asks_all(evidence) {
             peers.extend(self.survey(replicas, rng));
         }
@@ -275,6 +319,21 @@ impl CatchUp {
             peers.extend(choose(rng, replicas.active(), MAX_SURVEYED - peers.len(), skip));
         }
         peers
+    }
+
+    /// Returns the peers that may have writes which this replica can fetch, and its vouchers lack.
+    fn unrepaired(&self, evidence: &Evidence<'_>) -> Vec<PeerId> {
+        let is_running = |replies: &Replies| replies.synced_since.is_some() && !replies.was_stale;
+        let trusts_vouchers = !self.needs_voucher() && self.replies.values().any(is_running);
+        if !self.gates_readiness || trusts_vouchers {
+            return Vec::new();
+        }
+        let differing =
+            self.replies.iter().filter(|(_, it)| !it.matched.is_all() && !it.is_repaired);
+        let is_reachable = |peer: &PeerId| {
+            evidence.replicas.is_readable(*peer) && !evidence.transfers.is_stuck(*peer)
+        };
+        differing.map(|(peer, _)| *peer).filter(is_reachable).collect()
     }
 
     fn survey_delay(&self, evidence: &Evidence<'_>) -> Duration {

@@ -14,13 +14,13 @@ mod inflow;
 mod tests;
 mod zone;
 
+pub(crate) use self::inflow::Arrival;
 use self::inflow::Inflow;
 use self::zone::Hold;
-use crate::bulk::BulkProgress;
 use crate::compare::Repair;
-use crate::message::Message;
 use crate::replicas::Replicas;
 use crate::sync::SyncState;
+use bruit_antientropy::Source;
 use bruit_kit::Backoff;
 use bruit_proto::{Duration, Origin, PeerId, Peers, Rng, Sorted, Time, mutant};
 
@@ -36,10 +36,8 @@ const ROOM_RETRY_DOUBLINGS: u32 = 6;
 const NEAR_DONOR_WAIT: Duration = Duration::from_secs(2);
 /// Round trips that differ by less than this and a factor of two count as equal.
 const ROUND_TRIP_NOISE: Duration = Duration::from_millis(5);
-/// A stream that only repairs a few recent writes ends sooner.
-const BULK_AGE: Duration = Duration::from_secs(1);
-/// A stream of this age has outlived its idle timeout, so its bytes are arriving.
-const PROVEN_AGE: Duration = Duration::from_secs(20);
+/// The data of a stream that only repairs a few recent writes arrives in less time.
+const REPAIR_TIME: Duration = Duration::from_secs(1);
 
 /// What a replica knows in a turn.
 #[derive(Clone, Copy)]
@@ -50,8 +48,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) state: SyncState,
     /// When the replica entered that state.
     pub(crate) state_since: Time,
-    /// The peer from which anti-entropy awaits bulk data, and when that stream began.
-    pub(crate) source: Option<(PeerId, Time)>,
+    /// The stream on which anti-entropy awaits bulk data.
+    pub(crate) source: Option<Source>,
     /// Whether a full transfer is running, with or without a stream.
     pub(crate) is_fetching: bool,
     /// Whether that transfer brings a later generation.
@@ -95,9 +93,6 @@ pub(crate) struct Copier {
     overflows: u32,
     /// No transfer starts before this time.
     retry_at: Time,
-    bulk: BulkProgress,
-    /// The last [source](Evidence::source) that has made progress.
-    advancing: Option<(PeerId, Time)>,
     hold: Hold,
     inflow: Inflow,
 }
@@ -159,13 +154,6 @@ impl Copier {
 
 // What is on its way.
 impl Copier {
-    pub(crate) fn on_message(&mut self, evidence: &Evidence<'_>, from: Origin, message: &Message) {
-        let source = evidence.source.filter(|(source, _)| from.peer == Some(*source));
-        if source.is_some() && from.path.stream().is_some() && self.bulk.record(message) {
-            self.advancing = source;
-        }
-    }
-
     /// Handles a new peer. Another zone's gateway shows that one of the two has joined or returned.
     pub(crate) fn on_peer_up(&mut self, evidence: &Evidence<'_>, peer: PeerId) {
         if evidence.is_remote(peer) && evidence.is_gateway(peer) {
@@ -184,9 +172,9 @@ impl Copier {
 
     /// Records whether an update is arriving on a stream. Returns `true` if anti-entropy has to wait
     /// for the tree.
-    pub(crate) fn awaits_tree(&mut self, now: Time, state: SyncState, is_arriving: bool) -> bool {
+    pub(crate) fn awaits_tree(&mut self, now: Time, state: SyncState, arrival: Arrival) -> bool {
         // A replica that is behind lacks more than the tree brings.
-        self.inflow.update(now, is_arriving) && state == SyncState::Synced
+        self.inflow.update(now, arrival) && state == SyncState::Synced
     }
 
     /// Returns `true` while the zone leaves bulk data to one of its replicas.
@@ -206,16 +194,13 @@ impl Copier {
 
     /// Returns `true` if a stream is bringing more than anti-entropy fetches of ordinary writes.
     pub(crate) fn is_repairing(&self, evidence: &Evidence<'_>) -> bool {
-        let least_age = if evidence.source == self.advancing { BULK_AGE } else { PROVEN_AGE };
-        evidence.source.is_some_and(|(_, started)| evidence.now.since(started) >= least_age)
+        evidence.source.is_some_and(|source| source.received_for >= Some(REPAIR_TIME))
     }
 
-    /// Returns `true` if a long transfer is advancing, behind which all differences wait.
+    /// Returns `true` if all differences wait for a long transfer that is advancing in the tree or
+    /// at the zone's fetcher.
     pub(crate) fn awaits_transfer(&self, evidence: &Evidence<'_>) -> bool {
-        let Evidence { now, source, .. } = *evidence;
-        self.inflow.has_lasted(now, PROVEN_AGE)
-            || source.is_some_and(|(_, started)| now.since(started) >= PROVEN_AGE)
-            || self.hold.active_fetcher(evidence).is_some()
+        self.inflow.is_long_transfer(evidence.now) || self.hold.is_fetcher_advancing(evidence)
     }
 }
 
@@ -275,21 +260,17 @@ impl Copier {
         }
     }
 
-    /// Turns to the local zone if the `earlier` source, in another zone, has ended without progress.
-    /// Otherwise the next offer from there would occupy this node until that stream times out too.
-    pub(crate) fn on_stream_event(
-        &self,
+    /// Turns to another replica of the local zone once `peer` has become stuck. Repair may have
+    /// waited for it, and another peer behind the same path could be next.
+    pub(crate) fn on_peer_stuck(
         evidence: &Evidence<'_>,
-        earlier: Option<(PeerId, Time)>,
+        peer: PeerId,
         rng: &mut Rng,
     ) -> Option<Action> {
-        let (peer, started) = earlier?;
-        let was_stuck = ![evidence.source, self.advancing].contains(&earlier)
-            && evidence.now.since(started) >= BULK_AGE;
-        if !was_stuck || !evidence.is_remote(peer) || !evidence.state.is_readable() {
+        if !evidence.state.is_readable() {
             return None;
         }
-        evidence.pick_local(rng).map(Action::Repair)
+        evidence.pick_local(rng, Some(peer)).map(Action::Repair)
     }
 
     /// Chooses one of the `donors` for a catch-up that is overdue. It does so only now and then,
@@ -307,7 +288,7 @@ impl Copier {
         from: Origin,
         message: &Repair,
     ) -> Allowance {
-        let source = evidence.source.map(|(source, _)| source);
+        let source = evidence.source.map(|source| source.peer);
         let is_held = |peer| source != Some(peer) && self.hold.excludes(evidence, peer);
         if !from.peer.is_some_and(is_held) {
             return Allowance::All;
@@ -327,7 +308,7 @@ impl Copier {
 
     /// Makes the local zone hold back, if this node is fetching from another.
     pub(crate) fn announce_fetch(&mut self, evidence: &Evidence<'_>) -> Option<Action> {
-        evidence.source.filter(|(source, _)| evidence.is_remote(*source))?;
+        evidence.source.filter(|source| evidence.is_remote(source.peer))?;
         self.hold.on_notice_sent(evidence.now);
         Some(Action::NotifyZone)
     }
@@ -341,7 +322,7 @@ impl Copier {
         if evidence.source.is_none() {
             actions.extend(self.compare_by_zone(evidence, rng));
         } else if !self.hold.has_sent_notice()
-            || evidence.source == self.advancing
+            || evidence.source.is_some_and(|source| source.received_for.is_some())
             || mutant("zone waits for a stuck fetcher")
         {
             actions.extend(self.announce_fetch(evidence));
@@ -366,7 +347,7 @@ impl Copier {
             return Vec::new();
         }
         let skip_local = |peer| !evidence.is_remote(peer);
-        let near = evidence.pick_local(rng);
+        let near = evidence.pick_local(rng, None);
         let far = evidence.peers.one(rng, &skip_local).and_then(|peer| evidence.gateway_of(peer));
         let mut actions = Vec::from_iter(near.map(Action::Compare));
         if self.hold.fetcher(evidence).is_none() {

@@ -469,11 +469,7 @@ impl Protocol for Kv {
         self.wiring.stream(stream, event);
         self.on_push_stream(cx, stream, event);
         self.on_tunnel_stream(cx, stream, event);
-        self.note_stream_event(stream, event);
-        let source = self.repair.source();
-        self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
-        let retry = self.copier.on_stream_event(&self.evidence(cx), source, cx.rng);
-        self.carry_out(cx, retry);
+        self.on_repair_stream(cx, stream, event);
         self.flush(cx);
     }
 

@@ -27,7 +27,6 @@
 //! elections or unique names.
 
 mod admission;
-mod bulk;
 mod catch_up;
 mod changes;
 mod clock;

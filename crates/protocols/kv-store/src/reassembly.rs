@@ -22,10 +22,10 @@ pub(crate) struct Reassembly {
 }
 
 #[derive(Debug)]
-struct PartialItem {
-    root: PeerId,
-    last: PeerId,
-    started: Time,
+pub(crate) struct PartialItem {
+    pub(crate) root: PeerId,
+    pub(crate) last: PeerId,
+    pub(crate) started: Time,
     size: usize,
     received: usize,
     /// `None` before the first piece, and if the item is skipped.
@@ -57,9 +57,9 @@ impl Reassembly {
         self.items.contains_key(&stream)
     }
 
-    /// Returns the `root` and `last` of each update that has begun to arrive, and when it began.
-    pub(crate) fn arriving(&self) -> impl Iterator<Item = (PeerId, PeerId, Time)> {
-        self.items.values().map(|item| (item.root, item.last, item.started))
+    /// Returns each update that has begun to arrive, with its stream.
+    pub(crate) fn arriving(&self) -> impl Iterator<Item = (StreamId, &PartialItem)> + Clone {
+        self.items.iter().map(|(stream, item)| (*stream, item))
     }
 
     /// Handles an update that has arrived in one message, or the end of its stream.

@@ -10,7 +10,7 @@ use crate::kv::Kv;
 use crate::message::Message;
 use bruit_antientropy::IDLE_TIMEOUT;
 use bruit_proto::{
-    Batch, Class, Context, Duration, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
+    Batch, Class, Context, Duration, Moved, Origin, Path, PeerId, Protocol, Receipt, Record, Sink,
     StreamId, Time,
 };
 use std::collections::BTreeMap;
@@ -278,6 +278,10 @@ impl Sink<Kv> for TunnelSink<'_, '_> {
 
     fn reject(&mut self, from: Origin, reason: &'static str) {
         self.cx.reject(from, reason);
+    }
+
+    fn moved(&self, stream: StreamId) -> Option<Moved> {
+        self.cx.moved(stream)
     }
 
     fn label(&mut self, stream: StreamId, exchange: &'static str) {

@@ -1,6 +1,7 @@
 //! Agents in two sites that share a slow link with a deep queue.
 #![cfg(feature = "state")]
 
+mod broken_host;
 mod broken_paths;
 mod detection;
 mod restarts;
@@ -100,6 +101,19 @@ impl Sites {
             |i| Mutation { key: format!("k{i}"), value: Some(vec![7; size]), ttl, only_if: None };
         let batch: Vec<_> = (0..count).map(put).collect();
         self.world.command(0, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
+    }
+
+    /// Writes `count` keys that begin with `prefix` on a host.
+    fn write_on(&mut self, host: u32, prefix: &str, count: usize, size: usize) {
+        let value = Some(vec![7; size]);
+        let put = |i| Mutation {
+            key: format!("{prefix}/{i}"),
+            value: value.clone(),
+            ttl: None,
+            only_if: None,
+        };
+        let batch: Vec<_> = (0..count).map(put).collect();
+        self.world.command(host, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
     }
 
     fn deaths(&mut self) -> usize {
@@ -372,6 +386,24 @@ fn missed_writes_are_repaired_by_one_peer() {
             sites.world.heal();
             sites.finish(has_all_keys).assert_within(75, 550);
         }
+    }
+}
+
+#[test]
+fn three_givers_with_a_large_sketch_send_one_transfer_at_a_time() {
+    for seed in effort::sample(1..9) {
+        let mut sites = DEVICE.start(seed, 0);
+        sites.write(1_000, 1);
+        sites.write_on(0, "old", 1_000, 1);
+        sites.world.run(2 * SECOND);
+        sites.world.partition(&[3]);
+        sites.world.run(60 * SECOND);
+        // The sketch has about 22 kB, and the entries 320 kB.
+        sites.write_on(0, "new", 800, 370);
+        sites.world.run(2 * SECOND);
+        sites.limit(64, 2 * SECOND);
+        sites.world.heal();
+        sites.finish(has_all_keys).assert_within(70, 600);
     }
 }
 

@@ -2,11 +2,12 @@
 
 use crate::common::{Node, Number, Text, cluster, equal, item, sum, timestamp, write};
 use bruit_antientropy::{
-    AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Retention,
+    AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Flow, Message, NextMethod,
+    Retention,
 };
-use bruit_kit::Set;
+use bruit_kit::{Position, Set};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Duration, PeerId};
+use bruit_proto::{CloseReason, Duration, Origin, Path, PeerId, Protocol, StreamId};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -143,6 +144,66 @@ fn transfers_beyond_the_stream_limit_are_refused_and_retried() {
     let took = net.run_until(100 * SECOND, |net| equal(net, N));
     assert!(took.is_some(), "{:?}", (1..=N).map(|i| sum(&net, i).count).collect::<Vec<_>>());
     assert!(net.site(1).counters().refused > 0);
+}
+
+#[test]
+fn stuck_peers_leave_streams_for_the_others() {
+    let mut net = cluster(6, 1, &config_for(Compare::Sketch));
+    net.turn(1, |node, cx| {
+        for peer in (2..=5).map(PeerId) {
+            node.transfers_mut().watch(StreamId(u64::MAX), peer);
+            node.transfers_mut().on_closed(StreamId(u64::MAX), CloseReason::Late);
+            node.begin_on_stream(cx, peer);
+        }
+        assert_eq!(node.counters().opened, 2);
+        node.begin_on_stream(cx, PeerId(6));
+        assert_eq!(node.counters().opened, 3);
+    });
+}
+
+#[test]
+fn stream_without_progress_is_not_announced_as_arriving_data() {
+    let mut net = cluster(3, 1, &config_for(Compare::Sketch));
+    net.turn(1, |node, cx| {
+        node.fetch(cx, PeerId(2));
+        for (is_arriving, replies) in [(false, 0), (true, 1)] {
+            node.set_busy(is_arriving);
+            let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
+            let flow = Flow { gives: true, takes: true };
+            let how = NextMethod::Sketch;
+            node.on_message(cx, from, Message::Check { flow, how, upto: Position::EDGE, sum: 1 });
+            assert_eq!(node.counters().messages, replies);
+        }
+    });
+}
+
+#[test]
+fn exchange_on_a_stream_is_a_repair_unless_a_side_is_busy() {
+    for (busy_site, missing) in
+        [(None, 3), (None, 300), (Some(1), 3), (Some(1), 300), (Some(2), 300)]
+    {
+        let mut net = texts(2, &Config { every: 100_000 * SECOND, ..config_for(Compare::Sketch) });
+        for (site, count) in [(1, 1_000), (2, 1_000 + missing)] {
+            net.turn(site, |node, _| {
+                node.set_busy(busy_site == Some(site));
+                for i in 0..count {
+                    assert!(node.ledger_mut().insert(text(i, 9)));
+                }
+            });
+        }
+        net.turn(1, |node, cx| node.begin_on_stream(cx, PeerId(2)));
+        let stream = StreamId(1);
+        let mut repaired = None;
+        for _ in 0..100_000 {
+            if !net.site(1).has_stream(stream) {
+                break;
+            }
+            repaired = net.site(1).repaired(stream, CloseReason::Done);
+            net.run(Duration::from_micros(50));
+        }
+        assert_eq!(repaired.is_some(), busy_site.is_none(), "{busy_site:?}, {missing}");
+        assert_eq!(repaired.is_some(), net.site(1).ledger().len() == net.site(2).ledger().len());
+    }
 }
 
 /// Thousands of differences are reconciled by stream while writes continue.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::replicas::{Outlook, Role};
+use bruit_proto::{CloseReason, StreamId};
 
 /// Tells the replica a story of steps such as `stale:123@0`, with the peers concerned and a time in
 /// seconds. Returns whether it has caught up, and whom it would probe or copy next.
@@ -14,6 +15,7 @@ fn after(story: &str) -> (bool, Vec<u64>, Vec<u64>) {
         replicas.set(PeerId(peer), Role::Replica { readable: true, has_data: true });
         catch_up.choose_witnesses(Time::ZERO, &replicas, rng);
     }
+    let mut transfers = Transfers::default();
     let mut is_coordinator = true;
     let mut outcome = (false, Vec::new(), Vec::new());
     for step in ["tick@0"].into_iter().chain(story.split_whitespace()) {
@@ -32,9 +34,18 @@ fn after(story: &str) -> (bool, Vec<u64>, Vec<u64>) {
                     catch_up.on_copied(peer);
                     continue;
                 }
+                "repaired" => {
+                    catch_up.on_repaired(now, peer);
+                    continue;
+                }
+                "failed" => {
+                    transfers.watch(StreamId(1), peer);
+                    transfers.on_closed(StreamId(1), CloseReason::Late);
+                    continue;
+                }
                 _ => panic!("unknown step {step}"),
             };
-            catch_up.on_reply(now, peer, matching, freshness);
+            catch_up.on_reply(now, peer, matching, freshness, transfers.is_stuck(peer));
         }
         match event {
             "ordinary" => is_coordinator = false,
@@ -45,6 +56,7 @@ fn after(story: &str) -> (bool, Vec<u64>, Vec<u64>) {
         let evidence = Evidence {
             now,
             replicas: &replicas,
+            transfers: &transfers,
             is_coordinator,
             expects_members: false,
             awaits_data: ["stuck", "repairing"].contains(&event),
@@ -89,6 +101,18 @@ fn when_a_restarted_replica_has_caught_up() {
         ("stale:1234@0 repairing@10 tick@24", false),
         ("stale:1234@0 repairs:2@10 tick@24", false),
         ("stale:1234@0 stuck@15 tick@16", true),
+        // Peer 5 replies, and never matches.
+        ("stale:1234@0 stale-differs:5@0 tick@60", false),
+        ("stale:1234@0 stale-differs:5@0 failed:5@10 tick@15", true),
+        ("stale:1234@0 stale-differs:5@0 tick@15 repaired:5@16", true),
+        ("stale:123@0 stale-differs:45@0 failed:5@10 tick@60", false),
+        // A stuck peer is awaited only if it was synced all along.
+        ("stale:1234@0 stale-differs:5@0 failed:5@10 synced-differs:5@14 tick@15", true),
+        ("stale:1234@0 failed:5@10 synced-differs:5@14 tick@15", false),
+        // A voucher that has restarted too may have given up on peer 5.
+        ("stale:123@0 stale-differs:5@0 synced:1@15", false),
+        ("stale:123@0 stale-differs:5@0 synced:1@15 stale:5@16", true),
+        ("stale:123@0 stale-differs:5@0 synced:4@1", true),
         // Witness 3 never matches.
         ("synced:12@0 synced:5@1", true),
         ("synced:12@0 tick@15", true),

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::replicas::Role;
-use bruit_proto::{Path, StreamId};
 
 struct Zones(Vec<PeerId>);
 
@@ -25,14 +24,6 @@ impl Peers for Zones {
     fn zone(&self, peer: PeerId) -> Option<&str> {
         Some(if peer.0 <= 3 { "a" } else { "b" })
     }
-}
-
-fn on_stream(peer: u64) -> Origin {
-    Origin { peer: Some(PeerId(peer)), path: Path::new(0, Some(StreamId(1))) }
-}
-
-fn piece(at: u32) -> Message {
-    Message::Repair(Repair::Piece { at, size: 100_000, bytes: vec![0; 4_000] })
 }
 
 /// Tells replica `me` a story of steps such as `up:4@0`, each with an argument and a time in
@@ -67,18 +58,25 @@ fn answer(me: u64, state: SyncState, story: &str) -> String {
         match event {
             "up" => copier.on_peer_up(&evidence, peer),
             "notice" => copier.on_fetch_notice(now, peer),
-            "opens" => evidence.source = Some((peer, now)),
-            "closes" => {
-                let earlier = evidence.source.take();
-                actions.extend(copier.on_stream_event(&evidence, earlier, rng));
+            "opens" => evidence.source = Some(Source { peer, received_for: None }),
+            "advances" => {
+                let received_for = Some(Duration::from_secs(number));
+                evidence.source = evidence.source.map(|source| Source { received_for, ..source });
             }
+            "closes" => evidence.source = None,
+            "stuck" => actions.extend(Copier::on_peer_stuck(&evidence, peer, rng)),
             "fetches" => evidence.is_fetching = true,
-            "piece" => copier.on_message(&evidence, on_stream(4), &piece(number as u32)),
             "tick" => actions = copier.on_tick(&evidence, rng),
             "lags" => actions = copier.catch_up_with(&evidence, peer, rng),
             "donors" => {
                 let donors = digits.bytes().map(|digit| PeerId((digit - b'0').into())).collect();
                 actions.extend(copier.choose_donor(&evidence, donors, &replicas, rng));
+            }
+            "waits" => return copier.awaits_transfer(&evidence).to_string(),
+            "repairs" => return copier.is_repairing(&evidence).to_string(),
+            "update" | "piece" => {
+                let arrival = if event == "piece" { Arrival::Advancing } else { Arrival::Expected };
+                copier.awaits_tree(now, state, arrival);
             }
             _ => panic!("unknown step {step}"),
         }
@@ -128,9 +126,8 @@ fn whom_a_stale_replica_compares_with() {
         (1, "up:4@0 lags:5@0", "compare locally, compare 4"),
         (1, "up:4@0 notice:2@1 tick@2", "compare locally"),
         (1, "up:4@0 tick@10", ""),
-        (1, "opens:5@0 closes@10", "repair locally"),
-        (1, "opens:2@0 closes@10", ""),
-        (1, "opens:4@0 piece:0@1 closes@10", ""),
+        (1, "stuck:5@10", "repair locally"),
+        (1, "stuck:2@10", "repair locally"),
     ] {
         assert_eq!(answer(me, SyncState::CatchingUp, story), expected, "{me}: {story}");
     }
@@ -142,16 +139,30 @@ fn fetcher_renews_the_hold_only_while_its_stream_makes_progress() {
         ("opens:4@0 tick@1", "notify"),
         ("opens:2@0 tick@1", ""),
         ("opens:4@0 tick@1 tick@2", ""),
-        ("opens:4@0 tick@1 piece:0@2 tick@10 tick@19", "notify"),
-        ("opens:5@0 tick@1 piece:0@2 tick@3", ""),
-        ("opens:4@0 piece:0@0 tick@1 opens:4@2 tick@3", ""),
-        ("opens:4@0 piece:0@0 tick@1 opens:4@2 piece:0@2 tick@3", ""),
-        ("opens:4@0 piece:0@0 tick@1 opens:4@2 piece:4000@2 tick@3", "notify"),
+        ("opens:4@0 tick@1 advances@2 tick@10 tick@19", "notify"),
+        ("opens:4@0 advances@0 tick@1 opens:4@2 tick@3", ""),
         ("opens:4@0 tick@1 notice:2@12 tick@13", ""),
         ("opens:4@0 tick@1 up:4@20 tick@21", "notify"),
     ] {
         let story = format!("up:4@0 {story}");
         assert_eq!(answer(1, SyncState::Synced, &story), expected, "{story}");
+    }
+}
+
+#[test]
+fn no_age_stands_for_progress() {
+    for (story, expected) in [
+        ("opens:4@0 repairs@60", false),
+        ("opens:4@0 advances:0@1 repairs@60", false),
+        ("opens:4@0 advances:1@1 repairs@1", true),
+        ("opens:4@0 waits@60", false),
+        ("update@0 update@30 waits@30", false),
+        ("update@0 piece@10 waits@10", false),
+        ("update@0 piece@30 waits@30", true),
+        ("notice:2@0 waits@5", false),
+        ("notice:2@0 notice:2@1 waits@5", true),
+    ] {
+        assert_eq!(answer(1, SyncState::Synced, story), expected.to_string(), "{story}");
     }
 }
 
@@ -181,6 +192,7 @@ fn only_a_synced_replica_waits_for_the_tree_and_not_for_ever() {
         (604, SyncState::Synced, true, true),
         (605, SyncState::Synced, true, false),
     ] {
-        assert_eq!(copier.awaits_tree(at(seconds), state, is_arriving), expected, "{seconds}");
+        let arrival = if is_arriving { Arrival::Expected } else { Arrival::Nothing };
+        assert_eq!(copier.awaits_tree(at(seconds), state, arrival), expected, "{seconds}");
     }
 }

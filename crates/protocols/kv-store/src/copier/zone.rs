@@ -23,6 +23,8 @@ pub(super) struct Hold {
     until: Time,
     /// The replica of the local zone that has sent the last notice. It acts as the gateway.
     fetcher: Option<PeerId>,
+    /// Whether that replica has repeated its notice, which shows progress.
+    is_renewed: bool,
     /// Whether this node has sent a notice since another zone's gateway last appeared.
     has_sent_notice: bool,
 }
@@ -30,10 +32,11 @@ pub(super) struct Hold {
 impl Hold {
     pub(super) fn begin(&mut self, evidence: &Evidence<'_>) {
         let fetcher = self.active_fetcher(evidence);
-        *self = Hold { until: evidence.now + HOLD, fetcher, has_sent_notice: false };
+        *self = Hold { until: evidence.now + HOLD, fetcher, ..Hold::default() };
     }
 
     pub(super) fn on_notice(&mut self, now: Time, fetcher: PeerId) {
+        self.is_renewed = self.is_active(now) && self.fetcher == Some(fetcher);
         self.until = now + HOLD;
         self.fetcher = Some(fetcher);
     }
@@ -58,6 +61,10 @@ impl Hold {
     /// Returns the replica of the local zone whose notices show that it is fetching.
     pub(super) fn active_fetcher(&self, evidence: &Evidence<'_>) -> Option<PeerId> {
         self.fetcher.filter(|peer| self.is_active(evidence.now) && evidence.peers.contains(*peer))
+    }
+
+    pub(super) fn is_fetcher_advancing(&self, evidence: &Evidence<'_>) -> bool {
+        self.is_renewed && self.active_fetcher(evidence).is_some()
     }
 
     /// Returns the peer that fetches from other zones in place of this node, if one should now.
@@ -102,9 +109,9 @@ impl Evidence<'_> {
         (0..self.peers.len()).map(|i| self.peers.get(i)).filter(|peer| !self.is_remote(*peer))
     }
 
-    pub(super) fn pick_local(&self, rng: &mut Rng) -> Option<PeerId> {
+    pub(super) fn pick_local(&self, rng: &mut Rng, except: Option<PeerId>) -> Option<PeerId> {
         // A few draws from all peers would miss a small zone.
-        let mut local = Vec::from_iter(self.local_peers());
+        let mut local = Vec::from_iter(self.local_peers().filter(|peer| Some(*peer) != except));
         (!local.is_empty()).then(|| local.swap_remove(rng.below(local.len() as u32) as usize))
     }
 

@@ -8,6 +8,7 @@ use crate::copier::{Action, Copier};
 use crate::extended::{ExtendedMessage, PROBE_REVISION};
 use crate::replicas::Replicas;
 use crate::sync::{Input, SyncState};
+use bruit_kit::Transfers;
 use bruit_proto::{PeerId, Time};
 
 impl Kv {
@@ -20,11 +21,13 @@ impl Kv {
         &self,
         cx: Cx<'_, '_>,
         replicas: &'a Replicas,
+        transfers: &'a Transfers,
     ) -> Evidence<'a> {
         let copying = self.evidence(cx);
         Evidence {
             now: cx.now,
             replicas,
+            transfers,
             is_coordinator: self.is_coordinator(cx),
             expects_members: !replicas.knows_all_members()
                 && self.catch_up.age(cx.now) < ANNOUNCEMENT_GRACE,
@@ -51,12 +54,13 @@ impl Kv {
         if self.table().has_provisional_expiries() && self.expiry.expects_verification() {
             return Some(cx.now + PROBE_INTERVAL);
         }
-        let evidence = self.catch_up_evidence(cx, &self.replicas);
+        let evidence = self.catch_up_evidence(cx, &self.replicas, self.repair.transfers());
         if self.catch_up.is_complete(&evidence) {
             self.comparisons.on_success(cx.now);
             self.apply(cx, Input::CaughtUp);
             return None;
         }
+        let unrepaired = self.catch_up.begin_repairs(&evidence, cx.rng);
         if cx.now >= self.catch_up.next_probe() {
             let round_trips = self.catch_up.witnesses().iter().map(|it| cx.peers.round_trip(*it));
             let round_trip = round_trips.max().unwrap_or_default();
@@ -78,6 +82,9 @@ impl Kv {
                 // Matches with stale peers would slow anti-entropy down.
                 self.repair.resume_full_rate();
             }
+        }
+        for peer in unrepaired {
+            self.in_repair(cx, |repair, cx| repair.begin_on_stream(cx, peer));
         }
         Some(self.catch_up.next_probe())
     }
@@ -107,8 +114,9 @@ impl Kv {
         matching: Ranges,
         freshness: Freshness,
     ) {
+        let is_stuck = self.repair.transfers().is_stuck(peer);
         if self.state() == SyncState::CatchingUp
-            && self.catch_up.on_reply(cx.now, peer, matching, freshness)
+            && self.catch_up.on_reply(cx.now, peer, matching, freshness, is_stuck)
         {
             self.catch_up_with(cx, peer);
         }

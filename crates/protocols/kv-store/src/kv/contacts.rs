@@ -258,7 +258,11 @@ impl Kv {
             SyncState::CatchingUp => {
                 let lacks_witnesses = self.replicas.readable().nth(WITNESSES - 1).is_none();
                 (waited >= ESCALATION_DELAY && lacks_witnesses)
-                    || self.catch_up.asks_all(&self.catch_up_evidence(cx, &self.replicas))
+                    || self.catch_up.asks_all(&self.catch_up_evidence(
+                        cx,
+                        &self.replicas,
+                        self.repair.transfers(),
+                    ))
             }
             _ => false,
         };

@@ -36,18 +36,22 @@ impl Kv {
         if let Message::Meet(_, is_request) = message {
             self.tunnels.on_handshake(cx, from, is_request);
         }
-        self.note_transfer(cx.now, from, &message);
-        self.copier.on_message(&self.evidence(cx), from, &message);
         match codec::decode(message, self.channel(cx, from)) {
             Incoming::Plain(message) => {
-                if let Some(stream) = from.path.stream() {
+                if let Some(stream) = from.path.stream()
+                    && self.dissemination.reassembly.expects(stream)
+                {
                     self.dissemination.reassembly.finish(stream);
+                    self.repair.transfers_mut().on_item(stream);
                 }
                 self.dispatch(cx, from, message)
             }
             Incoming::UpdatePiece(piece) => self.on_update_piece(cx, from, piece),
             Incoming::Receipt { peer, header } => self.on_receipt(cx.now, peer, header),
             Incoming::ItemStart { stream, root, last } => {
+                if let Some(parent) = from.peer {
+                    self.repair.transfers_mut().watch(stream, parent);
+                }
                 self.dissemination.reassembly.start(stream, root, last, cx.now)
             }
             Incoming::ItemPiece(piece) => self.on_item_piece(cx, from, piece),

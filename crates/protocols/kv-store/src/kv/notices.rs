@@ -1,8 +1,10 @@
 //! Tells the replicas below this one in the broadcast tree that an update is slow to arrive, so that
-//! they do not fetch it. A *notice* is an update without items, in a datagram.
+//! they do not fetch it. A *notice* is an update without items, in a datagram. Only a stream that
+//! makes progress causes notices, so that a broken path keeps no subtree waiting.
 
 use super::{Cx, Kv};
 use crate::codec;
+use crate::copier::Arrival;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeSet;
 
@@ -24,19 +26,31 @@ impl Kv {
     /// Tells anti-entropy and the subtrees whether updates are on their way. Returns the next
     /// deadline.
     pub(super) fn advance_notices(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
-        let reassembly = &self.dissemination.reassembly;
-        let oldest = reassembly.arriving().map(|(.., started)| started).min();
-        self.repair.set_busy(self.copier.awaits_tree(cx.now, self.sync.state(), oldest.is_some()));
+        let transfers = self.repair.transfers();
+        let arrival_on = |stream| match transfers.received_for(stream) {
+            Some(_) => Arrival::Advancing,
+            None if transfers.counts(stream) => Arrival::Expected,
+            None => Arrival::Nothing,
+        };
+        let updates = self.dissemination.reassembly.arriving();
+        let arrival = updates.clone().map(|(stream, _)| arrival_on(stream)).max();
+        let oldest = updates.clone().map(|(_, update)| update.started).min();
+        let subtrees: BTreeSet<_> = updates
+            .filter(|(stream, _)| arrival_on(*stream) == Arrival::Advancing)
+            .map(|(_, update)| (update.root, update.last))
+            .collect();
+        let arrival = arrival.unwrap_or_default();
+        self.repair.set_busy(self.copier.awaits_tree(cx.now, self.sync.state(), arrival));
         let due = self.dissemination.next_notice.max(oldest? + NOTICE_DELAY);
         if cx.now < due {
             return Some(due);
         }
-        let subtrees: BTreeSet<_> =
-            reassembly.arriving().map(|(root, last, _)| (root, last)).collect();
+        // The first bytes of a frame cause no turn.
+        let interval = if subtrees.is_empty() { NOTICE_DELAY } else { NOTICE_INTERVAL };
         for (root, last) in subtrees.into_iter().take(MAX_NOTICES) {
             self.send_notice(cx, root, last);
         }
-        self.dissemination.next_notice = cx.now + NOTICE_INTERVAL;
+        self.dissemination.next_notice = cx.now + interval;
         Some(self.dissemination.next_notice)
     }
 }

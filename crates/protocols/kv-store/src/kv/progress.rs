@@ -4,18 +4,21 @@
 //! individual entries. From then on, each replica watches the entries that it lacks.
 
 use super::{Cx, Kv};
-use crate::bulk::BulkProgress;
 use crate::compare::{self, Ranges, Repair};
 use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::Flow;
 use bruit_kit::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
-use bruit_proto::{Duration, Origin, PeerId, StreamEvent, StreamId, Time, mutant};
+use bruit_proto::{CloseReason, Duration, PeerId, StreamId, Time, mutant};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A difference of this age has outlasted the timeout of a peer's stream. The replica then opens
 /// one itself, which either passes a one-way firewall or shows what is wrong with the path.
 const OWN_STREAM_AFTER: Duration = Duration::from_secs(15);
+/// The largest surplus that is searched by datagram. Its lists take about 150 bytes for each entry.
+const MAX_SEARCHED_SURPLUS: u64 = 500;
+/// The interval between such searches, which keeps them below 3 kB/s.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
@@ -39,7 +42,10 @@ pub(super) struct Progress {
     stalls: Stalls<Subject>,
     /// The recheck that waits for the reply to a probe.
     probed: Option<Recheck<Subject>>,
-    bulk: BulkProgress,
+    /// The last peer whose sketch has shown a surplus that may hide entries of its own.
+    behind: Option<PeerId>,
+    /// The earliest time of the next search for such entries.
+    next_search: Time,
     /// Whether the copy of a later generation was stalled at the last review.
     is_copy_stalled: bool,
 }
@@ -68,14 +74,18 @@ impl Kv {
 
     /// Notes a readable replica's checksum, if `message` has one.
     pub(super) fn note_checksum(&mut self, now: Time, peer: PeerId, message: &Repair) {
-        let mine = || Ledger::checksum(self.table(), Order::Place, Span::ALL);
+        let mine = || Ledger::checksum(self.repair.ledger(), Order::Place, Span::ALL);
         let may_lack = match message {
             // The checksum of a probe is wrong on purpose.
             Repair::Check { flow, sum, .. } if flow.gives => *sum != mine().prints,
             // A peer that accounts for most of the difference watches its own transfer.
             Repair::Sketch { sum, .. } => {
                 let surplus = mine().count.saturating_sub(sum.count);
-                *sum != mine() && surplus / 2 <= self.comparisons.lag()
+                let is_behind = surplus / 2 > self.comparisons.lag();
+                if is_behind && surplus <= MAX_SEARCHED_SURPLUS {
+                    self.progress.behind = Some(peer);
+                }
+                *sum != mine() && !is_behind
             }
             _ => return,
         };
@@ -101,34 +111,36 @@ impl Kv {
         }
     }
 
-    /// Counts a large message on a stream as progress, unless there is no room for the data.
-    pub(super) fn note_transfer(&mut self, now: Time, from: Origin, message: &Message) {
+    /// Counts the bulk data that has arrived as progress, unless there is no room for it.
+    pub(super) fn note_transfers(&mut self, cx: Cx<'_, '_>) {
+        let senders = self.repair.transfers_mut().take_senders();
         if self.is_over_capacity() || mutant("stall outlasts its repair") {
             return;
         }
-        let progress = &mut self.progress;
-        if progress.stalls.is_empty() {
-            progress.bulk = BulkProgress::default();
-            return;
+        for peer in senders {
+            let evidence = self.evidence(cx);
+            let is_source = evidence.source.is_some_and(|source| source.peer == peer);
+            if is_source && (evidence.is_fetching || self.copier.is_repairing(&evidence)) {
+                // The differences from the other peers wait for this transfer.
+                self.progress.stalls.retain_peers(|other| other == peer);
+            }
+            self.progress.stalls.on_progress(cx.now, peer);
         }
-        let Some(peer) = from.peer else { return };
-        if from.path.stream().is_none() || !progress.bulk.record(message) {
-            return;
-        }
-        if self.repair.is_fetching()
-            || self.repair.source().is_some_and(|(source, _)| source == peer)
-        {
-            // The differences from the other peers wait for this transfer.
-            progress.stalls.retain_peers(|other| other == peer);
-        }
-        progress.stalls.on_progress(now, peer);
     }
 
-    pub(super) fn note_stream_event(&mut self, stream: StreamId, event: StreamEvent) {
-        if let StreamEvent::Closed(reason) = event
-            && let Some((peer, cause)) = self.repair.failure(stream, reason)
-        {
+    pub(super) fn note_stream_end(&mut self, stream: StreamId, reason: CloseReason) {
+        if let Some((peer, cause)) = self.repair.failure(stream, reason) {
             self.progress.stalls.on_failure(peer, cause);
+        }
+    }
+
+    /// Handles a stream with `peer` that has failed. If it lacks many entries, no sketch
+    /// can show whether it also has some that this replica lacks, so datagrams have to find them.
+    pub(super) fn look_behind_surplus(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+        let progress = &mut self.progress;
+        if cx.now >= progress.next_search && progress.behind.take_if(|it| *it == peer).is_some() {
+            progress.next_search = cx.now + SEARCH_INTERVAL;
+            self.in_repair(cx, |repair, cx| repair.pull_by_datagram(cx, peer));
         }
     }
 

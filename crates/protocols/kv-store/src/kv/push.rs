@@ -103,6 +103,7 @@ impl Kv {
             Ok(Progress::Incomplete) => {}
             Ok(Progress::Skipped) => self.counters.dropped += 1,
             Ok(Progress::Complete(update, transit)) => {
+                self.repair.transfers_mut().on_item(stream);
                 self.table_mut().transit = transit.as_millis() as u64;
                 self.dispatch(cx, from, update);
             }

@@ -1,11 +1,11 @@
-//! Carries out the decisions of the [`Copier`](crate::copier::Copier), accepts the result of a full
+//! Carries out the decisions of the [`Copier`], accepts the result of a full
 //! transfer, and decides whether this node may donate.
 
 use super::{Cx, Kv};
 use crate::codec;
-use crate::copier::{Action, Evidence};
+use crate::copier::{Action, Copier, Evidence};
 use crate::sync::{Degradation, Input, SyncState};
-use bruit_proto::{Context, PeerId, Time};
+use bruit_proto::{CloseReason, Context, PeerId, Protocol, StreamEvent, StreamId, Time};
 
 impl Kv {
     pub(super) fn evidence<'a>(&self, cx: &Context<'a, Kv>) -> Evidence<'a> {
@@ -38,6 +38,35 @@ impl Kv {
                 Action::Repair(peer) => self.in_repair(cx, |repair, cx| repair.begin(cx, peer)),
                 Action::Compare(peer) => self.in_repair(cx, |repair, cx| repair.compare(cx, peer)),
             }
+        }
+    }
+
+    /// Passes a change of any stream to anti-entropy, and acts on how a repair has ended.
+    pub(super) fn on_repair_stream(
+        &mut self,
+        cx: Cx<'_, '_>,
+        stream: StreamId,
+        event: StreamEvent,
+    ) {
+        let StreamEvent::Closed(reason) = event else {
+            return self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
+        };
+        self.note_stream_end(stream, reason);
+        if let Some(peer) = self.repair.repaired(stream, reason) {
+            self.catch_up.on_repaired(cx.now, peer);
+        }
+        let peer = self.repair.transfers().peer(stream);
+        let was_stuck = peer.is_some_and(|peer| self.repair.transfers().is_stuck(peer));
+        self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
+        let Some(peer) = peer.filter(|peer| self.repair.transfers().is_stuck(*peer)) else {
+            return;
+        };
+        if !was_stuck {
+            let retry = Copier::on_peer_stuck(&self.evidence(cx), peer, cx.rng);
+            self.carry_out(cx, retry);
+        }
+        if reason != CloseReason::Done {
+            self.look_behind_surplus(cx, peer);
         }
     }
 

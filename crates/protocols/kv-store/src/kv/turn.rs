@@ -19,6 +19,8 @@ impl Kv {
     /// timer. Every turn ends here.
     pub(super) fn flush(&mut self, cx: Cx<'_, '_>) {
         self.replicas.set_peer_count(cx.peers.len() as usize);
+        self.repair.transfers_mut().update(cx.now, |stream| cx.moved(stream));
+        self.note_transfers(cx);
         self.handle_repair_events(cx);
         if cx.now.since(self.schedule.last_tick) >= TICK {
             self.tick(cx);
