@@ -5,6 +5,7 @@
 //! which runs without the generator. The clients and the checker are those of the scenarios.
 
 mod actions;
+mod broken_host;
 mod episodes;
 mod identity;
 mod machines;
@@ -103,6 +104,8 @@ fn live_without_purges(fleet: &mut Fleet<'_>, seed: u64) -> Step {
     if fleet.one_in(2) {
         fleet.restart_site()?;
     }
+    fleet.run.rng = Rng::named(seed, PeerId(0), "broken host");
+    fleet.live_with_a_broken_host()?;
     fleet.run.rng = episodes;
     fleet.live()
 }

@@ -86,6 +86,7 @@ pub const ALL: &[Mutant] = &[
     mutant(N2, "seed agrees to every init", fleet::NAME),
     mutant(N2, "input of another cluster is accepted", fleet::NAME),
     mutant(N4, "restarted replicas vouch for each other", fleet::NAME),
+    mutant(N4, "streams of a stuck peer count as busy", fleet::NAME),
     mutant(N1, PURGE_MUTANTS[0], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[1], fleet::NAME),
     mutant(N1, PURGE_MUTANTS[2], fleet::NAME),

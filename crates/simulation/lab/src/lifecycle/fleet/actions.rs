@@ -161,6 +161,7 @@ impl<'a> Fleet<'a> {
             }
             Action::ExpectLeft(nodes) => self.expect_left(&nodes)?,
             Action::ExpectCatchUp(nodes) => self.expect_catch_up(&nodes)?,
+            Action::ExpectSameWrites(nodes) => self.expect_same_writes(&nodes)?,
             Action::ExpectRecovery => self.expect_recovery()?,
             Action::ExpectOneGeneration => self.expect_one_generation()?,
             Action::ExpectAnswers => self.run.ask_all_members()?,

@@ -166,8 +166,10 @@ pub(super) enum Action {
     ExpectDetection,
     ExpectLeft(Vec<u32>),
     /// Checks that machines which have just started become ready, and only with the writes that all
-    /// machines in service have.
+    /// machines in service have, or one of themselves.
     ExpectCatchUp(Vec<u32>),
+    /// Checks that each of these machines gets the writes that another of them has.
+    ExpectSameWrites(Vec<u32>),
     ExpectRecovery,
     ExpectOneGeneration,
     /// Checks that an empty machine, which has started during a divergence, has copied no side.

@@ -74,9 +74,12 @@ impl Fleet<'_> {
     pub(super) fn expect_catch_up(&mut self, nodes: &[u32]) -> Step {
         let truth = &self.run.truth;
         let serving = || truth.running().filter(|node| truth.is_in_service(*node));
-        let is_everywhere = |write: &Write| serving().all(|node| truth.holds(node, *write));
+        let is_owed = |write: &Write| {
+            let holds = |node| truth.holds(node, *write);
+            (serving().next().is_some() && serving().all(holds)) || nodes.iter().copied().any(holds)
+        };
         let owed: Vec<Write> =
-            truth.writes.iter().copied().filter(|it| it.is_final() && is_everywhere(it)).collect();
+            truth.writes.iter().copied().filter(|it| it.is_final() && is_owed(it)).collect();
         let early = |run: &Run| {
             let mut ready = nodes.iter().filter(|node| run.truth.is_in_service(**node));
             ready.find_map(|&node| {
