@@ -154,8 +154,8 @@ impl<'a, P: Protocol> Context<'a, P> {
     }
 
     /// Returns the bulk data that has moved on an inbound or [`Class::Bulk`] stream. Returns `None`
-    /// once the stream has closed, during [`fill`](Protocol::fill), and if the driver passes messages
-    /// without encoding them.
+    /// once the stream has closed, during [`fill`](Protocol::fill), and if the driver passes
+    /// messages without encoding them.
     pub fn moved(&self, stream: StreamId) -> Option<Moved> {
         self.sink.moved(stream)
     }

@@ -34,8 +34,8 @@ where
     }
 
     /// Returns the peer if closing for `reason` completes an [exchange on a
-    /// stream](Self::begin_on_stream) that has found a difference, and has fetched the local part of
-    /// it. Call it before the event is handled.
+    /// stream](Self::begin_on_stream) that has found a difference, and has fetched the local part
+    /// of it. Call it before the event is handled.
     pub fn repaired(&self, stream: StreamId, reason: CloseReason) -> Option<PeerId> {
         let session = self.sessions.iter().find(|session| session.stream == stream)?;
         let is_complete = reason == CloseReason::Done && session.coverage == Coverage::Located;

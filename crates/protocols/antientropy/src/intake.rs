@@ -9,8 +9,8 @@
 //!   takes part only in comparisons that a single packet resolves.
 //! * During a large comparison, a node starts no other. Two that have crossed both continue: their
 //!   ends do not agree on which came first, so each would abandon the other's.
-//! * A stream keeps other peers waiting only if it [counts](Transfers). One with a stuck peer delays
-//!   only the further streams of that peer.
+//! * A stream keeps other peers waiting only if it [counts](Transfers). One with a stuck peer
+//!   delays only the further streams of that peer.
 //!
 //! An offer is an ordinary list of versions, so earlier releases answer it.
 
@@ -145,8 +145,8 @@ where
         self.sessions.iter().filter(move |it| self.is_source(it) && self.can_delay(it, to))
     }
 
-    /// Returns `true` if an exchange with `to` would duplicate the bulk data or the large comparison
-    /// of another.
+    /// Returns `true` if an exchange with `to` would duplicate the bulk data or the large
+    /// comparison of another.
     pub(crate) fn is_busy_beside(&self, to: Destination) -> bool {
         self.is_busy_elsewhere
             || self.sources_beside(to).next().is_some()

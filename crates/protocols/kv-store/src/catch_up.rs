@@ -15,8 +15,8 @@
 //!    data. Without this escape, one mute member would block a restart of the whole cluster.
 //!
 //! It gives up only on peers that are mute or [stuck](Transfers). With any other that has replied
-//! without matching, it first completes a repair. That also holds if all its vouchers have restarted
-//! with it, because they may have given up on a peer that it can reach.
+//! without matching, it first completes a repair. That also holds if all its vouchers have
+//! restarted with it, because they may have given up on a peer that it can reach.
 
 #[cfg(test)]
 mod tests;
@@ -161,7 +161,7 @@ impl CatchUp {
         mut freshness: Freshness,
         is_stuck: bool,
     ) -> bool {
-        // A peer that has restarted too does not keep this one waiting by being the first to escape.
+        // A peer that has restarted too must not keep this one waiting by escaping first.
         if is_stuck && self.replies.get(&peer).is_some_and(|replies| replies.was_stale) {
             freshness = Freshness::Stale;
         }
