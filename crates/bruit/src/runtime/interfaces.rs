@@ -69,7 +69,10 @@ impl Interfaces {
         all.retain(|(_, ip)| network.contains(ip) && is_local(*ip) == is_local(network.network()));
         let flagged = all.into_iter().map(|(index, ip)| (flags(ip), index, ip));
         let usable = flagged.filter(|(flags, ..)| flags & (TEMPORARY | TENTATIVE) == 0);
-        usable.min_by_key(|(flags, index, _)| (flags & DEPRECATED, *index)).map(|(.., ip)| ip)
+        // Load balancers have their backends put the shared address on the loopback interface.
+        let loopback = self.index_of(Ipv4Addr::LOCALHOST.into());
+        let first = usable.min_by_key(|(flags, at, _)| (flags & DEPRECATED, *at == loopback, *at));
+        first.map(|(.., ip)| ip)
     }
 
     /// The addresses of running interfaces, except loopback and link-local ones.

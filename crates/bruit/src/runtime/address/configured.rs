@@ -121,7 +121,7 @@ mod tests {
             "{TEMPORARY_ADDRESS} && ip addr add fd08::1/64 dev eth0 nodad && ip addr add \
              10.8.0.3/24 dev eth0 && ip addr add 10.8.0.1/32 dev eth0 && ip addr add fd01::2/64 \
              dev eth0 nodad preferred_lft 0 && ip addr add fd01::3/64 dev eth0 nodad && ip link \
-             set far1 down && ip addr add fd02::2/64 dev eth1"
+             set far1 down && ip addr add fd02::2/64 dev eth1 && ip addr add 10.8.0.201/32 dev lo"
         );
         isolated(&setup, async {
             let cases: [(&str, &[&str], &str); 9] = [
