@@ -15,7 +15,7 @@ const { browser, here, start } = await fixture();
 let first;
 
 before(async () => {
-  first = await start("web-2", "--tag", "role=web");
+  first = await start("web-2", "--tag", "role=web", "--http-auth", "off");
   const join = ["--join", json(here, "info", "--agent", "web-2").bound];
   await start("web-10", "--tag", "role=web", "--tag", "zone=b", ...join);
   await start("db", "--tag", "role=db", ...join);

@@ -186,7 +186,7 @@ test("binary and large values are shown in part, and survive an edit and a downl
 
 test("a read-only listener offers no edits", async () => {
   const port = freePort();
-  const remote = await startOn(port, "remote", "--http", `0.0.0.0:${port}`);
+  const remote = await startOn(port, "remote", "--http", `0.0.0.0:${port}`, "--http-auth", "off");
   command(here, "kv", "put", "k", "visible", "--agent", "remote");
   const page = await browser.visit(url({ key: "k" }, remote));
   await untilText(page, DETAILS, /visible[^]*read-only/);

@@ -245,7 +245,7 @@ fn a_registered_check_stops_connecting_when_the_node_loses_the_address() {
     let machine = Machine::new();
     let script = "ip link set lo up && ip address add 192.0.2.1/32 dev lo && ip route add local \
                   192.0.2.0/24 dev lo && exec \"$0\" agent --node a --bind 0.0.0.0:7946 \
-                  --advertise 127.0.0.1:7946 --encrypt off -c \"$1\"";
+                  --advertise 127.0.0.1:7946 --encrypt off --data-dir none -c \"$1\"";
     configure(&machine, "services.configured = { port = 80, check_tcp = '192.0.2.2:7946' }");
     let mut command = Command::new("unshare");
     command.args([
