@@ -68,7 +68,7 @@ fn fleets_are_counted_and_one_is_replayed() {
 #[test]
 #[ignore = "a long campaign"]
 fn full_campaign_passes() {
-    bruit(&["lab", "check", "--seeds", "240", "--seed", "1"]);
+    bruit(&["lab", "check", "--seeds", "460", "--seed", "1"]);
 }
 
 #[test]
