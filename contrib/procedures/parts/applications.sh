@@ -59,9 +59,9 @@ on m1 'kubectl apply -f contrib/kubernetes/agent.yaml'
 [[ $(kubectl get services --output name) == service/bruit ]]
 [[ $(open_ports) == '7946 9946' ]]
 
-step "a pod outside the trusted network can only read"
+step "a pod outside the trusted network is refused, and learns why"
 on m1 "$(guide access.yaml)"
-retry app "curl -fsS $api/catalog/nodes"
+retry answers 'add it to consul.trusted_networks' "curl -sS $api/catalog/nodes"
 [[ $(statuses 1 "-d blue $api/kv/colour") == 403 ]]
 
 step "a pod in the trusted network writes and reads keys, also after agent.yaml is applied again"
