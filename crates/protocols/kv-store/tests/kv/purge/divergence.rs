@@ -148,6 +148,20 @@ fn an_empty_or_damaged_replica_takes_no_side_until_the_operator_has_decided() {
 }
 
 #[test]
+fn a_joiner_that_has_met_one_side_inherits_the_refusal_and_lets_no_write_cross() {
+    let (running, outsider) = cluster_and_outsider();
+    let running = purged(&changed(&running, &[put("x", "")], 2), "x", 3);
+    let mut diverged = boot(&[&running, &outsider], 9);
+    diverged.h.run(MINUTE);
+    diverged.write(2, &[del("old")]).unwrap();
+    diverged.h.run(MINUTE);
+    let mut joined = boot(&[diverged.h.disk(1), &Disk::new()], 10);
+    assert!(joined.h.run_until(MINUTE, |h| h.site(2).is_ready()).is_some());
+    joined.h.run(MINUTE);
+    assert_sides(&mut boot(&[joined.h.disk(2), diverged.h.disk(2)], 11), &[ALL, &[]]);
+}
+
+#[test]
 fn further_purges_do_not_end_a_divergence() {
     let (running, outsider) = cluster_and_outsider();
     let mut cluster = boot(&[&running, &outsider], 9);
