@@ -149,7 +149,6 @@ mod builder;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-mod deprecated;
 
 #[cfg(feature = "aggregate")]
 pub use features::aggregate;
@@ -248,38 +247,3 @@ pub use types::event::Event;
 #[doc(hidden)]
 pub use types::exposition;
 pub use types::reason::describe_reason;
-
-// Former names. They are not inlined, so that the reference lists them apart from the current ones.
-#[doc(no_inline)]
-pub use deprecated::{BadShare, Cut, News, Sealing, Share, Told};
-#[allow(deprecated)]
-pub use deprecated::{EVENTS_KEPT, Live, Own, Recent, Waited};
-#[cfg(feature = "aggregate")]
-#[allow(deprecated)]
-pub use features::aggregate::deprecated::{Known, Owned};
-#[cfg(feature = "state")]
-#[allow(deprecated)]
-pub use features::state::deprecated::Shared;
-
-// Former names of re-exported items.
-#[allow(deprecated)]
-pub use bruit_node::{Lane, TAPPED};
-#[cfg(feature = "aggregate")]
-#[doc(no_inline)]
-pub use bruit_stacks::aggregate::Query;
-#[cfg(feature = "aggregate")]
-#[allow(deprecated)]
-pub use bruit_stacks::aggregate::{Question, Sketch};
-#[doc(no_inline)]
-pub use bruit_stacks::history::Entry;
-#[cfg(feature = "state")]
-#[allow(deprecated)]
-pub use bruit_stacks::state::{Doubt, Pulse};
-#[allow(deprecated)]
-pub use bruit_stacks::swim::{Case, Step};
-#[doc(no_inline)]
-pub use bruit_stacks::{
-    events::Standing,
-    history::What,
-    swim::{Ended, Tried},
-};

@@ -69,7 +69,6 @@
 #[cfg(feature = "aggregate")]
 mod aggregate;
 mod assembly;
-mod deprecated;
 mod faults;
 #[cfg(feature = "kv")]
 mod kv;
@@ -106,10 +105,6 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-#[allow(deprecated)]
-pub use self::deprecated::PATIENCE;
-#[allow(deprecated)]
-pub use bruit_sim::{Birth, Told};
 pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
 
 #[cfg(feature = "aggregate")]

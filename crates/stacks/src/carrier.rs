@@ -3,8 +3,6 @@
 //! By default the `events` protocol disseminates events itself. A [`Carrier`] replaces that with
 //! rumor mongering, direct mail, a spanning tree or Plumtree.
 
-#[allow(deprecated)]
-pub use crate::deprecated::Came;
 
 use crate::event_set::EventSet;
 use bruit_events::{self as events, CarriedEvent, Stamp};

@@ -8,7 +8,6 @@ pub mod carrier;
 mod catch_up;
 pub mod composite;
 mod core;
-mod deprecated;
 mod event_set;
 pub mod extension;
 mod full;
@@ -34,11 +33,6 @@ pub use bruit_state as state;
 pub use carrier::{Carrier, Spread};
 pub use composite::Composite;
 pub use core::{Core, CoreConfig, Event, Membership, Message, Said, Timer};
-#[cfg(feature = "state")]
-#[allow(deprecated)]
-pub use deprecated::sharing;
-#[allow(deprecated)]
-pub use deprecated::{Beside, Third, beside};
 pub use full::{Full, FullEvent, OptionalState};
 pub use never::Never;
 /// The protocol crates, for configuring and inspecting the protocols of a stack.

@@ -49,7 +49,6 @@ mod row;
 mod seeds;
 mod status;
 
-pub use crate::deprecated::Standing;
 pub use departure::{DEFAULT_HANDOVER_TIMEOUT, Departure};
 pub use identity::{Bootstrap, ForeignCluster};
 pub use init::{InitRefusal, Vote};

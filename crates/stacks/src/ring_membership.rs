@@ -8,8 +8,6 @@ mod claim;
 mod control;
 mod snapshot;
 
-#[allow(deprecated)]
-pub use crate::deprecated::ring_membership::{LongZone, Sharer, Shares, Standing, Unknown};
 pub use bruit_ring::{RingStatus, UnknownStatus};
 pub use claim::CLAIMS;
 pub use control::{DRAIN_PORT, RoleListener, drain_message};

@@ -19,7 +19,6 @@
 //! # Ok(()) }
 //! ```
 
-pub(crate) mod deprecated;
 pub(super) mod setup;
 
 use crate::node::Node;

@@ -30,7 +30,6 @@
 //! ```
 
 mod delete;
-mod deprecated;
 mod health;
 mod idle;
 mod lost;
@@ -42,7 +41,6 @@ pub(crate) mod watch;
 pub(crate) mod write;
 
 pub use self::delete::{DeleteError, DeletePrefix, Deleted};
-pub use self::deprecated::Seen;
 #[doc(hidden)]
 pub use self::health::Verdicts;
 pub use self::memory::{max_for_memory, memory_for_max};
@@ -50,8 +48,6 @@ pub use self::purge::{PurgeError, PurgeProgress, Tombstones};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{Versions, Write};
 pub use crate::types::write::{InvalidWrite, Written};
-#[allow(deprecated)]
-pub use bruit_stacks::kv::{Place, Safe, Stamp};
 
 use crate::runtime::handle::Handle;
 use crate::types::error::{CallError, Stopped};

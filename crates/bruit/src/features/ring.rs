@@ -26,7 +26,6 @@
 //! # Ok(()) }
 //! ```
 
-mod deprecated;
 #[cfg(feature = "forward")]
 pub mod forward;
 mod handover;
@@ -34,10 +33,6 @@ pub(super) mod metrics;
 pub(super) mod setup;
 mod tasks;
 
-#[allow(deprecated)]
-pub use self::deprecated::Sharing;
-#[allow(deprecated)]
-pub use bruit_stacks::ring::EVEN;
 pub use bruit_stacks::ring::agreement::{Difference, OnCrash, Report, Version};
 pub use bruit_stacks::ring::control::{Health, Role};
 pub use bruit_stacks::ring::{BALANCED_OWNERS, Move, Ring, SLOTS, TooMany, slot};
@@ -45,8 +40,6 @@ pub use bruit_stacks::ring_membership::{
     Config, Hop, MAX_FORWARDS, MAX_ZONE, RingMember, RingSnapshot, RingStatus, Route, Unowned,
     ZoneTooLong,
 };
-#[allow(deprecated)]
-pub use bruit_stacks::ring_membership::{LongZone, Sharer, Shares, Standing};
 pub(crate) use tasks::RingState;
 
 use crate::node::Node;

@@ -37,7 +37,6 @@
 //! [configured](crate::StateConfig::value) otherwise. A node has at most 256 keys and 64 KiB,
 //! including its services and a few reserved keys. The feature `kv` holds more.
 
-pub(crate) mod deprecated;
 pub(super) mod metrics;
 pub(crate) mod operations;
 pub(super) mod setup;

@@ -4,7 +4,6 @@
 mod backoff;
 mod checksum_index;
 mod dedup_window;
-mod deprecated;
 mod filter;
 mod hlc;
 mod iblt;

@@ -29,7 +29,6 @@
 mod address_book;
 mod blocked_tcp;
 mod counters;
-mod deprecated;
 mod diagnostics;
 mod effect_sink;
 mod failures;
@@ -59,8 +58,6 @@ pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, M
 /// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 pub use counters::{Counters, Dropped, Group, MAX_REASONS, TransportCounters};
-#[allow(deprecated)]
-pub use deprecated::*;
 pub use failures::Failure;
 pub use mismatches::MAX_MISMATCHES;
 pub use node::{Node, PAUSE_THRESHOLD};

@@ -46,7 +46,6 @@ mod compose;
 pub mod conformance;
 mod context;
 pub mod custom;
-mod deprecated;
 pub mod harness;
 mod mix;
 mod mutant;
@@ -69,7 +68,6 @@ mod wire;
 
 pub use compose::{Composition, Part, Wiring};
 pub use context::{Batch, Context, PersistError, Receipt, Sink};
-pub use deprecated::root::*;
 pub use mix::mix;
 pub use mutant::mutant;
 #[cfg(feature = "mutants")]

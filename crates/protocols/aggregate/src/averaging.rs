@@ -25,8 +25,6 @@ mod flow_updating;
 mod push_pull;
 mod push_sum;
 
-#[allow(deprecated)]
-pub use crate::deprecated::MOST;
 pub use flow_updating::{Flow, Flows};
 pub use push_pull::{Exchange, Half};
 

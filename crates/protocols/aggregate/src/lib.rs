@@ -24,7 +24,6 @@ mod aggregate;
 pub mod averaging;
 mod config;
 mod counters;
-mod deprecated;
 mod gauge;
 mod message;
 mod overload;
@@ -41,8 +40,6 @@ pub use aggregate::{Aggregate, Answer, Event, MAX_QUERIES, MAX_WAIT, Timer};
 pub use bruit_kit::{Breach, Schema};
 pub use config::Config;
 pub use counters::Counters;
-#[allow(deprecated)]
-pub use deprecated::{Below, Held, MAX_ASKED, MAX_KEPT, MAX_NUMBERS, Question, Read, Sketch};
 pub use gauge::{GaugeFn, MAX_GAUGES, MAX_NAME, Refused};
 pub use message::{Ask, Message, Round, Subtree, Wave};
 pub use query::{MAX_TOP, Query};

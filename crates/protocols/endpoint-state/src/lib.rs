@@ -62,7 +62,6 @@ mod copies;
 mod counters;
 mod delta;
 mod departed;
-mod deprecated;
 mod detect;
 mod digest;
 mod disguised;
@@ -108,8 +107,6 @@ pub use bruit_kit::{Breach, Schema};
 pub use config::{BadConfig, Config, Detector, PhiDistribution};
 pub use counters::Counters;
 pub use delta::{Delta, Order};
-#[allow(deprecated)]
-pub use deprecated::{Doubt, Form, Home, Kept, Pulse, Shown};
 pub use digest::{Digest, Verdict};
 pub use endpoint::{Endpoint, Status, is_marker};
 pub use event::{Disagreement, Event, Refused, SharedValue};

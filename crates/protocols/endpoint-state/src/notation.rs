@@ -1,7 +1,5 @@
 //! Human-readable notation for messages and exchanges.
 
-#[allow(deprecated)]
-pub use crate::deprecated::news;
 
 use crate::delta::Delta;
 use crate::digest::Digest;

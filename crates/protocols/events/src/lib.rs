@@ -68,7 +68,6 @@ mod counters;
 mod coverage;
 mod coverage_tracker;
 mod delivery;
-mod deprecated;
 mod difference;
 mod disguised;
 mod events;
@@ -99,8 +98,6 @@ pub use config::{BadConfig, Config};
 pub use counters::Counters;
 pub use coverage::Covered;
 pub use delivery::Mark;
-#[allow(deprecated)]
-pub use deprecated::*;
 pub use events::{Event, Events, Timer};
 pub use id::{EventId, ParseEventIdError, Stamp};
 pub use infection::{Infection, InfectionState};

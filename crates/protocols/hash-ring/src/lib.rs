@@ -30,14 +30,11 @@
 pub mod agreement;
 mod candidates;
 pub mod control;
-mod deprecated;
 mod moves;
 mod owners;
 mod ring;
 mod status;
 
-#[allow(deprecated)]
-pub use deprecated::{EVEN, Standing, Unknown};
 pub use moves::Move;
 pub use ring::{BALANCED_OWNERS, Ring, SLOTS, TooMany, slot};
 pub use status::{RingStatus, UnknownStatus};

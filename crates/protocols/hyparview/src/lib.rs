@@ -46,7 +46,6 @@ mod active_view;
 mod census;
 mod config;
 mod counters;
-mod deprecated;
 mod descriptor;
 mod failure_detection;
 mod message;
@@ -58,8 +57,6 @@ mod walks;
 pub use bruit_kit::Invalid;
 pub use config::Config;
 pub use counters::Counters;
-#[allow(deprecated)]
-pub use deprecated::*;
 pub use descriptor::PeerDescriptor;
 pub use message::{Mark, Message, Priority};
 

@@ -36,7 +36,6 @@ mod config;
 mod copier;
 mod counters;
 mod deferred;
-mod deprecated;
 mod divergence;
 mod extended;
 mod generation;
@@ -71,8 +70,6 @@ mod version;
 pub use changes::{Change, Changes, Cursor, ParseCursorError};
 pub use config::Config;
 pub use counters::Counters;
-#[allow(deprecated)]
-pub use deprecated::{BadPlace, BadStamp, Base, Done, Name, Order, Place, SHARED, Safe, Stamp};
 pub use generation::{Generation, PURGE_WRITER};
 pub use item::{Gone, Item};
 pub use key_hash::KeyHash;

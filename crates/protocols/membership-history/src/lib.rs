@@ -48,7 +48,6 @@
 mod checkpoint;
 mod config;
 mod counters;
-mod deprecated;
 mod entry;
 mod entry_log;
 mod history;
@@ -63,8 +62,6 @@ mod wire;
 pub use checkpoint::Checkpoint;
 pub use config::{BadConfig, Config};
 pub use counters::Counters;
-#[allow(deprecated)]
-pub use deprecated::*;
 pub use entry::{Entry, EntryId, Operation, Refused};
 pub use entry_log::EntryLog;
 pub use history::{Event, History, Timer};

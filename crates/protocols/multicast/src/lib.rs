@@ -30,7 +30,6 @@
 
 mod config;
 mod counters;
-mod deprecated;
 pub mod mail;
 mod pace;
 pub mod tree;

@@ -21,7 +21,6 @@
 mod config;
 mod connection_limit;
 mod credit;
-mod deprecated;
 mod event;
 mod flood;
 mod hot;

@@ -54,7 +54,6 @@ mod broadcast_queue;
 mod config;
 mod counters;
 mod deadline;
-mod deprecated;
 mod dialect;
 mod disruptions;
 mod duplicate_name;
@@ -90,8 +89,6 @@ mod wire;
 pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
 pub use deadline::{LONGEST_LAN_FLOOR, MAX_OUTAGE_TOLERANCE};
-#[allow(deprecated)]
-pub use deprecated::*;
 pub use disruptions::{Disruptions, NameClaim, Series, StallLengths};
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;

@@ -16,13 +16,10 @@
 //! one of its own.
 
 mod codec;
-mod deprecated;
 mod inbound;
 mod link;
 mod message;
 
-#[allow(deprecated)]
-pub use deprecated::{DEADLINE, Letter};
 pub use message::{DirectMessage, Message};
 
 use bruit_proto::{

@@ -10,7 +10,6 @@
 mod clock;
 mod crash_mid_send;
 pub mod cycles;
-mod deprecated;
 mod links;
 mod node_ids;
 mod overlay;
@@ -21,7 +20,6 @@ mod wheel;
 mod world;
 
 pub use crash_mid_send::CrashMidSend;
-pub use deprecated::*;
 pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, PathFault, PathMtu, Uplink};
 pub use node_ids::NodeIds;
 pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
