@@ -17,7 +17,7 @@ SECTIONS {
 
     /* Other commands than `agent`. */
     *(.text.*bruit_agent*client* .text.*bruit_agent*observe* .text.*bruit_agent*decode*)
-    *(.text.*bruit_interop* .text.*yaml_rust2* .text.*pcap_parser* .text.*etherparse*)
+    *(.text.*bruit_observe* .text.*yaml_rust2* .text.*pcap_parser* .text.*etherparse*)
     *(.text.*clap_complete* .text.*clap_mangen* .text.*indicatif* .text.*help_template*)
 
     /* Features that are off by default. */
@@ -33,7 +33,7 @@ SECTIONS {
     /* HTTP requests. */
     *(.text.*axum*handler*Handler*call*)
     *(.text.*hyper* .text.*http_body* .text.*http*header* .text.*axum*middleware*call*)
-    *(.text.*bruit_observer*packets* .text.*bruit_observer*routes*)
+    *(.text.*bruit_dashboard*packets* .text.*bruit_dashboard*routes*)
     *(.text.*tower*Service*4call* .text.*axum*extract* .text.*into_response* .text.*idna*)
     *(.text.*serde_json*value* .text.*eserialize*)
     *(.text.*serde*)

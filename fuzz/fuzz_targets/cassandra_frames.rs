@@ -2,7 +2,7 @@
 //! of the reads, and whether the rest gets valid frames, whose checksums the fuzzer cannot guess.
 #![no_main]
 
-use bruit_interop::cassandra::codec::{DecodeError, Decoder, Framing, Message};
+use bruit_observe::cassandra::codec::{DecodeError, Decoder, Framing, Message};
 use libfuzzer_sys::fuzz_target;
 
 fn decode(framing: Framing, stream: &[u8], read_size: usize) -> Result<Vec<Message>, DecodeError> {

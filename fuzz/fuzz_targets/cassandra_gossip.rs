@@ -1,8 +1,8 @@
 //! Cassandra's SYN and ACK. The two halves of the input are successive ACKs of one node.
 #![no_main]
 
-use bruit_interop::cassandra::codec::{Ack, Syn};
-use bruit_interop::cassandra::{Endpoints, Exchange};
+use bruit_observe::cassandra::codec::{Ack, Syn};
+use bruit_observe::cassandra::{Endpoints, Exchange};
 use libfuzzer_sys::fuzz_target;
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! end within a few bytes.
 #![no_main]
 
-use bruit_interop::cassandra::codec::{Accept, Initiate};
+use bruit_observe::cassandra::codec::{Accept, Initiate};
 use libfuzzer_sys::fuzz_target;
 
 /// The length of an `Initiate` with an IPv6 address.

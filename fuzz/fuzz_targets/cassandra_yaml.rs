@@ -1,7 +1,7 @@
 //! A `cassandra.yaml`.
 #![no_main]
 
-use bruit_interop::cassandra::Yaml;
+use bruit_observe::cassandra::Yaml;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

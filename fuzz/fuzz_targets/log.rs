@@ -4,7 +4,7 @@
 
 use bruit_fuzz::Choices;
 use bruit_proto::Batch;
-use bruit_store::{MAGIC, Memory, Rows, Table};
+use bruit_disk_log::{MAGIC, Memory, Rows, Table};
 use libfuzzer_sys::fuzz_target;
 
 /// Opens `log`, and checks that the table accepts a write and returns the same rows, undamaged,

@@ -4,8 +4,8 @@
 
 use aes_gcm::aead::{Aead, Payload};
 use aes_gcm::{Aes128Gcm, KeyInit};
-use bruit_interop::MAX_INFLATED;
-use bruit_interop::serf::{Codec, Keyring};
+use bruit_observe::MAX_INFLATED;
+use bruit_observe::serf::{Codec, Keyring};
 use libfuzzer_sys::fuzz_target;
 
 /// A key of zeros.

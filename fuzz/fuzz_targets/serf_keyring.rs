@@ -1,7 +1,7 @@
 //! A key file of Serf or Consul. Every keyring that is accepted can decrypt its own request.
 #![no_main]
 
-use bruit_interop::serf::{Codec, Keyring};
+use bruit_observe::serf::{Codec, Keyring};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {

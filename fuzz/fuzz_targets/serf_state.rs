@@ -2,8 +2,8 @@
 //! fuzzer need not guess field names.
 #![no_main]
 
-use bruit_interop::MAX_MEMBERS;
-use bruit_interop::serf::ViewDecoder;
+use bruit_observe::MAX_MEMBERS;
+use bruit_observe::serf::ViewDecoder;
 use libfuzzer_sys::fuzz_target;
 
 fn string(bytes: &[u8]) -> Vec<u8> {

@@ -22,9 +22,9 @@ mod watch;
 
 #[cfg(not(feature = "lab"))]
 use crate::without_lab::Simulation;
-use bruit_daemon::settings::AgentOptions;
 #[cfg(feature = "lab")]
-use bruit_workbench::Simulation;
+use bruit_commands::Simulation;
+use bruit_daemon::settings::AgentOptions;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use std::ffi::OsString;
 use std::path::PathBuf;

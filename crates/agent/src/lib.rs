@@ -18,7 +18,7 @@ mod without_lab;
 use bruit::KeyFileError;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::AgentOptions;
-use bruit_interop::cassandra::BindError;
+use bruit_observe::cassandra::BindError;
 use bruit_terminal::{exit, files, output, text};
 use cli::{Client, Command, Config, Keys};
 use std::io::Write;

@@ -149,7 +149,6 @@ mod builder;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
-
 #[cfg(feature = "aggregate")]
 pub use features::aggregate;
 pub use features::inbox;
@@ -173,6 +172,7 @@ pub mod lifecycle {
 
 // For the agent, which reads addresses and text files as the library does. Not part of the stable
 // API.
+pub use bruit_disk_log::Damage;
 #[doc(hidden)]
 pub use bruit_node::text;
 pub use bruit_node::{
@@ -207,7 +207,6 @@ pub use bruit_stacks::swim::{
 };
 pub use bruit_stacks::unicast::Undelivered;
 pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
-pub use bruit_store::Damage;
 pub use builder::starting::Starting;
 #[cfg(feature = "aggregate")]
 #[doc(inline)]

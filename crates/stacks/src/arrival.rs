@@ -12,7 +12,7 @@ pub(crate) mod endpoint;
 #[cfg(test)]
 mod tests;
 
-use bruit_kit::spaced;
+use bruit_data_structures::spaced;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 

@@ -3,10 +3,9 @@
 //! By default the `events` protocol disseminates events itself. A [`Carrier`] replaces that with
 //! rumor mongering, direct mail, a spanning tree or Plumtree.
 
-
 use crate::event_set::EventSet;
+use bruit_data_structures::Invalid;
 use bruit_events::{self as events, CarriedEvent, Stamp};
-use bruit_kit::Invalid;
 use bruit_multicast::{Build, Mail, Repair, Root, Tree, mail, tree};
 use bruit_plumtree::{self as plumtree, Plumtree};
 use bruit_proto::{

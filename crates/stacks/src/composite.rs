@@ -19,7 +19,6 @@ pub(crate) use announcements::REVISION_KEY;
 pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
 pub(crate) use hooks::TurnHook;
 
-
 use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
 use crate::core::{self, Core, CoreWiring, compose_with_core};

@@ -1,5 +1,5 @@
+use bruit_data_structures::{DedupWindow, Seen, Set};
 use bruit_events::{CarriedEvent, Config, Stamp, UserEvent};
-use bruit_kit::{DedupWindow, Seen, Set};
 use bruit_proto::Time;
 use std::sync::Arc;
 

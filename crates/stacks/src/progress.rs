@@ -1,11 +1,11 @@
 //! Reports the differences that repair fails to close, with their likely cause and remedy.
 
 use crate::Full;
-use bruit_kit::Stall;
+use bruit_data_structures::Stall;
 use bruit_proto::{Duration, PeerId, Peers, Time, mutant};
 use std::fmt;
 
-pub use bruit_kit::{STALL_AFTER, StallCause};
+pub use bruit_data_structures::{STALL_AFTER, StallCause};
 
 /// The maximum number of members that a message names.
 const MAX_NAMES: usize = 5;

@@ -1,6 +1,6 @@
 //! The arguments of `bruit observe`.
 
-use bruit_interop::{MAX_NODES, cassandra, serf};
+use bruit_observe::{MAX_NODES, cassandra, serf};
 use clap::{Args, value_parser};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;

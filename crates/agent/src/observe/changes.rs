@@ -2,7 +2,7 @@
 
 use super::render;
 use crate::text::sanitize;
-use bruit_interop::{Details, Report, Status, UserEvent};
+use bruit_observe::{Details, Report, Status, UserEvent};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 

@@ -6,7 +6,7 @@ use axum::http::header;
 use axum::routing::get;
 use bruit_daemon::{Exposition, escaped};
 use bruit_http::Server;
-use bruit_interop::{CassandraDetails, Details, Kind, NamedMember, Report, Status};
+use bruit_observe::{CassandraDetails, Details, Kind, NamedMember, Report, Status};
 use std::collections::BTreeMap;
 use tokio::sync::watch;
 

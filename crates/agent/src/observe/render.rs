@@ -1,7 +1,7 @@
 //! Formats a report as lines of text. All remote text is escaped and shortened here.
 
 use crate::text::{sanitize, table_lines};
-use bruit_interop::{
+use bruit_observe::{
     CassandraDetails, Details, Disagreement, NamedMember, NodeReport, Report, SerfDetails, Status,
     UserEvent,
 };
@@ -195,7 +195,7 @@ fn seconds(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bruit_interop::{Kind, Member};
+    use bruit_observe::{Kind, Member};
 
     #[test]
     fn no_remote_text_reaches_the_terminal_unescaped_or_unbounded() {

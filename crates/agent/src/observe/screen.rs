@@ -3,7 +3,7 @@
 
 use super::render;
 use crate::output;
-use bruit_interop::{NamedMember, Report, Status};
+use bruit_observe::{NamedMember, Report, Status};
 use console::{Term, truncate_str};
 use std::collections::BTreeSet;
 
@@ -87,7 +87,7 @@ fn wrap(line: &str, width: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bruit_interop::{Details, Member, SerfDetails};
+    use bruit_observe::{Details, Member, SerfDetails};
 
     #[test]
     fn a_failed_member_is_visible_in_a_cluster_larger_than_the_terminal() {

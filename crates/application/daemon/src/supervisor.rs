@@ -4,7 +4,7 @@
 use super::health::Health;
 use super::outbox::Outbox;
 use crate::agent::{Agent, Phase};
-use bruit_observer::census;
+use bruit_dashboard::census;
 use sd_notify::NotifyState;
 use std::ffi::OsStr;
 use std::io;

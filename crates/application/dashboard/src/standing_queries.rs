@@ -3,7 +3,7 @@
 
 use super::Watched;
 use bruit::proto::Time;
-use bruit::{Full, Node, Query};
+use bruit::{AggregateQuery, Full, Node};
 use bruit_api::activity::{self as api, StandingQuery};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -70,7 +70,7 @@ fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
 
 /// Formats a query's member filter in command-line syntax. The result is empty if the query covers
 /// all members.
-fn group(query: &Query) -> String {
+fn group(query: &AggregateQuery) -> String {
     let terms = query.group().terms().map(|(key, glob)| format!("{key}={glob}"));
     query
         .group()

@@ -2,7 +2,7 @@
 
 use crate::pem::pem_certificates;
 use crate::store::Store;
-use bruit_kit::text::Text;
+use bruit_data_structures::text::Text;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@
 //! [`Node::aggregate`](crate::Node::aggregate).
 //!
 //! ```
-//! use bruit::{AggregateConfig, Node, Query};
+//! use bruit::{AggregateConfig, Node, AggregateQuery};
 //! use std::time::Duration;
 //!
 //! # #[tokio::main(flavor = "current_thread")]
@@ -14,7 +14,7 @@
 //! let node = Node::bind("127.0.0.1:0").aggregate(AggregateConfig::default()).start().await?;
 //! node.aggregate().set("load", 0.7).await?;
 //!
-//! let summary = node.aggregate().query(Query::of("load")?, Duration::from_secs(2)).await?;
+//! let summary = node.aggregate().query(AggregateQuery::of("load")?, Duration::from_secs(2)).await?;
 //! assert_eq!((summary.count, summary.average), (1, Some(0.7)));
 //! # Ok(()) }
 //! ```

@@ -11,8 +11,8 @@ mod storage;
 mod writer;
 
 use crate::runtime::watch;
+use bruit_disk_log::{Damage, Medium, Options, Table};
 use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
-use bruit_store::{Damage, Medium, Options, Table};
 pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
 use directory::unsupported_version;
 pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, read_if_present, verify_identity};

@@ -4,7 +4,7 @@
 use crate::nodes::{count_live, join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until};
-use bruit::{AggregateConfig, CallError, Filter, Node, Profile, Query};
+use bruit::{AggregateConfig, AggregateQuery, CallError, Filter, Node, Profile};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -38,8 +38,8 @@ async fn cluster(names: &[&str]) -> Vec<Node> {
     nodes
 }
 
-fn load() -> Query {
-    Query::of("load").unwrap()
+fn load() -> AggregateQuery {
+    AggregateQuery::of("load").unwrap()
 }
 
 #[tokio::test]
@@ -65,7 +65,7 @@ async fn query_aggregates_over_all_members() {
     let zone = load().within(Filter::parse(["zone=b"]).unwrap());
     let some = nodes[0].aggregate().query(zone, TIMEOUT).await.unwrap();
     assert_eq!((some.sum, some.expected()), (12.0, 3));
-    let unknown = nodes[0].aggregate().query(Query::of("lod").unwrap(), TIMEOUT).await;
+    let unknown = nodes[0].aggregate().query(AggregateQuery::of("lod").unwrap(), TIMEOUT).await;
     assert_eq!(
         unknown.unwrap_err().to_string(),
         "no member has a gauge named \"lod\"; existing gauges: load"

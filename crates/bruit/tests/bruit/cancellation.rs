@@ -86,7 +86,8 @@ fn aggregate_watch() {
     in_simulation(async || {
         let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
         node.aggregate().set("load", 2.0).await.unwrap();
-        let mut watch = node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap();
+        let mut watch =
+            node.aggregate().watch(bruit::AggregateQuery::of("load").unwrap()).await.unwrap();
         assert_thread_safe(&watch);
         assert_eq!(retry(|| poll_once(watch.next())).await.unwrap().sum, 2.0);
     });

@@ -298,12 +298,12 @@ async fn unknown_rows_and_files_are_preserved() {
     let path = dir.of("a");
     let row = (vec![9, b'x'], b"a row of a part that this version does not have".to_vec());
     let rows = BTreeMap::from([row.clone()]);
-    let mut log = bruit_store::Memory {
+    let mut log = bruit_disk_log::Memory {
         log: Some(std::fs::read(path.join("table")).unwrap()),
         ..Default::default()
     };
     log = {
-        let mut table = bruit_store::Table::open(log).unwrap().0;
+        let mut table = bruit_disk_log::Table::open(log).unwrap().0;
         table.commit(&[rows.into_iter().map(|(key, value)| (key, Some(value))).collect()]).unwrap();
         table.medium().clone()
     };
@@ -314,8 +314,8 @@ async fn unknown_rows_and_files_are_preserved() {
     assert!(a.damage().is_some());
     a.stop().await;
     let found = files(&path);
-    let log = bruit_store::Memory { log: Some(found["table"].clone()), ..Default::default() };
-    assert_eq!(bruit_store::Table::open(log).unwrap().0.rows().get(&row.0), Some(&row.1));
+    let log = bruit_disk_log::Memory { log: Some(found["table"].clone()), ..Default::default() };
+    assert_eq!(bruit_disk_log::Table::open(log).unwrap().0.rows().get(&row.0), Some(&row.1));
     assert_eq!(found["entries"], b"of a database");
 }
 

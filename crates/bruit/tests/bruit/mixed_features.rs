@@ -7,7 +7,9 @@ use crate::wait::{TIMEOUT, until};
 use bruit::ring::{self, RingStatus};
 use bruit::service::Service;
 use bruit::testkit::for_each_seed;
-use bruit::{AggregateConfig, Builder, CallError, Event, Membership, Node, Query, StateConfig};
+use bruit::{
+    AggregateConfig, AggregateQuery, Builder, CallError, Event, Membership, Node, StateConfig,
+};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -38,8 +40,8 @@ fn plain(count: usize) -> impl Iterator<Item = Builder> {
 
 /// Returns how many members respond to an aggregate, how many should, and how many have none.
 async fn coverage(node: &Node) -> (u32, u32, usize) {
-    let summary = node.aggregate().query(Query::names(), 2 * SECOND).await.unwrap();
-    let without = node.aggregate().members_without(Query::names()).await.unwrap();
+    let summary = node.aggregate().query(AggregateQuery::names(), 2 * SECOND).await.unwrap();
+    let without = node.aggregate().members_without(AggregateQuery::names()).await.unwrap();
     (summary.answered, summary.expected(), without.len())
 }
 
@@ -58,7 +60,8 @@ fn aggregates_are_complete_whichever_features_the_others_have() {
             let start = Instant::now();
             assert_eq!(coverage(node).await, (4, 4, 4), "{}", node.name());
             assert!(start.elapsed() < SECOND, "no member is awaited");
-            let mut watch = node.aggregate().watch(Query::of("load").unwrap()).await.unwrap();
+            let mut watch =
+                node.aggregate().watch(AggregateQuery::of("load").unwrap()).await.unwrap();
             let standing = watch.next().await.unwrap();
             assert_eq!((standing.answered, standing.expected()), (4, 4));
         }
@@ -131,7 +134,8 @@ fn a_node_survives_a_result_that_lists_it_as_missing() {
             let builder = Node::bind(format!("{}:7946", host.address())).name(name);
             let builder = builder.encrypt(bruit::Encrypt::Off).seeds(nodes.first().map(address));
             let node = host.run(with_all_features(builder).start()).await.unwrap();
-            watches.push(node.aggregate().watch(Query::of("load").unwrap()).await.unwrap());
+            watches
+                .push(node.aggregate().watch(AggregateQuery::of("load").unwrap()).await.unwrap());
             nodes.push(node);
         }
         for node in &nodes {
@@ -254,8 +258,11 @@ fn aggregates_pass_through_neighbours_without_them() {
         sleep(10 * SECOND).await;
         assert!(matches!(nodes[0].aggregate().set("load", 1.0).await, Err(CallError::NoAggregate)));
         nodes[20].aggregate().set("load", 1.0).await.unwrap();
-        let summary =
-            nodes[21].aggregate().query(Query::of("load").unwrap(), 2 * SECOND).await.unwrap();
+        let summary = nodes[21]
+            .aggregate()
+            .query(AggregateQuery::of("load").unwrap(), 2 * SECOND)
+            .await
+            .unwrap();
         assert_eq!((summary.sum, summary.answered, summary.expected()), (1.0, 22, 22));
     });
 }

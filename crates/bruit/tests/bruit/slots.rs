@@ -41,7 +41,7 @@ async fn cancel_after(node: &Node, polls: usize, call: impl Future) {
 #[tokio::test]
 async fn a_cancelled_aggregate_watch_ends_its_query() {
     let node = start("a").await;
-    let query = |name: &str| bruit::Query::of(name).unwrap();
+    let query = |name: &str| bruit::AggregateQuery::of(name).unwrap();
     let watchers =
         async || node.handle().inspect(|full| full.aggregate().unwrap().watchers()).await.unwrap();
     cancel_after(&node, 1, node.aggregate().watch(query("cancelled"))).await;
@@ -67,7 +67,8 @@ fn a_cancelled_aggregate_query_frees_its_slot() {
         let (a, b) = pair().await;
         let _paused = b.faults().pause().await.unwrap();
         for polls in (1..=3).cycle().take(100) {
-            cancel_after(&a, polls, a.aggregate().query(bruit::Query::names(), FOREVER)).await;
+            cancel_after(&a, polls, a.aggregate().query(bruit::AggregateQuery::names(), FOREVER))
+                .await;
             assert_eq!(
                 a.handle()
                     .inspect(|full| full.aggregate().unwrap().tracked_entries())
@@ -90,8 +91,9 @@ fn panic_in_a_gauge_closure_loses_only_one_value() {
             .set_with("load", move || values.next().flatten().expect("a deliberate panic"))
             .await
             .unwrap();
-        let query =
-            async || node.aggregate().query(bruit::Query::of("load").unwrap(), TIMEOUT).await;
+        let query = async || {
+            node.aggregate().query(bruit::AggregateQuery::of("load").unwrap(), TIMEOUT).await
+        };
         assert!(matches!(query().await, Err(bruit::CallError::NoNumber { .. })));
         assert_eq!(query().await.unwrap().sum, 2.0);
     });

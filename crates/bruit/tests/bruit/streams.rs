@@ -105,9 +105,10 @@ fn aggregate_watch() {
     in_simulation(async || {
         let node = named("a").aggregate(bruit::AggregateConfig::default()).start().await.unwrap();
         node.aggregate().set("load", 2.0).await.unwrap();
-        let (summary, watch) =
-            spawn_next(node.aggregate().watch(bruit::Query::of("load").unwrap()).await.unwrap())
-                .await;
+        let (summary, watch) = spawn_next(
+            node.aggregate().watch(bruit::AggregateQuery::of("load").unwrap()).await.unwrap(),
+        )
+        .await;
         assert_eq!(summary.unwrap().sum, 2.0);
         node.stop().await;
         assert!(spawn_next(watch).await.0.is_none());

@@ -4,7 +4,7 @@
 use bruit::kv::{self, Cursor, WatchEvent, Write};
 use bruit::ring::{self, RingStatus, Route};
 use bruit::testkit::{Cluster, Links, converged};
-use bruit::{AggregateConfig, CallError, Event, Query, StateConfig, Undelivered};
+use bruit::{AggregateConfig, AggregateQuery, CallError, Event, StateConfig, Undelivered};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -158,7 +158,7 @@ fn aggregate_query_names_a_member_behind_a_partition() {
     cluster.run_until(converged).unwrap();
     (0..4).for_each(|i| cluster.node(i).aggregate().set("load", f64::from(i)).unwrap());
     let query = |cluster: &mut Cluster, name| {
-        cluster.node(0).aggregate().query(Query::of(name).unwrap(), Duration::from_secs(2))
+        cluster.node(0).aggregate().query(AggregateQuery::of(name).unwrap(), Duration::from_secs(2))
     };
     let all = query(&mut cluster, "load").unwrap();
     assert_eq!((all.count, all.sum), (4, 6.0));

@@ -48,7 +48,7 @@ pub use address_book::{
     Directory, MAX_CONTACTS, MAX_PACKET_LIMITS, MAX_REPLY_ADDRESSES, RouteCheck,
 };
 #[doc(hidden)]
-pub use bruit_kit::text;
+pub use bruit_data_structures::text;
 /// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
 /// The steps, messages and stored state of a key rotation.

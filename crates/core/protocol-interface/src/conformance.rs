@@ -16,7 +16,6 @@ use crate::wire::{Reader, Wire};
 use std::fmt::Debug;
 use std::time::Duration;
 
-
 /// The protocol under test: how to create and connect its instances, how to generate messages, and
 /// its resource limits.
 pub struct ConformanceTest<'a, P: Protocol> {

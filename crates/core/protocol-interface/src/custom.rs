@@ -4,7 +4,6 @@
 //! through the composition as bytes and timers as indices. Events go directly to a callback that
 //! the user supplies.
 
-
 use crate::context::{Batch, Context, PersistError, Receipt, Sink};
 use crate::notation::Notation;
 use crate::peer::{Change, PeerId};

@@ -5,7 +5,7 @@ use crate::keys::KeyRing;
 use crate::local_session::LocalSession;
 use crate::session_discovery::{SessionDiscovery, Waiting};
 use crate::sessions::Sessions;
-use bruit_kit::TokenBucket;
+use bruit_data_structures::TokenBucket;
 use bruit_proto::{Malformed, PeerId, Reader, Time, Wall};
 use std::borrow::Cow;
 use std::fmt;

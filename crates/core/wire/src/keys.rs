@@ -137,7 +137,8 @@ impl KeyRing {
         // byte yields at most three.
         let mut text = Zeroizing::new(String::with_capacity(3 * file.len()));
         text.extend(
-            bruit_kit::text::chars(&file).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)),
+            bruit_data_structures::text::chars(&file)
+                .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)),
         );
         KeyRing::parse(&text)
     }

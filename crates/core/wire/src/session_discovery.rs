@@ -1,4 +1,4 @@
-use bruit_kit::TokenBucket;
+use bruit_data_structures::TokenBucket;
 use bruit_proto::{PeerId, Time};
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -8,7 +8,7 @@ use crate::standing_query::StandingQuery;
 use crate::task::{Requester, Task, TaskContext, digest};
 use crate::totals::Totals;
 use crate::waves::Waves;
-use bruit_kit::{Invalid, Schema, Segment, SpanningTree};
+use bruit_data_structures::{Invalid, Schema, Segment, SpanningTree};
 use bruit_proto::{
     Change, Context, Duration, Origin, PeerId, Protocol, Record, StreamEvent, StreamId, Time,
 };

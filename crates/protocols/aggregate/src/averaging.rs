@@ -28,7 +28,7 @@ mod push_sum;
 pub use flow_updating::{Flow, Flows};
 pub use push_pull::{Exchange, Half};
 
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::{
     Change, Context, Duration, Malformed, Origin, PeerId, Peers, Protocol, Reader, Rng, Wire,
 };

@@ -1,4 +1,4 @@
-use bruit_kit::{Invalid, Schema};
+use bruit_data_structures::{Invalid, Schema};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

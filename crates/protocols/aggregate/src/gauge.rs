@@ -1,6 +1,6 @@
 //! The local node's gauges: storage, validation and the wire encoding of their values.
 
-use bruit_kit::{Breach, Schema};
+use bruit_data_structures::{Breach, Schema};
 use bruit_proto::{Duration, Malformed, Reader, Time, put_varint, varint_size};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,7 +3,7 @@
 //!
 //! [`Aggregate`] sends a query down a tree and merges the reports on the way up. The tree needs no
 //! maintenance: the origin splits the ring of ids into segments and delegates each to its first
-//! member, recursively, as in k-ary search ([`bruit_kit::SpanningTree`]).
+//! member, recursively, as in k-ary search ([`bruit_data_structures::SpanningTree`]).
 //!
 //! * **No node is counted twice, and missing nodes are listed.** A request carries a digest of the
 //!   members in its segment. A node whose member list differs reports only its own value, and the
@@ -37,7 +37,7 @@ mod totals;
 mod waves;
 
 pub use aggregate::{Aggregate, Answer, Event, MAX_QUERIES, MAX_WAIT, Timer};
-pub use bruit_kit::{Breach, Schema};
+pub use bruit_data_structures::{Breach, Schema};
 pub use config::Config;
 pub use counters::Counters;
 pub use gauge::{GaugeFn, MAX_GAUGES, MAX_NAME, Refused};

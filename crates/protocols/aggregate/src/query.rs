@@ -1,5 +1,5 @@
 use crate::gauge::{MAX_NAME, Refused, check_name};
-use bruit_kit::Filter;
+use bruit_data_structures::Filter;
 use bruit_proto::{Malformed, PeerId, Reader, mix, put_bytes, varint_size};
 use std::sync::Arc;
 

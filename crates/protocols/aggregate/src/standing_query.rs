@@ -6,7 +6,7 @@ use crate::message::{Message, Round};
 use crate::query::Query;
 use crate::task::{Requester, Task};
 use crate::totals::Totals;
-use bruit_kit::SpanningTree;
+use bruit_data_structures::SpanningTree;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use crate::aggregate::{Cx, sorted_peers};
 use crate::message::{Ask, Message, Round, Subtree, Wave};
 use crate::query::Query;
 use crate::totals::Totals;
-use bruit_kit::{Backoff, Segment, SpanningTree};
+use bruit_data_structures::{Backoff, Segment, SpanningTree};
 use bruit_proto::{Duration, PeerId, Sorted, Time, mix, mutant};
 use std::sync::Arc;
 

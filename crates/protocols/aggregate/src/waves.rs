@@ -12,7 +12,7 @@ use crate::query::Query;
 use crate::seen::{Seen, SeenWaves};
 use crate::standing_query::ROUND_SILENCE_TIMEOUT;
 use crate::task::{MIN_ROUND_TIMEOUT, Requester, Task};
-use bruit_kit::Segment;
+use bruit_data_structures::Segment;
 use bruit_proto::{Duration, PeerId, Time};
 use std::sync::Arc;
 

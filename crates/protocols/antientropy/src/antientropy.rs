@@ -6,7 +6,7 @@ use crate::pace::Pace;
 use crate::session::{Coverage, Session};
 use crate::sketching::PartialSketch;
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Invalid, Ledger, Position, Transfers};
+use bruit_data_structures::{Invalid, Ledger, Position, Transfers};
 use bruit_proto::{
     Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
 };

@@ -1,4 +1,4 @@
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use std::time::Duration;
 
 /// The direction in which items flow when two nodes reconcile.
@@ -36,7 +36,7 @@ pub enum Compare {
     /// the cost depends only on the size of the difference.
     ///
     /// If the sketch cannot be decoded, the exchange falls back to `Merkle`, or to a full transfer
-    /// if one side lacks most items. With a [`Ledger`](bruit_kit::Ledger) that keeps no sketch,
+    /// if one side lacks most items. With a [`Ledger`](bruit_data_structures::Ledger) that keeps no sketch,
     /// this behaves like `Merkle`.
     Sketch,
 }

@@ -1,5 +1,5 @@
 use crate::entry::{Body, Entry, Key};
-use bruit_kit::{
+use bruit_data_structures::{
     Checksum, ChecksumIndex, Hlc, Ledger, MergeOutcome, Order, Position, RatelessIblt, Set, Span,
     Symbol, Version,
 };

@@ -1,4 +1,4 @@
-use bruit_kit::{Hlc, Version};
+use bruit_data_structures::{Hlc, Version};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_varint, varint_size};
 use std::fmt::Debug;
 use std::sync::Arc;

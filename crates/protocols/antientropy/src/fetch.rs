@@ -7,7 +7,7 @@ use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
 use crate::sketching::total_checksum;
 use crate::turn::StreamOutput;
-use bruit_kit::{Ledger, Position, Span};
+use bruit_data_structures::{Ledger, Position, Span};
 use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
 
 /// The delay before a refused or stalled transfer is retried. Donors stay busy for seconds.

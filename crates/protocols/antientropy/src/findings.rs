@@ -2,7 +2,7 @@
 
 use crate::antientropy::AntiEntropy;
 use crate::session::Coverage;
-use bruit_kit::{Ledger, StallCause};
+use bruit_data_structures::{Ledger, StallCause};
 use bruit_proto::{CloseReason, PeerId, StreamId, Wire};
 
 /// What one message has shown about the difference from its sender.

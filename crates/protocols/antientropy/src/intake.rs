@@ -18,7 +18,7 @@ use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
 use crate::session::Session;
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Ledger, Order, Span, Transfers, Version};
+use bruit_data_structures::{Ledger, Order, Span, Transfers, Version};
 use bruit_proto::{Context, Duration, PeerId, Wire};
 
 /// The number of versions in an offer.

@@ -18,7 +18,7 @@
 //!
 //! Lists contain versions, not items. Only the items that a side lacks are sent in full.
 //!
-//! The application supplies the data as a [`Ledger`](bruit_kit::Ledger). [`Database`] is an
+//! The application supplies the data as a [`Ledger`](bruit_data_structures::Ledger). [`Database`] is an
 //! in-memory ledger with death certificates. Items are ordered and divided into ranges by the
 //! 64-bit hash of their key.
 //!
@@ -53,7 +53,7 @@ mod turn;
 mod wire;
 
 pub use antientropy::{AntiEntropy, Counters, Event, Timer};
-pub use bruit_kit::Invalid;
+pub use bruit_data_structures::Invalid;
 pub use config::{Compare, Config, Exchange};
 pub use database::{Database, Retention};
 pub use entry::{Body, Entry, Key};

@@ -5,7 +5,7 @@ use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
 use crate::turn::Turn;
 use crate::wire::LIST_OVERHEAD;
-use bruit_kit::{Ledger, Order, Position, Span, Version};
+use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::Wire;
 
 impl<L: Ledger> AntiEntropy<L>

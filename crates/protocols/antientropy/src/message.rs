@@ -1,6 +1,6 @@
 use crate::config::Exchange;
 use crate::part::{FANOUT, Part};
-use bruit_kit::{Checksum, Order, Position, RatelessIblt, Span, Version};
+use bruit_data_structures::{Checksum, Order, Position, RatelessIblt, Span, Version};
 
 /// The directions in which items flow, from the point of view of a message's sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

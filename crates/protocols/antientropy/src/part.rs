@@ -1,4 +1,4 @@
-use bruit_kit::{Position, Span};
+use bruit_data_structures::{Position, Span};
 use bruit_proto::{Malformed, Reader, Wire};
 
 /// The number of children of a Merkle tree node.

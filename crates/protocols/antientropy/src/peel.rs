@@ -5,7 +5,7 @@ use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
 use crate::reconcile::checksum_before;
 use crate::turn::Turn;
-use bruit_kit::{Ledger, Order, Position, Span};
+use bruit_data_structures::{Ledger, Order, Position, Span};
 use bruit_proto::Wire;
 
 /// The cap on peel-back doublings. It exceeds what any permitted burst size allows.

@@ -31,7 +31,7 @@ use crate::config::Compare;
 use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
 use crate::turn::{Destination, Turn};
-use bruit_kit::{Checksum, Hlc, Ledger, MergeOutcome, Order, Position, Span, Version};
+use bruit_data_structures::{Checksum, Hlc, Ledger, MergeOutcome, Order, Position, Span, Version};
 use bruit_proto::{Context, Duration, Origin, PeerId, Wall, Wire};
 
 /// An upper bound on the items that one turn can send.

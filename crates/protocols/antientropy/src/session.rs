@@ -3,13 +3,13 @@ use crate::intake::Offer;
 use crate::message::Message;
 use crate::turn::{MAX_STREAM_BYTES, StreamOutput};
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
-use bruit_kit::{Ledger, Order, Position, Span, Version};
+use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
 use std::collections::VecDeque;
 
 /// The maximum number of items queued on a stream: as many as a sketch can decode, or 768 KiB at 48
 /// bytes each. A later exchange finds any excess.
-const MAX_QUEUED_ITEMS: usize = bruit_kit::RatelessIblt::CELLS;
+const MAX_QUEUED_ITEMS: usize = bruit_data_structures::RatelessIblt::CELLS;
 
 /// The local state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

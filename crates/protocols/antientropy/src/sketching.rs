@@ -9,7 +9,7 @@ use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::Part;
 use crate::turn::Turn;
 use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
-use bruit_kit::{Checksum, Ledger, Order, Position, RatelessIblt, Span, Version};
+use bruit_data_structures::{Checksum, Ledger, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{PeerId, Wire};
 
 /// The number of cells in the opening message. They decode 10 differences 95% of the time

@@ -5,7 +5,7 @@ use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
 use crate::session::{Coverage, Session};
 use crate::turn::{Destination, StreamOutput};
-use bruit_kit::{Ledger, Version};
+use bruit_data_structures::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
 /// The idle timeout of a stream. Peers reply immediately, and the node allows for a slow link.

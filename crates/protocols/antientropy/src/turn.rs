@@ -1,6 +1,6 @@
 use crate::antientropy::AntiEntropy;
 use crate::message::Message;
-use bruit_kit::{Ledger, Version};
+use bruit_data_structures::{Ledger, Version};
 use bruit_proto::{Context, MAX_PER_TURN, Path, PeerId, StreamId, Wire};
 
 /// The maximum number of messages in a turn. Each may be accompanied by an event, and

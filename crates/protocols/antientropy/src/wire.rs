@@ -1,6 +1,6 @@
 use crate::message::{Flow, Message, NextMethod, NextStep};
 use crate::part::{FANOUT, Part};
-use bruit_kit::{Checksum, Order, Position, RatelessIblt, Span, Version};
+use bruit_data_structures::{Checksum, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
 const GIVE: u8 = 0;

@@ -15,7 +15,7 @@ use crate::table::{Effect, Entry, KeyChanges};
 use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, Origin, PeerId, Time, Wall};
 
 impl<S: Spread> State<S> {

@@ -4,7 +4,7 @@ use crate::endpoint::{Endpoint, Status};
 use crate::heart_beat::HeartBeat;
 use crate::notation;
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Rng, mutant, varint_size};
 use std::fmt;
 

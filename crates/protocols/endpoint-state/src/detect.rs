@@ -7,7 +7,7 @@ use crate::round::{Candidates, Round};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::table::{Entry, LastSeen};
-use bruit_kit::ArrivalWindow;
+use bruit_data_structures::ArrivalWindow;
 use bruit_proto::{Context, Duration, PeerId, Sorted, Time};
 
 /// The maximum number of nodes declared dead in one round; the rest follow in the next.

@@ -1,6 +1,6 @@
 use crate::endpoint::Endpoint;
 use crate::value::{Key, Value};
-use bruit_kit::Breach;
+use bruit_data_structures::Breach;
 use bruit_proto::{PeerId, Time};
 use std::fmt;
 use std::sync::Arc;

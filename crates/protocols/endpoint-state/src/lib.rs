@@ -18,7 +18,7 @@
 //! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat
 //!   and sends a SYN to one live peer, and sometimes to an unreachable peer and a seed ([`Round`]).
 //!   Heartbeats may arrive through any peer, and phi grows while none arrives
-//!   ([`bruit_kit::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node
+//!   ([`bruit_data_structures::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node
 //!   first looks up its previous generation (the shadow round), and starts a higher one. If the
 //!   stack has a membership protocol, the members that it discovers are contacted until they
 //!   respond, and those that leave are marked as dead.
@@ -103,7 +103,7 @@ mod versions;
 pub mod wiki;
 mod wire;
 
-pub use bruit_kit::{Breach, Schema};
+pub use bruit_data_structures::{Breach, Schema};
 pub use config::{BadConfig, Config, Detector, PhiDistribution};
 pub use counters::Counters;
 pub use delta::{Delta, Order};

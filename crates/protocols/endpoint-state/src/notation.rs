@@ -1,6 +1,5 @@
 //! Human-readable notation for messages and exchanges.
 
-
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::endpoint::Status;

@@ -4,7 +4,7 @@
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Batch, Context, Duration, PersistError, Reader, Receipt, Restored, put_bytes};
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use crate::message::{Message, Sums, Syn};
 use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::{base, delta_size};
-use bruit_kit::{Recheck, Stall, StallCause};
+use bruit_data_structures::{Recheck, Stall, StallCause};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -13,7 +13,7 @@ use crate::key_list;
 use crate::spread::Spread;
 use crate::state::{Phase, State};
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

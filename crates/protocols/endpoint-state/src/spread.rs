@@ -1,4 +1,4 @@
-use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
+use bruit_data_structures::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 
 /// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides
@@ -37,7 +37,7 @@ pub trait Spread {
 }
 
 /// The default [`Spread`]. It pushes a change to both ring neighbours and a few random peers
-/// ([`bruit_kit::targets`]), then piggybacks it, least transmitted first, until the copies sent and
+/// ([`bruit_data_structures::targets`]), then piggybacks it, least transmitted first, until the copies sent and
 /// received reach a limit that grows with log n.
 ///
 /// The queue has one entry per node. A later change replaces the queued one and keeps its base

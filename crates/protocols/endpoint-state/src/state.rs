@@ -28,7 +28,7 @@ use crate::tree::Tree;
 use crate::validator::Validator;
 use crate::value::{Key, Value};
 use crate::versions::Versions;
-use bruit_kit::{Hlc, Schema, Stalls};
+use bruit_data_structures::{Hlc, Schema, Stalls};
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
     Sorted, StreamEvent, StreamId, Wire, mutant,

@@ -11,7 +11,7 @@ use crate::spread::Spread;
 use crate::state::State;
 use crate::store_cache::SharedWrite;
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId};
 use std::collections::BTreeMap;
 

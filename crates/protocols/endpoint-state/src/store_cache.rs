@@ -2,7 +2,7 @@
 //! the store yet.
 
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use crate::endpoint::Endpoint;
 use crate::node_map::NodeMap;
 use crate::store_cache::StoreCache;
 use crate::value::Key;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Time, mix};
 use std::collections::BTreeMap;
 use values::Interner;

@@ -1,5 +1,5 @@
 use crate::value::{Key, Value};
-use bruit_kit::{Breach, Schema};
+use bruit_data_structures::{Breach, Schema};
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;

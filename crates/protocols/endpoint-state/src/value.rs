@@ -1,4 +1,4 @@
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::varint_size;
 use std::fmt;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::endpoint::{Endpoint, Status};
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Ack2, Message, Sums, Syn};
 use crate::value::{Key, Value};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
 const SUM: u8 = 56;

@@ -17,7 +17,7 @@
 use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
 use crate::spread::{Relay, Spread};
-use bruit_kit::targets;
+use bruit_data_structures::targets;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@ use crate::id::{EventId, Stamp};
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
 use crate::user_event::{Refused, UserEvent, Wait};
-use bruit_kit::Filter;
-use bruit_kit::Lamport;
+use bruit_data_structures::Filter;
+use bruit_data_structures::Lamport;
 use bruit_proto::{Context, Duration};
 use std::sync::Arc;
 

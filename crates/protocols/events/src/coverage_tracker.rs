@@ -2,7 +2,7 @@
 //! reports.
 
 use crate::id::EventId;
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

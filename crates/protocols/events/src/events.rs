@@ -32,7 +32,7 @@ use crate::session::{self, RepairSessions};
 use crate::spread::{Spread, SpreadMode};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent, Wait};
-use bruit_kit::{Lamport, Seen};
+use bruit_data_structures::{Lamport, Seen};
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
     StreamEvent, StreamId, Tags, Time, Wire, mix, mutant,

@@ -22,7 +22,7 @@
 //!
 //! * **Storage.** The [`Store`] is a window of the events with the highest stamps, bounded by count
 //!   and by size. Its *floor* is the highest evicted stamp. Its contents do not depend on the order
-//!   of arrival ([`bruit_kit::DedupWindow`]), so nodes that received the same events have the same
+//!   of arrival ([`bruit_data_structures::DedupWindow`]), so nodes that received the same events have the same
 //!   digest, and a lasting mismatch always justifies a repair. Nothing expires by time.
 //! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below
 //!   the floor. A stamp is (Lamport time, origin, serial). Serials start at a random value in each
@@ -92,7 +92,7 @@ mod trace;
 mod user_event;
 mod wire;
 
-pub use bruit_kit::{BadFilter, Filter};
+pub use bruit_data_structures::{BadFilter, Filter};
 pub use carried_event::CarriedEvent;
 pub use config::{BadConfig, Config};
 pub use counters::Counters;

@@ -7,7 +7,7 @@ use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::Message;
 use crate::spread::Spread;
-use bruit_kit::{Recheck, Stall, StallCause, Stalls};
+use bruit_data_structures::{Recheck, Stall, StallCause, Stalls};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //! repaired.
 
 use crate::config::Config;
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::{Duration, Time};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -10,7 +10,7 @@ use crate::message::{Hello, Message, Reply};
 use crate::progress::BACKLOG_AGE;
 use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
-use bruit_kit::{Limits, Seen, Sessions, StallCause};
+use bruit_data_structures::{Limits, Seen, Sessions, StallCause};
 use bruit_proto::{
     Class, CloseReason, Context, Duration, Offer, Origin, PeerId, Room, StreamId, Time, Wire,
 };

@@ -1,7 +1,7 @@
 //! Dissemination strategies, which decide where the copies of a new event are sent.
 
 use crate::id::Stamp;
-use bruit_kit::{Offered, RetransmitQueue, targets, transmit_limit};
+use bruit_data_structures::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 use std::collections::BTreeSet;
 
@@ -85,7 +85,7 @@ pub struct Carried {
 /// The default strategy: gossip to the ring neighbours and random peers, followed by piggybacking.
 ///
 /// A new event is sent immediately to both ring neighbours and a few random peers
-/// ([`bruit_kit::targets`]). It is then piggybacked on other packets until the copies sent and
+/// ([`bruit_data_structures::targets`]). It is then piggybacked on other packets until the copies sent and
 /// received reach a transmit limit that grows with log n. Under load, events are forwarded in
 /// batches instead.
 ///

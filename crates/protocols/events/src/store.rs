@@ -6,7 +6,7 @@ use crate::losses::Losses;
 use crate::message::Message;
 use crate::rate::{RATE_DIVISOR, Throttle};
 use crate::user_event::{UserEvent, Wait};
-use bruit_kit::{DedupWindow, Seen};
+use bruit_data_structures::{DedupWindow, Seen};
 use bruit_proto::{PeerId, Time, mutant};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

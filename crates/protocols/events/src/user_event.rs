@@ -1,7 +1,7 @@
 //! User events as they are transmitted and delivered, and the errors of publishing one.
 
 use crate::id::{EventId, Stamp};
-use bruit_kit::Filter;
+use bruit_data_structures::Filter;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, varint_size};
 use std::fmt;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
 use crate::requests::Request;
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time, mutant};
 
 /// An entry of the active view.

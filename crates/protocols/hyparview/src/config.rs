@@ -1,4 +1,4 @@
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use std::time::Duration;
 
 /// HyParView settings. The nodes of one cluster may use different values.

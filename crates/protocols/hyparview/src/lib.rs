@@ -54,7 +54,7 @@ mod requests;
 mod seed_watch;
 mod walks;
 
-pub use bruit_kit::Invalid;
+pub use bruit_data_structures::Invalid;
 pub use config::Config;
 pub use counters::Counters;
 pub use descriptor::PeerDescriptor;

@@ -23,7 +23,7 @@ mod tests;
 
 use crate::compare::{PROBE_INTERVAL, Ranges};
 use crate::replicas::{Replicas, WITNESSES, choose};
-use bruit_kit::Transfers;
+use bruit_data_structures::Transfers;
 use bruit_proto::{Duration, PeerId, Rng, Time, mutant};
 use std::collections::BTreeMap;
 

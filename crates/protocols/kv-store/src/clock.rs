@@ -4,7 +4,7 @@
 //! supersedes the version that it replaces, however far ahead that is, without moving the clock. A
 //! wrong clock therefore affects only the keys written with it.
 
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Wall, mutant};
 
 /// Remote timestamps advance the clock only up to this many milliseconds beyond the wall clock; NTP

@@ -10,7 +10,7 @@ use crate::key_hash::KeyHash;
 use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::{self as antientropy, Flow, NextMethod, Part};
-use bruit_kit::{Ledger, Order, Position, Span};
+use bruit_data_structures::{Ledger, Order, Position, Span};
 use bruit_proto::{Duration, Time};
 
 /// The interval between probes.

@@ -1,5 +1,5 @@
 use bruit_antientropy::{self as antientropy, Compare};
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -21,7 +21,7 @@ use crate::compare::Repair;
 use crate::replicas::Replicas;
 use crate::sync::SyncState;
 use bruit_antientropy::Source;
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Duration, Origin, PeerId, Peers, Rng, Sorted, Time, mutant};
 
 /// A readable replica abandons a transfer that delivers nothing for this long, since it cannot

@@ -11,7 +11,7 @@ use crate::extended::Stance;
 use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
 use crate::peer_generations::{PeerGeneration, PeerGenerations};
 use crate::protection::ALWAYS;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Wall, mutant};
 
 /// What a replica knows when it decides whether to follow a generation.

@@ -13,7 +13,7 @@ use crate::key_hash::KeyHash;
 use crate::message::{Message, take_bool};
 use crate::origin::Origin;
 use crate::row::Lifetime;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, Reader, Wall, Wire, put_varint};
 
 /// No release with a lower wire revision knows these messages.

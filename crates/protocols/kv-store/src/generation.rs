@@ -5,7 +5,7 @@
 
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
 
 /// The writer of the tombstones that spell out what a horizon implies. It wins every tie.

@@ -1,11 +1,11 @@
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, MAX_KEY, MAX_VALUE, NEVER, Row};
 use crate::version::Version;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
 /// One version of one key: the id of an [`Item`] in anti-entropy and in acknowledgement requests.
-pub(crate) type KeyVersion = bruit_kit::Version<KeyHash>;
+pub(crate) type KeyVersion = bruit_data_structures::Version<KeyHash>;
 
 /// A tombstone. It is permanent, or lasts until no replica can still hold an older value of the
 /// key.

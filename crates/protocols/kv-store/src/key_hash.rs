@@ -1,4 +1,4 @@
-use bruit_kit::Position;
+use bruit_data_structures::Position;
 use bruit_proto::{Malformed, Reader, Wire};
 use siphasher::sip128::{Hasher128, SipHasher24};
 use std::fmt;

@@ -73,7 +73,7 @@ use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
 use crate::tunnels::{TunnelSink, Tunnels};
 use bruit_antientropy::{self as antientropy, AntiEntropy};
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored,
     Room, Sorted, StreamEvent, StreamId, Subset, Time, Wiring, part,

@@ -177,7 +177,7 @@ mod tests {
     use super::Decision::*;
     use super::*;
     use crate::generation::Generation;
-    use bruit_kit::Hlc;
+    use bruit_data_structures::Hlc;
     use bruit_proto::PeerId;
 
     /// Returns a complete, established database with data, changed by each word of `facts`.

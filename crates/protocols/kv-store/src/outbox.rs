@@ -1,6 +1,6 @@
 use crate::item::Item;
 use crate::message::{MAX_ITEMS, Message, UPDATE_OVERHEAD};
-use bruit_kit::Segment;
+use bruit_data_structures::Segment;
 use bruit_proto::{Duration, PeerId, Time, Wire};
 use std::collections::VecDeque;
 

@@ -49,7 +49,7 @@ pub(crate) mod fixtures {
     use super::*;
     use crate::generation::Generation;
     use crate::key_hash::KeyHash;
-    use bruit_kit::Hlc;
+    use bruit_data_structures::Hlc;
     use bruit_proto::Wall;
 
     pub(crate) const DATABASE: u64 = 10;

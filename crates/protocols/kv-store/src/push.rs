@@ -13,7 +13,7 @@ use crate::message::{MAX_ITEMS, Message};
 use crate::replicas::Replicas;
 use crate::table::Table;
 use bruit_antientropy::{IDLE_TIMEOUT, PIECE_SIZE};
-use bruit_kit::{Segment, Set};
+use bruit_data_structures::{Segment, Set};
 use bruit_proto::{Class, Context, Duration, PeerId, Room, StreamId, Time, Wire};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

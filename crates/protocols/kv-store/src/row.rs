@@ -1,6 +1,6 @@
 use crate::key_hash::KeyHash;
 use crate::version::Version;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::PeerId;
 use std::fmt;
 use std::sync::Arc;

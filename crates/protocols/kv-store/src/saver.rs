@@ -23,7 +23,7 @@ use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::table::{RowId, Table};
 use crate::unsaved::DirtyKey;
-use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_data_structures::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Batch, Reader, Receipt, Restored, Wall, Wire};
 use std::collections::VecDeque;
 

@@ -27,7 +27,7 @@ use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unconfirmed::Unconfirmed;
 use crate::unsaved::Unsaved;
 use crate::version::Version;
-use bruit_kit::{
+use bruit_data_structures::{
     Checksum, ChecksumIndex, Ledger, MergeOutcome, Order, RatelessIblt, Set, Span, Symbol,
 };
 use bruit_proto::{PeerId, Wall, mutant};

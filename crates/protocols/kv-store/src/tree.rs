@@ -4,7 +4,7 @@
 //! normally the writer. For a large write in a cluster with zones it is [`KV_ZONED_ROOT`]: the writer
 //! sends one copy to each other zone, and every receiver relays only within its own.
 
-use bruit_kit::{Segment, SpanningTree};
+use bruit_data_structures::{Segment, SpanningTree};
 use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{PeerId, Peers, Sorted};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-use bruit_kit::Lamport;
+use bruit_data_structures::Lamport;
 use bruit_proto::{
     Malformed, PeerId, Reader, Record, Wall, mix, put_bytes, put_varint, varint_size,
 };

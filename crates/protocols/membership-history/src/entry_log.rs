@@ -1,7 +1,7 @@
 use crate::checkpoint::Checkpoint;
 use crate::entry::{Entry, EntryId};
 use crate::message::Checksum;
-use bruit_kit::Seen;
+use bruit_data_structures::Seen;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use crate::journal::{self, Journal};
 use crate::message::Message;
 use crate::push::Push;
 use crate::session::{self, SyncSessions};
-use bruit_kit::{Lamport, Seen};
+use bruit_data_structures::{Lamport, Seen};
 use bruit_proto::{
     Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Restored, Room,
     StreamEvent, StreamId, Time, mix, mutant,

@@ -10,7 +10,7 @@ use crate::config::Config;
 use crate::entry::{Entry, EntryId};
 use crate::history::{History, Timer};
 use crate::message::Message;
-use bruit_kit::SpanningTree;
+use bruit_data_structures::SpanningTree;
 use bruit_proto::{Context, Duration, Origin, PeerId, Peers, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;

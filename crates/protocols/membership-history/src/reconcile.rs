@@ -4,7 +4,7 @@
 use crate::entry::EntryId;
 use crate::entry_log::EntryLog;
 use crate::message::{Checksum, Range, RangeSummary, Turn};
-use bruit_kit::Seen;
+use bruit_data_structures::Seen;
 
 /// The number of recent entries that the first turn lists, in about 250 bytes. Missing entries are
 /// usually recent.

@@ -5,7 +5,7 @@ use crate::entry::EntryId;
 use crate::history::{History, Timer};
 use crate::message::{Message, Turn};
 use crate::reconcile::Response;
-use bruit_kit::{Limits, Session, Sessions};
+use bruit_data_structures::{Limits, Session, Sessions};
 use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId};
 
 /// Time after which an outbound session without a response is abandoned, so that another one can be

@@ -34,7 +34,7 @@ pub mod mail;
 mod pace;
 pub mod tree;
 
-pub use bruit_kit::Invalid;
+pub use bruit_data_structures::Invalid;
 pub use config::{Build, Repair, Root, Scope};
 pub use counters::Counters;
 pub use mail::Mail;

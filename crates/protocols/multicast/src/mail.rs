@@ -13,7 +13,7 @@
 
 use crate::counters::Counters;
 use crate::pace::Pace;
-use bruit_kit::{Backoff, Invalid, Set};
+use bruit_data_structures::{Backoff, Invalid, Set};
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};

@@ -1,4 +1,4 @@
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::MAX_PER_TURN;
 use std::time::Duration;
 

@@ -25,7 +25,7 @@ mod stream; // The slots of one stream, and the `Report` that lists the filled o
 
 use crate::config::{Build, Repair, Root};
 use crate::counters::Counters;
-use bruit_kit::{Backoff, Edges, Set, SpanningTree};
+use bruit_data_structures::{Backoff, Edges, Set, SpanningTree};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol};
 use join::Joined;
 use nak::{MAX_HOPS, MAX_REQUEST_ROUNDS, Nak, Naks, random_delay};

@@ -1,4 +1,4 @@
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use std::time::Duration;
 
 /// The settings for [`Plumtree`](crate::Plumtree). They may differ between the nodes of a cluster.

@@ -36,7 +36,7 @@ mod message;
 mod missing;
 mod plumtree;
 
-pub use bruit_kit::Invalid;
+pub use bruit_data_structures::Invalid;
 pub use config::Config;
 pub use message::Message;
 pub use plumtree::{Counters, Event, Plumtree, Timer};

@@ -1,7 +1,7 @@
 use crate::config::Config;
 use crate::message::Message;
 use crate::missing::Missing;
-use bruit_kit::{Invalid, Set};
+use bruit_data_structures::{Invalid, Set};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol, Time, mix};
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};

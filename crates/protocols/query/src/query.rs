@@ -1,7 +1,7 @@
 //! The description of a query, and the selection of its members.
 
 use crate::{DEFAULT_TIMEOUT, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_TIMEOUT};
-use bruit_kit::{BadFilter, Filter};
+use bruit_data_structures::{BadFilter, Filter};
 use bruit_proto::{Duration, PeerId, Record};
 use std::fmt;
 

@@ -1,7 +1,7 @@
 //! The direct messages that the stack sends for the protocol, and their timing.
 
 use crate::{Direct, QueryId};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Duration, PeerId, Wire};
 
 /// The time that an attempt gets beyond its expected duration. Requests and answers are idempotent,

@@ -1,4 +1,4 @@
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use std::time::Duration;
 
 /// The direction in which rumors flow during a contact.

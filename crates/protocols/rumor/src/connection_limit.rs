@@ -6,7 +6,7 @@
 
 use crate::message::Message;
 use crate::rumor::{Cx, Rumor};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{Origin, PeerId};
 
 /// The contacts of one cycle.

@@ -3,7 +3,7 @@
 use crate::config::Exchange;
 use crate::message::Message;
 use crate::rumor::{Cx, MAX_RUMORS_PER_CYCLE, Rumor};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 
 impl<S: Set> Rumor<S> {
     /// Sends each rumor that is within its first hops to several peers, once.

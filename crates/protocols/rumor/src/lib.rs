@@ -31,7 +31,7 @@ mod partners;
 mod rumor;
 mod wire;
 
-pub use bruit_kit::Invalid;
+pub use bruit_data_structures::Invalid;
 pub use config::{Config, Exchange, Stop};
 pub use event::{Counters, Event, Timer};
 pub use message::Message;

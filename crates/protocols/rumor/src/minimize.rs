@@ -7,7 +7,7 @@
 use crate::hot::Hot;
 use crate::message::Message;
 use crate::rumor::{Cx, Rumor};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{Origin, PeerId};
 
 impl<Id: Copy> Hot<Id> {

@@ -1,5 +1,5 @@
 use crate::config::{Config, Exchange, Stop};
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 
 /// The largest counter that [`Config::check`] accepts.
 const MAX_COUNTER: u32 = 1000;

@@ -2,7 +2,7 @@
 
 use crate::config::Stop;
 use crate::rumor::{Cx, Rumor};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::PeerId;
 use smallvec::SmallVec;
 

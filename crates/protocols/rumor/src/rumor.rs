@@ -23,7 +23,7 @@ use crate::credit::Credit;
 use crate::event::{Counters, Event, Timer};
 use crate::hot::Hot;
 use crate::message::Message;
-use bruit_kit::{Invalid, Set};
+use bruit_data_structures::{Invalid, Set};
 use bruit_proto::{Change, Context, MAX_PER_TURN, Origin, PeerId, Peers, Protocol, Rng};
 use smallvec::SmallVec;
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use crate::survey::Survey;
 use crate::suspicion::Suspicions;
 use crate::sync::SyncSessions;
 use crate::tcp_fallback::TcpFallback;
-use bruit_kit::Lamport;
+use bruit_data_structures::Lamport;
 use bruit_proto::Duration;
 
 /// State that is allocated on first write, so that idle nodes in a large simulation stay small.
@@ -49,7 +49,7 @@ pub(crate) struct ActiveState {
     pub(crate) clock: Lamport,
 }
 
-bruit_kit::idle!(ActiveState {
+bruit_data_structures::idle!(ActiveState {
     broadcasts: BroadcastQueue::FRESH,
     suspicions: Suspicions::FRESH,
     slow_probe: SlowProbe::NONE,

@@ -71,7 +71,7 @@ pub(crate) struct Admission {
     claims: Vec<Claim>,
 }
 
-bruit_kit::idle!(Admission {
+bruit_data_structures::idle!(Admission {
     waiting: Vec::new(),
     serving: Vec::new(),
     served: Vec::new(),

@@ -1,5 +1,5 @@
 use crate::{Message, Swim, Timer, Update};
-use bruit_kit::{Offered, RetransmitQueue, spaced};
+use bruit_data_structures::{Offered, RetransmitQueue, spaced};
 use bruit_proto::{Context, Duration, PeerId, Room, Time, mutant};
 
 /// The maximum number of queued updates. The queue holds at most one update per member.
@@ -30,7 +30,7 @@ pub(crate) struct BroadcastQueue {
     pub(crate) last_change: Time,
 }
 
-bruit_kit::idle!(BroadcastQueue {
+bruit_data_structures::idle!(BroadcastQueue {
     backlog: RetransmitQueue::new(MAX_BROADCASTS),
     last_round: None,
     leading_updates: Vec::new(),
@@ -160,7 +160,7 @@ impl Swim {
             crate::pick_live(&self.members, cx.rng, 1, |_| false)
         } else if self.native() {
             let mut out = Vec::new();
-            bruit_kit::targets(self, cx.rng, me, self.config.relay, None, &mut out);
+            bruit_data_structures::targets(self, cx.rng, me, self.config.relay, None, &mut out);
             out
         } else {
             crate::pick_live(&self.members, cx.rng, 3, |_| false)
@@ -181,7 +181,7 @@ impl Swim {
         if self.has_bulk_backlog() {
             return 1;
         }
-        bruit_kit::transmit_limit(self.config.retransmit, self.members.count())
+        bruit_data_structures::transmit_limit(self.config.retransmit, self.members.count())
     }
 
     fn next_broadcast(&mut self, peer: PeerId) -> Option<Update> {

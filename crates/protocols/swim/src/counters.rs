@@ -36,7 +36,7 @@ pub struct Counters {
     pub unsaved: u64,
 }
 
-bruit_kit::idle!(Counters {
+bruit_data_structures::idle!(Counters {
     probes: 0,
     probes_indirect: 0,
     probes_failed: 0,

@@ -12,7 +12,7 @@ use crate::member::is_far_ahead;
 use crate::missing::Cause;
 use crate::sync::{HEDGE_DELAY, IDLE_TIMEOUT};
 use crate::{Event, Member, Message, Swim, Timer};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{
     Class, CloseReason, Context, Duration, Origin, PeerId, Record, Rng, StreamEvent, StreamId, Time,
 };
@@ -59,7 +59,7 @@ pub(crate) struct Join {
     unvisited: Vec<PeerId>,
 }
 
-bruit_kit::idle!(Join {
+bruit_data_structures::idle!(Join {
     explicit_contacts: Vec::new(),
     seeds: Vec::new(),
     queued: VecDeque::new(),

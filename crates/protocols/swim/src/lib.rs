@@ -103,7 +103,7 @@ pub use suspicion_log::{
 pub use tcp_fallback::TcpAnswer;
 pub use user_ping::MAX_PINGS;
 
-use bruit_kit::Lazy;
+use bruit_data_structures::Lazy;
 use bruit_proto::{
     BadRecord, Change, CloseReason, Context, Duration, Origin, Outlet, PeerId, Peers, PersistError,
     Protocol, Receipt, Record, Rng, Room, StreamEvent, StreamId, Tags, Time,

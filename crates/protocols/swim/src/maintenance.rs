@@ -30,7 +30,7 @@ pub(crate) struct Isolation {
     merged_with: Option<PeerId>,
 }
 
-bruit_kit::idle!(Isolation {
+bruit_data_structures::idle!(Isolation {
     isolated: false,
     fresh_from: Time::ZERO,
     backlog: None,

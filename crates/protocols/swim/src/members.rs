@@ -1,5 +1,5 @@
 use crate::member::{Member, Status};
-use bruit_kit::Roster;
+use bruit_data_structures::Roster;
 use bruit_proto::{Duration, PeerId, Record, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -83,7 +83,11 @@ pub(crate) struct AbsentMembers {
     last_reunited: Option<PeerId>,
 }
 
-bruit_kit::idle!(AbsentMembers { by_id: BTreeMap::new(), calls: 0, last_reunited: None });
+bruit_data_structures::idle!(AbsentMembers {
+    by_id: BTreeMap::new(),
+    calls: 0,
+    last_reunited: None
+});
 
 /// Returns which of `len` members, the most likely to return first, gets the call with the number
 /// `turn`. Every member has its turn, but the first ones have theirs soon however many follow.

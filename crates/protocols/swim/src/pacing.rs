@@ -76,7 +76,7 @@ pub(crate) struct Pacing {
     next_delta: Time,
 }
 
-bruit_kit::idle!(Pacing {
+bruit_data_structures::idle!(Pacing {
     overdue: Vec::new(),
     samples: [Duration::ZERO; 2],
     sampled: (PeerId::NONE, Time::ZERO),

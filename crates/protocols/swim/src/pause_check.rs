@@ -52,7 +52,10 @@ pub(crate) struct PauseChecks {
     connections: Vec<Connection>,
 }
 
-bruit_kit::idle!(PauseChecks { tolerance: DEFAULT_PAUSE_TOLERANCE, connections: Vec::new() });
+bruit_data_structures::idle!(PauseChecks {
+    tolerance: DEFAULT_PAUSE_TOLERANCE,
+    connections: Vec::new()
+});
 
 #[derive(Clone, Copy)]
 struct Connection {

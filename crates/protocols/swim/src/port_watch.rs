@@ -59,7 +59,11 @@ pub(crate) struct PortWatch {
     verify_at: Time,
 }
 
-bruit_kit::idle!(PortWatch { target: None, state: State::Unknown, verify_at: Time::ZERO });
+bruit_data_structures::idle!(PortWatch {
+    target: None,
+    state: State::Unknown,
+    verify_at: Time::ZERO
+});
 
 enum State {
     Unknown,

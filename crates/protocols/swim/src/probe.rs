@@ -22,7 +22,7 @@ pub(crate) use slow::SlowProbe;
 
 use crate::relay::Relay;
 use crate::{Message, Order, Swim, Timer, pick_live};
-use bruit_kit::Permutation;
+use bruit_data_structures::Permutation;
 use bruit_proto::{Context, Origin, Path, PeerId, Wall, mix};
 use indirect::Indirect;
 use order::ProbeOrder;

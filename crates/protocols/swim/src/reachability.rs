@@ -56,7 +56,7 @@ pub(crate) struct Reachability {
     pub(crate) got_response: bool,
 }
 
-bruit_kit::idle!(Reachability {
+bruit_data_structures::idle!(Reachability {
     tcp_only: 0,
     tcp_only_peers: Vec::new(),
     without_datagram: 0,

@@ -11,7 +11,7 @@ pub(crate) struct RecordChecks {
     peers: BTreeMap<PeerId, bool>,
 }
 
-bruit_kit::idle!(RecordChecks { peers: BTreeMap::new() });
+bruit_data_structures::idle!(RecordChecks { peers: BTreeMap::new() });
 
 impl Swim {
     /// Sends the local node's record to `peer`, with a ping.

@@ -17,7 +17,7 @@ pub(crate) struct PingRelays {
     pub(crate) user_pings: Vec<UserPing>,
 }
 
-bruit_kit::idle!(PingRelays { relays: Vec::new(), user_pings: Vec::new() });
+bruit_data_structures::idle!(PingRelays { relays: Vec::new(), user_pings: Vec::new() });
 
 /// A ping sent on behalf of another member (SWIM section 3.1).
 pub(crate) struct Relay {

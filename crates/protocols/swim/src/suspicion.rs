@@ -27,7 +27,7 @@ pub(crate) struct Suspicions {
     pub(crate) log: SuspicionLog,
 }
 
-bruit_kit::idle!(Suspicions {
+bruit_data_structures::idle!(Suspicions {
     by_peer: BTreeMap::new(),
     last_scan: Time::ZERO,
     log: SuspicionLog::NONE

@@ -28,7 +28,7 @@
 use crate::member::fingerprint;
 use crate::message::{MAX_DEPTH, MAX_FINGERPRINTS};
 use crate::{Member, Message, Swim, Timer};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{
     Class, Context, Duration, Origin, PeerId, Room, StreamEvent, StreamId, Time, mix, mutant,
 };
@@ -74,7 +74,7 @@ pub(crate) struct SyncSessions {
     pub(crate) exchange_at: Option<Time>,
 }
 
-bruit_kit::idle!(SyncSessions {
+bruit_data_structures::idle!(SyncSessions {
     sessions: BTreeMap::new(),
     initiated: None,
     connecting_since: None,

@@ -72,7 +72,7 @@ pub(crate) struct TcpFallback {
     watched: Vec<(PeerId, u32)>,
 }
 
-bruit_kit::idle!(TcpFallback {
+bruit_data_structures::idle!(TcpFallback {
     has_state_streams: false,
     confirmed_on: None,
     answer: None,

@@ -22,7 +22,7 @@ use crate::cli::{DemoOptions, Format};
 use crate::output;
 use anyhow::Result;
 use bruit::Profile;
-use bruit_observer::Observer;
+use bruit_dashboard::Observer;
 use cluster::Cluster;
 use player::{Player, StartSignals, Tour};
 use serde_json::json;

@@ -7,7 +7,7 @@ pub mod spread;
 pub mod stale;
 
 use bruit_antientropy::{AntiEntropy, Config, Database, Entry, Invalid, Key, Retention};
-use bruit_kit::{Hlc, Set};
+use bruit_data_structures::{Hlc, Set};
 use bruit_proto::{Malformed, PeerId, Reader, Wire, mix};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //! literature.
 
 use crate::paper::Runner;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_rumor::{Config, Exchange, Invalid, Rumor, Stop};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, Overlay};
 use std::sync::Arc;

@@ -17,7 +17,7 @@ pub use mail::{MailScenario, mail, overflow};
 pub use star::requests;
 pub use tree::{TreeSetup, tree};
 
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::{Counters, Mail, Tree};
 use bruit_proto::{Change, Duration, PeerId, Protocol, Time};
 use bruit_sim::{Links, Solo};

@@ -10,8 +10,8 @@ mod cyclon;
 mod flood;
 mod node;
 
+use bruit_data_structures::Roster;
 use bruit_hyparview::{Config, HyParView};
-use bruit_kit::Roster;
 use bruit_plumtree::Plumtree;
 use bruit_proto::{PeerId, Record, Rng, Tags, Time};
 use bruit_sim::{Delay, Links, Solo};

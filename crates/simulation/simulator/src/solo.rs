@@ -20,7 +20,7 @@ use crate::crash_mid_send::CrashMidSend;
 use crate::links::{LinkModel, Links};
 use crate::overlay::{Isolated, Overlay, Tap};
 use crate::runner::in_parallel;
-use bruit_kit::Roster;
+use bruit_data_structures::Roster;
 use bruit_proto::{Context, Protocol, Rng, Time, Wall, Wire, mix};
 use index::Index;
 use meter::Meter;

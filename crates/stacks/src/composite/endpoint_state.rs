@@ -3,7 +3,7 @@
 use super::Composite;
 use crate::arrival::Received;
 use crate::participants::Capability;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_kv::LastWrite;
 use bruit_proto::{Context, PeerId, Protocol};
 use bruit_swim::Member;

@@ -2,9 +2,9 @@
 
 use super::{Core, Event, Membership, Said};
 use crate::carrier::{self, Carrier, Received};
+use bruit_data_structures::Seen;
 use bruit_events::Events;
 use bruit_hyparview::{self as hyparview, HyParView};
-use bruit_kit::Seen;
 use bruit_proto::{Change, Context, Origin, Protocol};
 use bruit_swim::{self as swim, Swim};
 

@@ -21,7 +21,7 @@ use super::message::{ClusterStatus, Probe};
 use super::probes::{MAX_CALLS, send};
 use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
 use crate::extension::Extension;
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Class, Duration, PeerId, Peers, StreamId, Time, mutant};
 use bruit_swim::{MissingMember, Swim};
 use std::collections::VecDeque;

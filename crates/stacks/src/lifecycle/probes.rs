@@ -9,7 +9,7 @@ use super::link::Witness;
 use super::listening::Reason;
 use super::message::{Answer, ClusterStatus, Probe};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time, mutant};
 use bruit_swim::{Swim, call_index};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
 use crate::effort;
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::{Duration, Reader, Wire};
 use bruit_stacks::events::{
     CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait,

@@ -6,7 +6,7 @@ mod purge;
 
 use crate::cluster::{Cluster, Process, SECOND, id};
 use crate::effort;
-use bruit_kit::Schema;
+use bruit_data_structures::Schema;
 use bruit_proto::{Duration, Rng};
 use bruit_stacks::composite::Event;
 use bruit_stacks::state::{self, Key, NotRemoved, Refused};

@@ -18,7 +18,7 @@ use bruit_api::activity::Activity;
 use bruit_api::bytes;
 use bruit_api::events::RecentEvent;
 use bruit_api::query::IncomingQuery;
-use bruit_observer::unix_ms;
+use bruit_dashboard::unix_ms;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::HashMap;

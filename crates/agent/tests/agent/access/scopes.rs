@@ -46,7 +46,7 @@ fn holders(declared: &str) -> &'static [&'static str] {
 fn requests() -> (Vec<String>, Vec<Option<String>>) {
     let document: Value = serde_json::from_str(bruit_api::OPENAPI).unwrap();
     let agent = bruit_daemon::routes().into_iter().map(|route| (route.0, route.1));
-    let routes = agent.chain(bruit_observer::routes().into_iter().map(|route| (route.0, route.1)));
+    let routes = agent.chain(bruit_dashboard::routes().into_iter().map(|route| (route.0, route.1)));
     let describe = |(method, route): (&str, &str)| {
         let route = route.replace("{*", "{");
         let scope =

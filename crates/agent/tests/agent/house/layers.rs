@@ -4,8 +4,7 @@ use super::repository::{assert_none, files_with};
 
 const SOURCES: &str = "crates/bruit/src/";
 /// The top-level modules of the library, from the bottom up.
-const LAYERS: [&str; 6] =
-    ["types", "runtime", "node", "features", "builder", "testkit"];
+const LAYERS: [&str; 6] = ["types", "runtime", "node", "features", "builder", "testkit"];
 /// The files that every feature uses, and that must therefore name none.
 const FEATURE_FREE: [&str; 5] =
     ["node.rs", "node/extension.rs", "node/settings.rs", "builder.rs", "builder/starting.rs"];
@@ -46,8 +45,7 @@ fn library_layers_import_only_downwards() {
     let files = files_with(&["rs"]);
     let sources =
         files.iter().filter_map(|file| Some((file.path.strip_prefix(SOURCES)?, &file.text)));
-    let layered: Vec<_> =
-        sources.filter(|(path, _)| *path != "lib.rs").collect();
+    let layered: Vec<_> = sources.filter(|(path, _)| *path != "lib.rs").collect();
     assert!(layered.len() > 40, "only {} files of the library found", layered.len());
     let found: Vec<String> =
         layered.iter().flat_map(|(path, text)| violations(path, text)).collect();

@@ -3,7 +3,7 @@
 use crate::debian::{require, run};
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, text};
 use crate::{share, wait};
-use bruit_interop::cassandra::fixture;
+use bruit_observe::cassandra::fixture;
 use serde_json::Value;
 use std::fs::{self, File};
 use std::net::TcpListener;

@@ -2,7 +2,7 @@
 
 use super::codec::{Ack, Digest, EndpointState, Value, key};
 use crate::{CassandraDetails, Details, MAX_MEMBERS, Member, Status, View};
-use bruit_kit::ArrivalWindow;
+use bruit_data_structures::ArrivalWindow;
 use bruit_proto::Time;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Mutual TLS between the client and the nodes.
 
 use super::BindError;
-use bruit_kit::text::Text;
+use bruit_data_structures::text::Text;
 use bruit_tls::{Verifier, crypto_provider, pem_certificates, pem_private_key};
 use rustls::{Error, ServerConfig};
 use std::fmt::Display;

@@ -143,7 +143,7 @@ pub fn check_format(dir: &Path) -> io::Result<()> {
         // An unreadable file is assumed not to belong to the node.
         let _ = File::open(entry.path())
             .and_then(|file| file.take(HEADER_SIZE).read_to_end(&mut header));
-        bruit_store::check_format(&header)
+        bruit_disk_log::check_format(&header)
             .map_err(|details| unsupported_version(&name, details))?;
     }
     Ok(())

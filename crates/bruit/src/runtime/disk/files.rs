@@ -2,7 +2,7 @@
 
 use super::directory::{Directory, sync, verify_identity};
 use super::reserve::Reserve;
-use bruit_store::{LogFile, Medium};
+use bruit_disk_log::{LogFile, Medium};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};

@@ -3,8 +3,8 @@
 //! A table compacts by itself only when its log has doubled, which the deletions of a purge do not
 //! cause.
 
+use bruit_disk_log::{MIN_COMPACTION_SIZE, Medium, Table};
 use bruit_proto::{Batch, SortedRows};
-use bruit_store::{MIN_COMPACTION_SIZE, Medium, Table};
 use std::io;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -92,7 +92,7 @@ impl PurgeTracker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bruit_store::Memory;
+    use bruit_disk_log::Memory;
 
     /// Stores 2,000 rows beside `generation`, restarts, and deletes `count`. Returns whether
     /// the log has shrunk.

@@ -1,7 +1,7 @@
 use super::directory::is_displaced;
 use crate::runtime::watch;
 use crate::types::error::Stopped;
-use bruit_store::Damage;
+use bruit_disk_log::Damage;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 mod watching;
 
 use super::*;
-use bruit_store::{LogFile, Memory};
+use bruit_disk_log::{LogFile, Memory};
 use std::future::poll_fn;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -226,7 +226,7 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     let is_marked = || Table::open(memory.lock().unwrap().clone()).unwrap().1.contains_key(&marker);
     write(&mut disk, &[8, 0], Some(vec![1; 100])).await;
     memory.lock().unwrap().log.as_mut().unwrap()[50] ^= 1;
-    write(&mut disk, &[8, 1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE])).await;
+    write(&mut disk, &[8, 1], Some(vec![1; bruit_disk_log::MIN_COMPACTION_SIZE])).await;
     let mut state = disk.watch().0;
     timeout(TIMEOUT, state.wait_for(|state| state.damage.is_some()))
         .await

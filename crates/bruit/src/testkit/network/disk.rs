@@ -8,7 +8,7 @@ use crate::runtime::disk::{
 };
 use crate::runtime::platform::BoxFuture;
 use crate::runtime::write_ahead::{self, Backlog};
-use bruit_store::Memory;
+use bruit_disk_log::Memory;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;

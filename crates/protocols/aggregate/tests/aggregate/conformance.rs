@@ -4,7 +4,7 @@ use crate::common::{self, load, millis, node};
 use bruit_aggregate::{
     Aggregate, Ask, Config, Message, Query, Round, Sample, Subtree, Totals, Wave,
 };
-use bruit_kit::Filter;
+use bruit_data_structures::Filter;
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, load, millis, node};
 use bruit_aggregate::{Aggregate, MAX_QUERIES, MAX_WAIT, Query, Refused, Sample};
-use bruit_kit::Filter;
+use bruit_data_structures::Filter;
 use bruit_proto::{PeerId, Record, Tags};
 use std::sync::Arc;
 

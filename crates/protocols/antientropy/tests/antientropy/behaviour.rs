@@ -3,7 +3,7 @@
 
 use crate::common::{self, ALL, Node, Number, cluster, equal, item, node, sum, timestamp, write};
 use bruit_antientropy::{Compare, Config, Counters, Entry, Event, Exchange};
-use bruit_kit::{Ledger, Order, Set, Span};
+use bruit_data_structures::{Ledger, Order, Set, Span};
 use bruit_proto::Duration;
 use bruit_proto::harness::{Harness, Links};
 

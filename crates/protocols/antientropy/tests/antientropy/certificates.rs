@@ -2,7 +2,7 @@
 
 use crate::common::{Item, Node, Number, Numbers, equal, item, timestamp, write};
 use bruit_antientropy::{Config, Database, Entry, Retention};
-use bruit_kit::{Hlc, Ledger, MergeOutcome, Order, Set, Span};
+use bruit_data_structures::{Hlc, Ledger, MergeOutcome, Order, Set, Span};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, PeerId, Wall};
 

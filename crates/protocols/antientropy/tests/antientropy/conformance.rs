@@ -4,7 +4,7 @@ use crate::common::{self, ALL, Item, Node, Number, item, timestamp};
 use bruit_antientropy::{
     Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention,
 };
-use bruit_kit::{Checksum, Order, Position, Set, Span, Version};
+use bruit_data_structures::{Checksum, Order, Position, Set, Span, Version};
 use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Wire};
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use bruit_antientropy::{
     AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Flow, Message, NextMethod,
     Retention,
 };
-use bruit_kit::{Position, Set};
+use bruit_data_structures::{Position, Set};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{CloseReason, Duration, Origin, Path, PeerId, Protocol, StreamId};
 

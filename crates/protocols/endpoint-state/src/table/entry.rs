@@ -1,5 +1,5 @@
 use crate::endpoint::{Endpoint, Status};
-use bruit_kit::ArrivalWindow;
+use bruit_data_structures::ArrivalWindow;
 use bruit_proto::{Duration, Time};
 use std::num::NonZero;
 

@@ -298,7 +298,7 @@ impl Table {
 mod tests {
     use super::*;
     use crate::table::checksum_of;
-    use bruit_kit::Hlc;
+    use bruit_data_structures::Hlc;
 
     const NOW: Time = Time(1_000_000);
 

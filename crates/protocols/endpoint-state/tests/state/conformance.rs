@@ -1,7 +1,7 @@
 //! The protocol conformance tests, run with messages that a faulty peer might send.
 
 use crate::common::stack::{self, Node};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
 use bruit_proto::{Change, PeerId, Protocol, Rng};

@@ -4,7 +4,7 @@
 use crate::common;
 use crate::common::stack::Members;
 use crate::common::{World, secs};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 use bruit_state::{Breach, Config, Delta, Event, Key, Message, Refused, Schema, Status, Value};
 use std::collections::BTreeMap;

@@ -12,7 +12,7 @@ use crate::message::Message;
 use crate::receipts::REVISION;
 use crate::replicas::choose;
 use crate::table::Table;
-use bruit_kit::{Segment, Set};
+use bruit_data_structures::{Segment, Set};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@ use crate::item::{Gone, Item};
 use crate::key_hash::KeyHash;
 use crate::row::Row;
 use crate::shared::LastWrite;
-use bruit_kit::{Segment, Set};
+use bruit_data_structures::{Segment, Set};
 use bruit_proto::Context;
 
 /// The maximum number of deferred writes: as many shared keys as endpoint state holds. Further ones

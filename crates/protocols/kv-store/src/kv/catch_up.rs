@@ -8,7 +8,7 @@ use crate::copier::{Action, Copier};
 use crate::extended::{ExtendedMessage, PROBE_REVISION};
 use crate::replicas::Replicas;
 use crate::sync::{Input, SyncState};
-use bruit_kit::Transfers;
+use bruit_data_structures::Transfers;
 use bruit_proto::{PeerId, Time};
 
 impl Kv {

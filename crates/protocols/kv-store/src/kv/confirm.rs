@@ -7,7 +7,7 @@ use crate::item::Item;
 use crate::message::{Message, UPDATE_OVERHEAD};
 use crate::push::Push;
 use crate::receipts::{Arrival, MAX_PIECES, REVISION, Retry, Sent, pieces};
-use bruit_kit::{Segment, Set};
+use bruit_data_structures::{Segment, Set};
 use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
 

@@ -21,7 +21,7 @@ use crate::message::{Message, REVISION};
 use crate::push::Push;
 use crate::replicas::{Role, WITNESSES};
 use crate::sync::SyncState;
-use bruit_kit::Segment;
+use bruit_data_structures::Segment;
 use bruit_proto::{Duration, Origin, PeerId, Protocol, Time};
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ use crate::message::Message;
 use crate::origin::{Claim, Origin};
 use crate::replicas::Role;
 use crate::sync::{Input, SyncState};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 
 /// Handshakes are retried with one peer in this many per tick, within [`RETRIES`]. If all nodes

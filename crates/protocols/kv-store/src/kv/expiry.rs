@@ -31,7 +31,7 @@ use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::message::{Message, REVISION};
 use bruit_antientropy as antientropy;
-use bruit_kit::{Hlc, Set};
+use bruit_data_structures::{Hlc, Set};
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -14,7 +14,7 @@ use crate::origin::Origin;
 use crate::peer_generations::PeerGeneration;
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
-use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_data_structures::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Duration, Path, PeerId, Peers, Sorted, StreamId, Time, Wall, mutant};
 use std::collections::BTreeSet;
 

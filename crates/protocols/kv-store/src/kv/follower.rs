@@ -18,7 +18,7 @@ use crate::compare::Ranges;
 use crate::generation::Source;
 use crate::origin::Origin;
 use crate::table::Table;
-use bruit_kit::Span;
+use bruit_data_structures::Span;
 use bruit_proto::{Duration, Path, StreamId, Time, Wall};
 
 /// The pause between the steps of a scan, in which the node serves its clients.

@@ -10,7 +10,7 @@ use crate::message::Message;
 use crate::origin::Origin;
 use crate::peer_generations::PeerGeneration;
 use crate::replicas::Role;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId, mutant};
 
 impl Kv {

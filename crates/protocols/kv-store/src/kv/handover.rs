@@ -22,7 +22,7 @@ use super::{Cx, Kv};
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
 use crate::item::KeyVersion;
 use crate::message::Message;
-use bruit_kit::{Ledger, Order, Set, Span};
+use bruit_data_structures::{Ledger, Order, Set, Span};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::VecDeque;
 

@@ -10,7 +10,7 @@ use super::{Cx, Kv};
 use crate::admission::{Admission, Evidence, Standing};
 use crate::replicas::Role;
 use crate::sync::{Awaiting, Input};
-use bruit_kit::{Ledger, Order, Span};
+use bruit_data_structures::{Ledger, Order, Span};
 use bruit_proto::mutant;
 
 impl Kv {

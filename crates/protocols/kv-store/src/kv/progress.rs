@@ -8,7 +8,7 @@ use crate::compare::{self, Ranges, Repair};
 use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::Flow;
-use bruit_kit::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
+use bruit_data_structures::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
 use bruit_proto::{CloseReason, Duration, PeerId, StreamId, Time, mutant};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
 use crate::replicas::{Role, choose};
 use crate::sync::SyncState;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId, Time, Wall};
 
 /// The number of replicas that are asked in a round. Their answers fit in a socket buffer.

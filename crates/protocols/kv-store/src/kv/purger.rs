@@ -201,7 +201,7 @@ impl Purger {
 mod tests {
     use super::*;
     use crate::purge::PurgeOptions;
-    use bruit_kit::Hlc;
+    use bruit_data_structures::Hlc;
 
     const SOURCE: Source = Source { database: 1, generation: 0 };
     const PEER: PeerId = PeerId(2);

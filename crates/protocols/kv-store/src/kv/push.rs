@@ -11,7 +11,7 @@ use crate::push::Push;
 use crate::reassembly::Progress;
 use crate::receipts::WINDOW_BYTES;
 use crate::tree::Tree;
-use bruit_kit::Segment;
+use bruit_data_structures::Segment;
 use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{Origin, PeerId, Peers, Room, StreamEvent, StreamId, Time, Wire};
 use std::collections::BTreeMap;

@@ -24,7 +24,7 @@ use crate::refused::Refused;
 use crate::tree::Tree;
 use crate::version::Version;
 use bruit_antientropy as antientropy;
-use bruit_kit::{Segment, Set, SpanningTree};
+use bruit_data_structures::{Segment, Set, SpanningTree};
 use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{PeerId, Protocol, Sorted, Wire};
 

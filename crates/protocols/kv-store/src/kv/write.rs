@@ -7,7 +7,7 @@ use crate::key_hash::KeyHash;
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
 use crate::version::Version;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeSet;
 

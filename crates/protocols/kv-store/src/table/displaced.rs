@@ -15,7 +15,7 @@ use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, Row};
 use crate::shared::SHARED_PREFIX;
 use crate::version::Version;
-use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_data_structures::{Hlc, Ledger, Order, Span};
 use bruit_proto::{Duration, Malformed, PeerId, Reader, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 

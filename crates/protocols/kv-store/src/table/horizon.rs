@@ -10,7 +10,7 @@ use crate::item::{Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, NEVER};
 use crate::version::Version;
-use bruit_kit::{Hlc, Ledger, Order, Span};
+use bruit_data_structures::{Hlc, Ledger, Order, Span};
 use bruit_proto::{PeerId, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -4,7 +4,7 @@ use super::Table;
 use crate::item::key_version;
 use crate::key_hash::KeyHash;
 use crate::shared::SHARED_PREFIX;
-use bruit_kit::Span;
+use bruit_data_structures::Span;
 use std::collections::BTreeSet;
 
 impl Table {

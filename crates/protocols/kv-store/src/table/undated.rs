@@ -8,7 +8,7 @@ use crate::key_hash::KeyHash;
 use crate::purge::PurgeOptions;
 use crate::row::Row;
 use crate::version::Version;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_proto::Wall;
 
 const MIN_AGE_MS: u64 = PurgeOptions::MIN_AGE.as_millis() as u64;

@@ -1,7 +1,7 @@
 //! User-visible behaviour of the store, tested with virtual time and in-memory disks.
 
 use crate::common::{Cluster, del, millis, only_if, put};
-use bruit_kit::Version as KeyVersion;
+use bruit_data_structures::Version as KeyVersion;
 use bruit_kv::{
     Ack, Change, Config, Durability, Event, Expected, KeyHash, Kv, Message, Mutation, Refused,
     Stage, Version,

@@ -1,7 +1,7 @@
 //! Wrong and stepping wall clocks: the order of writes, and TTLs.
 
 use crate::common::{Cluster, del, millis, put};
-use bruit_kit::{Set, Version as KeyVersion};
+use bruit_data_structures::{Set, Version as KeyVersion};
 use bruit_kv::{KeyHash, Message, Mutation};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 

@@ -1,7 +1,7 @@
 //! Protocol conformance tests and message encoding.
 
 use crate::common::{Cluster, del, millis, put};
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_kv::{Ack, Config, Item, KeyHash, Kv, Message, Origin, Version};
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, Duration, PeerId, Reader, Restored, Wire};
@@ -15,8 +15,9 @@ fn samples() -> Vec<Message> {
     let mut items = Vec::new();
     for mutation in [put("bucket/photos", "n_val=3"), lease, put("gone", ""), del("gone")] {
         let version = cluster.write(1, std::slice::from_ref(&mutation)).unwrap().stamp;
-        let id = bruit_kit::Version::new(KeyHash::of(&mutation.key), version.at).by(version.by);
-        items.extend(bruit_kit::Set::get(cluster.h.site(1).table(), id));
+        let id = bruit_data_structures::Version::new(KeyHash::of(&mutation.key), version.at)
+            .by(version.by);
+        items.extend(bruit_data_structures::Set::get(cluster.h.site(1).table(), id));
     }
     assert!(matches!(items[..], [Item::Value(_), Item::Value(_), Item::Value(_), Item::Gone(..)]));
     let versions = items.iter().map(Item::version).collect();
@@ -28,7 +29,7 @@ fn samples() -> Vec<Message> {
             Origin { id: 7, age: 100_000, filled: true, whole: true, merged: vec![3, 4] },
             true,
         ),
-        Message::Repair(bruit_antientropy::Message::Want(bruit_kit::Version::new(
+        Message::Repair(bruit_antientropy::Message::Want(bruit_data_structures::Version::new(
             KeyHash::of("a"),
             Hlc(5),
         ))),
@@ -75,9 +76,9 @@ fn version_from_another_century_is_refused() {
     let version = cluster.put(1, "a", "1");
     let far = Version { at: Hlc(u64::MAX), ..version };
     let mut bytes = Vec::new();
-    let Some(item) = bruit_kit::Set::get(
+    let Some(item) = bruit_data_structures::Set::get(
         cluster.h.site(1).table(),
-        bruit_kit::Version::new(KeyHash::of("a"), version.at).by(version.by),
+        bruit_data_structures::Version::new(KeyHash::of("a"), version.at).by(version.by),
     ) else {
         panic!("the item was just written");
     };

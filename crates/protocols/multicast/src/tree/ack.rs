@@ -4,7 +4,7 @@ use super::message::Message;
 use super::stream::{Neighbour, Report};
 use super::{Cx, Timer, Transmission, Tree};
 use crate::config::{Build, Repair};
-use bruit_kit::{Edges, Set};
+use bruit_data_structures::{Edges, Set};
 use bruit_proto::{Origin, PeerId};
 use std::collections::BTreeSet;
 

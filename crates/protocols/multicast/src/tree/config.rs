@@ -1,6 +1,6 @@
 use crate::config::{Build, Repair};
 use crate::pace::Pace;
-use bruit_kit::Invalid;
+use bruit_data_structures::Invalid;
 use bruit_proto::PeerId;
 
 /// The settings for tree multicast.

@@ -1,7 +1,7 @@
 use super::message::{MAX_PATH, Message};
 use super::{Cx, Timer, Tree};
 use crate::config::{Build, Repair};
-use bruit_kit::{Edges, Set};
+use bruit_data_structures::{Edges, Set};
 use bruit_proto::{Duration, Origin, PeerId};
 
 /// How long a node waits for a prospective parent to reply before it starts again from the root.

@@ -4,7 +4,7 @@ use super::message::Message;
 use super::stream::{Key, Stream};
 use super::{Config, Cx, Timer, Transmission, Tree};
 use crate::config::{Repair, Scope};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The paced queue in which items wait to be sent. Control messages bypass it.
 
 use super::{Cx, Key, Message, Timer, Tree};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::PeerId;
 
 /// A queued transmission of one item to one peer.

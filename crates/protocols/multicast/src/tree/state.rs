@@ -3,7 +3,7 @@
 use super::{Config, Cx, Header, Joined, Key, Naks, Stream, Tree};
 use crate::config::{Build, Root};
 use crate::counters::Counters;
-use bruit_kit::{Edges, Invalid, Set};
+use bruit_data_structures::{Edges, Invalid, Set};
 use bruit_proto::{Change, Origin, PeerId, Peers, Rng};
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::common::{Node, Number, cluster, computed, lacking, node};
 use crate::effort;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::tree::{Config, Event, Key, Message, Report};
 use bruit_multicast::{Build, Pace, Repair, Root, Scope};
 use bruit_proto::harness::{Harness, Links};

@@ -4,7 +4,7 @@ use super::hello_cache::CachedHello;
 use crate::query::Member;
 use crate::transfer::retry_delay;
 use crate::{Cause, Deadline, Delivery, Hello, Outcome, Query, RESTART_GRACE};
-use bruit_kit::Backoff;
+use bruit_data_structures::Backoff;
 use bruit_proto::{Duration, Time, Wall, mutant};
 
 /// The delay before a probe is repeated.

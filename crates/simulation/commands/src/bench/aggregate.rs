@@ -7,7 +7,7 @@ use crate::cli::{AggregateOptions, Format};
 use crate::output::{self, progress};
 use anyhow::Result;
 use bruit::proto::Rng;
-use bruit::{AggregateConfig, Coverage, Filter, Query};
+use bruit::{AggregateConfig, AggregateQuery, Coverage, Filter};
 use bruit_lab::bench::Spread;
 use bruit_lab::bench::aggregate::{self as lab, Figures, NODES, Options};
 use serde::Serialize;
@@ -115,7 +115,7 @@ async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
         let node = &cluster.nodes[rng.below(LOOPBACK_NODES) as usize];
         sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
-        let summary = node.aggregate().query(Query::of("load")?, TIMEOUT).await?;
+        let summary = node.aggregate().query(AggregateQuery::of("load")?, TIMEOUT).await?;
         queries.push(if summary.answered == LOOPBACK_NODES {
             start.elapsed().as_secs_f64() * 1e3
         } else {

@@ -8,7 +8,7 @@ use crate::cli::{Format, ObserveBenchOptions};
 use crate::output::progress;
 use anyhow::{Context, Result, ensure};
 use bruit_daemon::process;
-use bruit_interop::cassandra::fixture;
+use bruit_observe::cassandra::fixture;
 use serde_json::{Value, json};
 use std::os::fd::OwnedFd;
 use std::process::ExitCode;

@@ -8,10 +8,10 @@ use anyhow::{Context, Result, bail};
 use bruit::ring::RingStatus;
 use bruit::stacks::state::Detector;
 use bruit::{
-    AggregateConfig, CoreConfig, Event, Events, Membership, Node, Paused, Query, Spread,
+    AggregateConfig, AggregateQuery, CoreConfig, Event, Events, Membership, Node, Paused, Spread,
     StartError, StateConfig,
 };
-use bruit_observer::{Observer, RunState, Watched};
+use bruit_dashboard::{Observer, RunState, Watched};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -197,7 +197,7 @@ impl Cluster {
             started.await.with_context(|| format!("cannot start {}", slot.name))?;
         slot.at = node.local_addr();
         node.aggregate().set(LOAD, slot.load).await?;
-        let mut average = node.aggregate().watch(Query::of(LOAD)?).await?;
+        let mut average = node.aggregate().watch(AggregateQuery::of(LOAD)?).await?;
         // Every node holds the standing query until it stops, so that it continues on both sides of
         // a partition.
         tokio::spawn(async move { while average.next().await.is_some() {} });

@@ -14,10 +14,10 @@ use axum::middleware::map_request_with_state;
 use axum::routing::{get, post};
 use bruit_api::demo::{Done, Loss, NodeRequest, Partition, SceneRequest, SceneResult};
 use bruit_api::membership::Left;
+use bruit_dashboard::Observer;
 use bruit_http::{
     Body, JsonResult, Problem, ProblemCode, Query, Routes, Server, body_json, router,
 };
-use bruit_observer::Observer;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -194,7 +194,7 @@ mod tests {
         }
         let state = named(routes())
             .chain(named(bruit_daemon::routes()))
-            .chain(named(bruit_observer::routes()));
+            .chain(named(bruit_dashboard::routes()));
         assert_eq!(described, state.collect());
     }
 }

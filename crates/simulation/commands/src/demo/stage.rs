@@ -9,7 +9,7 @@ use super::text::duration;
 use anyhow::Result;
 use bruit::{Event, PeerId, Status};
 use bruit_api::demo::{SceneCaption, SceneResult};
-use bruit_observer::View;
+use bruit_dashboard::View;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,7 +1,7 @@
 //! A summary of how the other nodes see one node.
 
 use bruit::{PeerId, Status};
-use bruit_observer::View;
+use bruit_dashboard::View;
 use std::fmt;
 
 /// The number of other nodes that report each status for a node.

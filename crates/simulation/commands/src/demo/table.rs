@@ -9,7 +9,7 @@ use super::status_counts::{StatusCounts, is_observer};
 use super::text;
 use anyhow::Result;
 use bruit_api::demo::SceneResult;
-use bruit_observer::{Observer, RunState, Watched};
+use bruit_dashboard::{Observer, RunState, Watched};
 use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEventKind, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};

@@ -29,7 +29,7 @@ type Permits = Arc<Semaphore>;
 fn routes() -> Routes<Permits> {
     vec![
         ("GET", "/", get(page::index)),
-        ("GET", "/page/{file}", get(bruit_observer::page_file)),
+        ("GET", "/page/{file}", get(bruit_dashboard::page_file)),
         ("GET", "/lab_page/{file}", get(page::file)),
         ("GET", "/v1/lab/run", get(run::run)),
         (

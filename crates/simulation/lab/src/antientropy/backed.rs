@@ -3,7 +3,7 @@
 
 use crate::antientropy::{EmptyValue, Items, Name, Node};
 use bruit_antientropy::{self as antientropy, AntiEntropy, Config, Entry, Retention};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::{Mail, mail};
 use bruit_proto::{Context, PeerId, Protocol, Rng, Wiring, compose};
 use bruit_rumor::{self as rumor, Rumor};

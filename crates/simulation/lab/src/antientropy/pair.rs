@@ -2,7 +2,7 @@
 
 use crate::antientropy::{EmptyValue, Name, item};
 use bruit_antientropy::{AntiEntropy, Config, Database, Message, Retention};
-use bruit_kit::{Ledger, Order, Set, Span};
+use bruit_data_structures::{Ledger, Order, Set, Span};
 use bruit_proto::{Duration, PeerId, Rng, Wire};
 use bruit_sim::cycles::{Complete, Cycles};
 use std::sync::Arc;

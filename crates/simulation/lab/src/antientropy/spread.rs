@@ -3,7 +3,7 @@
 
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Compare, Config, Invalid};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 
 /// The parameters of a run.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 use crate::antientropy::{item, nodes};
 use crate::epidemic::One;
 use bruit_antientropy::Config;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{Protocol, Rng};
 use bruit_rumor::{self as rumor, Rumor};
 use bruit_sim::cycles::{CYCLE, Complete, Cycles, MessageStats, Overlay};

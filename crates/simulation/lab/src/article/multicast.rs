@@ -2,7 +2,7 @@ use super::rumor::{E_OVER_E_MINUS_1, push};
 use super::{Claim, Effort};
 use crate::epidemic::{Epidemic, sample};
 use crate::paper::{Mean, Verdict};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::cycles::Complete;
 

@@ -7,7 +7,7 @@
 mod baseline;
 
 use crate::epidemic::One;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_rumor::{Config, Rumor, Stop};
 use bruit_sim::cycles::Complete;
 use bruit_sim::{Delay, Links, Solo};

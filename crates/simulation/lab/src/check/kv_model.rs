@@ -4,7 +4,7 @@
 use super::events::Process;
 use super::excuses::{Excuse, Excuses};
 use super::violation::Invariant;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, PURGE_WRITER, Row, Table, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -402,7 +402,8 @@ impl TrackedWrite {
     }
 
     fn has_key_in(&self, key: &str, base: &Table) -> bool {
-        base.has(bruit_kit::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by))
-            && base.last_write(key).is_some_and(|write| write.stamp.by != PURGE_WRITER)
+        base.has(
+            bruit_data_structures::Version::new(KeyHash::of(key), self.stamp.at).by(self.stamp.by),
+        ) && base.last_write(key).is_some_and(|write| write.stamp.by != PURGE_WRITER)
     }
 }

@@ -1,7 +1,7 @@
 use super::{Experiment, PacketKind, Setup, State, Subject};
 use crate::antientropy::{Items, Name, Node, item};
 use bruit_antientropy::{AntiEntropy, Compare, Config, Exchange, Message, Retention};
-use bruit_kit::{Hlc, Set};
+use bruit_data_structures::{Hlc, Set};
 use bruit_proto::{Context, PeerId, Protocol, Wall, Wire};
 use bruit_sim::cycles::{CYCLE, Complete};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 use super::{Experiment, PacketKind, Setup, Share, State, Subject, message_size};
 use crate::epidemic::One;
 use crate::multicast::Group;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::mail::{self, Config};
 use bruit_multicast::{Mail, Pace};
 use bruit_proto::{Context, PeerId, Peers, Rng};

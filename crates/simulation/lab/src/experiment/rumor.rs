@@ -1,6 +1,6 @@
 use super::{Experiment, PacketKind, Setup, State, Subject, message_size};
 use crate::epidemic::One;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{Context, PeerId};
 use bruit_rumor::{Config, Exchange, Message, Rumor, Stop};
 use bruit_sim::cycles::{CYCLE, Complete};

@@ -2,7 +2,7 @@ mod members;
 
 use super::{Experiment, PacketKind, Setup, State, Subject, message_size};
 use crate::epidemic::One;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::tree::{Config, Message};
 use bruit_multicast::{Build, Repair, Root, Tree};
 use bruit_proto::{Context, PeerId, Peers};

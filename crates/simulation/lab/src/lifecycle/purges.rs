@@ -12,7 +12,7 @@ use super::writes::{NAMESPACE, SHARED_KEY, Write};
 use crate::check::Invariant::{N1, N2, N3};
 use crate::check::purge_log::{self, Commit};
 use crate::check::timing::Wait;
-use bruit_kit::Hlc;
+use bruit_data_structures::Hlc;
 use bruit_kv::{PURGE_WRITER, PurgeError, PurgeOptions, PurgeStage, SHARED_PREFIX, Table, Version};
 use bruit_proto::Peers;
 use std::collections::{BTreeMap, BTreeSet};

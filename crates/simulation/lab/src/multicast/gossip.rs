@@ -1,6 +1,6 @@
 use super::Outcome;
 use crate::epidemic::Epidemic;
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::{PeerId, Rng};
 use bruit_rumor::{Config, Exchange, Stop};
 use bruit_sim::cycles::{CYCLE, Complete};

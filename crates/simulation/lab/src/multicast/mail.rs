@@ -1,5 +1,5 @@
 use super::{Cluster, Group, HOP, Items, Outcome};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::mail::{Ack, Config};
 use bruit_multicast::{Mail, Pace};
 use bruit_proto::{Duration, PeerId, Rng};

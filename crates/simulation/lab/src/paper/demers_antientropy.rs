@@ -4,7 +4,7 @@
 use super::{Mean, Paper, Runner, Verdict};
 use crate::antientropy::{holders, item, nodes};
 use bruit_antientropy::{Config, Exchange};
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 
 /// The number of sites. The paper's formulas assume that it is large.
 const SITES: u32 = 1000;

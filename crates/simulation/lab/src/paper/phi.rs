@@ -7,7 +7,7 @@ mod trace;
 
 use super::{Paper, Seeds, Verdict};
 use crate::plot::{Axis, Curve, Plot, Point, Style};
-use bruit_kit::ArrivalWindow;
+use bruit_data_structures::ArrivalWindow;
 use bruit_proto::Duration;
 pub use silence::Silence;
 pub use stats::Stats;

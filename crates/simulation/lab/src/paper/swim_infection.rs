@@ -113,7 +113,7 @@ pub fn paper(runs: u64, runner: &Runner<'_>) -> Paper {
         let mut row = |claim: &str, measured, low, high| {
             paper.verdicts.push(Verdict::range(format!("{name}: {claim}"), measured, low, high));
         };
-        let transmissions = bruit_kit::transmit_limit(retransmit, n);
+        let transmissions = bruit_data_structures::transmit_limit(retransmit, n);
         let lambda = f64::from(transmissions) / libm::log(n.into());
         let max_missed = libm::pow(n.into(), 2.0 - 2.0 * lambda) + 4.0 * missed.error();
         row(

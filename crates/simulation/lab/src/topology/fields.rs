@@ -19,7 +19,7 @@ pub(super) enum Separator {
 
 /// Decodes UTF-8 or UTF-16, with or without a byte order mark.
 pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    bruit_kit::text::decode(bytes).map_err(|valid_prefix| {
+    bruit_data_structures::text::decode(bytes).map_err(|valid_prefix| {
         format!(
             "line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8",
             all_lines(&valid_prefix).count()

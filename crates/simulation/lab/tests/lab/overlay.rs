@@ -1,7 +1,7 @@
 //! Overlay nodes: connectivity after mass joins, and conformance.
 
+use bruit_data_structures::Roster;
 use bruit_hyparview::HyParView;
-use bruit_kit::Roster;
 use bruit_lab::overlay::*;
 use bruit_proto::conformance::ConformanceTest;
 use bruit_proto::{PeerId, Peers, Record};

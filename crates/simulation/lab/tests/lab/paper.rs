@@ -230,7 +230,7 @@ mod mp1 {
 }
 
 mod phi {
-    use bruit_kit::ArrivalWindow;
+    use bruit_data_structures::ArrivalWindow;
     use bruit_lab::paper::phi::*;
     use std::time::Duration;
 

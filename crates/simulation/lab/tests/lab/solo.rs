@@ -20,7 +20,7 @@ fn epidemic(links: &Links, shards: u32) -> Solo<Rumor<One>, Complete> {
 }
 
 fn informed(solo: &Solo<Rumor<One>, Complete>) -> usize {
-    solo.protocols().filter(|rumor| bruit_kit::Set::has(rumor.set(), ())).count()
+    solo.protocols().filter(|rumor| bruit_data_structures::Set::has(rumor.set(), ())).count()
 }
 
 /// Time order, node order, reverse node order, and two or three threads all produce the same state,

@@ -1,5 +1,5 @@
 use crate::NodeIds;
-use bruit_kit::Roster;
+use bruit_data_structures::Roster;
 use bruit_proto::PeerId;
 use std::sync::Arc;
 

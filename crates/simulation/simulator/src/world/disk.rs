@@ -1,5 +1,5 @@
+use bruit_disk_log::{Memory, Options, Rows, Table};
 use bruit_proto::{Batch, PersistError, Restored, Rng};
-use bruit_store::{Memory, Options, Rows, Table};
 use std::collections::VecDeque;
 
 /// The length of the magic line at the start of a log, in bytes.

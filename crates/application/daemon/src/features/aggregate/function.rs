@@ -1,7 +1,7 @@
 //! The aggregate function that a query selects, such as `avg`, `p95` or `top:3`.
 
 use bruit::stacks::aggregate::{MAX_TOP, Refused};
-use bruit::{NodeValue, Query, Summary};
+use bruit::{AggregateQuery, NodeValue, Summary};
 use bruit_api::aggregate::{self as api, AggregateValue};
 use std::fmt;
 use std::str::FromStr;
@@ -79,7 +79,7 @@ impl fmt::Display for AggregateFn {
 
 impl AggregateFn {
     /// Extends `query` with the data that this function needs beyond the basic totals.
-    pub(crate) fn extend_query(self, query: Query) -> Result<Query, Refused> {
+    pub(crate) fn extend_query(self, query: AggregateQuery) -> Result<AggregateQuery, Refused> {
         match self {
             AggregateFn::Percentile(_) => Ok(query.with_quantiles()),
             AggregateFn::Top(n) => query.with_top(n),

@@ -8,10 +8,10 @@ use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::routing;
 use bruit::stacks::aggregate::Refused;
-use bruit::{CallError, Filter, Node, Query, Summary, Watch};
+use bruit::{CallError, Filter, Node, Summary, Watch};
 use bruit_api::aggregate::{self as api, Coverage, Gauge, GaugeCount, Gauges, NewGauge};
+use bruit_dashboard::StreamPermit;
 use bruit_http::{Body, JsonResult, Path, Problem, Routes, body_json};
-use bruit_observer::StreamPermit;
 use futures_util::{Stream, stream};
 use serde_json::Value;
 use std::convert::Infallible;
@@ -83,8 +83,8 @@ impl AggregateQuery {
         Ok(AggregateQuery { function, group, wait: Duration::from_millis(wait) })
     }
 
-    fn query(&self, name: &str) -> Result<Query, CallError> {
-        let query = Query::of(name)?.within(self.group.clone());
+    fn query(&self, name: &str) -> Result<bruit::AggregateQuery, CallError> {
+        let query = bruit::AggregateQuery::of(name)?.within(self.group.clone());
         Ok(match self.function {
             Some(function) => function.extend_query(query)?,
             None => query,
@@ -94,7 +94,10 @@ impl AggregateQuery {
 
 /// Returns how many of the expected members responded and which did not.
 async fn coverage(node: &Node, group: &Filter, summary: &Summary) -> Result<Coverage, CallError> {
-    let disabled = node.aggregate().members_without(Query::names().within(group.clone())).await?;
+    let disabled = node
+        .aggregate()
+        .members_without(bruit::AggregateQuery::names().within(group.clone()))
+        .await?;
     let mut missing: Vec<String> = summary.missing.iter().map(ToString::to_string).collect();
     missing.sort_unstable();
     missing.truncate(MAX_NAMED_MISSING);
@@ -139,7 +142,7 @@ async fn all(State(agent): State<Arc<Agent>>, params: Params) -> JsonResult<Gaug
     let summary = agent
         .node
         .aggregate()
-        .query(Query::names().within(request.group.clone()), request.wait)
+        .query(bruit::AggregateQuery::names().within(request.group.clone()), request.wait)
         .await?;
     let numbers = summary
         .names
@@ -202,7 +205,7 @@ enum Source {
     /// A standing query, which one node runs on behalf of all subscribers.
     Standing(Watch),
     /// A query that the local node repeats at an interval.
-    Polled(Node, Query, Interval),
+    Polled(Node, bruit::AggregateQuery, Interval),
 }
 
 impl Source {
@@ -235,7 +238,7 @@ async fn watch(
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let request = AggregateQuery::read(params, &PARAMS)?;
     let query = request.query(&name)?;
-    let permit = bruit_observer::permit(&agent.observer)?;
+    let permit = bruit_dashboard::permit(&agent.observer)?;
     // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
     let first = Some(agent.node.aggregate().query(query.clone(), request.wait).await?);
     let source = if request.function.is_none_or(AggregateFn::fits_standing_query) {

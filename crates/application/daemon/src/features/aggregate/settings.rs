@@ -3,7 +3,7 @@
 use crate::settings::Shape::{List, Tables};
 use crate::settings::{Invalid, Setting, Settings, invalid, schema};
 use bruit::stacks::aggregate::{MAX_GAUGES, MAX_STANDING_QUERIES};
-use bruit::{AggregateConfig, Profile, Query, Schema};
+use bruit::{AggregateConfig, AggregateQuery, Profile, Schema};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl AggregateSettings {
 
 /// Checks that `name` is a valid gauge name.
 fn check_name(name: &str) -> Result<(), Invalid> {
-    Query::of(name).map(drop).map_err(|why| invalid(why.to_string()))
+    AggregateQuery::of(name).map(drop).map_err(|why| invalid(why.to_string()))
 }
 
 fn keep(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {

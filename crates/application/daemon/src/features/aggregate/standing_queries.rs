@@ -1,7 +1,7 @@
 //! Runs a standing query for each gauge in `aggregate.keep`, and caches the result that arrives
 //! every second.
 
-use bruit::{CallError, Node, Query, Summary};
+use bruit::{AggregateQuery, CallError, Node, Summary};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -47,7 +47,7 @@ impl StandingQueries {
 
 /// Runs one standing query until its receiver is dropped or the node stops.
 async fn run_query(node: Node, name: String, latest: Sender<Latest>) {
-    let Ok(query) = Query::of(&name) else { return };
+    let Ok(query) = AggregateQuery::of(&name) else { return };
     let mut watch = loop {
         match node.aggregate().watch(query.clone()).await {
             Ok(watch) => break watch,

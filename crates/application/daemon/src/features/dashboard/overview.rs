@@ -121,7 +121,7 @@ fn describe_member(member: &Member, instances: &[&Instance]) -> MemberOverview {
         .collect();
     MemberOverview {
         name: member.record.name().into(),
-        status: bruit_observer::status(member.status),
+        status: bruit_dashboard::status(member.status),
         instances: count(instances.iter().copied()),
         failing_services: failing.into_iter().map(Into::into).collect(),
     }

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::routing;
 use bruit::{EventId, Infection, InfectionState, Tree};
 use bruit_api::events::{self as api, Branch, RecentEvent, TreeQuery};
+use bruit_dashboard::unix_ms;
 use bruit_http::{JsonResult, Problem, ProblemCode, Query, Routes};
-use bruit_observer::unix_ms;
 use std::sync::Arc;
 use std::time::SystemTime;
 

@@ -5,12 +5,12 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
-use bruit::{Ended, Status, SuspicionRecord, Tried};
+use bruit::{Status, SuspicionOutcome, SuspicionRecord};
 use bruit_api::failure_detection::{
     Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Report, Suspicion, SuspicionEnd,
 };
+use bruit_dashboard::{Names, rounded, unix_ms};
 use bruit_http::{JsonResult, Path, Problem};
-use bruit_observer::{Names, rounded, unix_ms};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -38,7 +38,7 @@ pub(super) async fn why(
     let accepted_at_ms = node.pause_evidence(&name).await?.map(|at| clock.unix_ms(at));
     let facts = Explanation {
         node: name,
-        status: member.as_ref().map(|m| bruit_observer::status(m.status)),
+        status: member.as_ref().map(|m| bruit_dashboard::status(m.status)),
         since_ms: member.as_ref().map(|m| m.status_age(node.now()).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
         case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
@@ -79,20 +79,20 @@ fn suspicion(case: &SuspicionRecord, phi: Option<f64>, names: &Names, clock: Clo
     let name = |id: &bruit::PeerId| names.name(*id);
     let step = |step: &bruit::ProbeStep| {
         let (what, helper) = match step.what {
-            Tried::Ping => (ProbeAction::Ping, None),
-            Tried::Helper(helper) => (ProbeAction::AskHelper, Some(helper)),
-            Tried::Stream => (ProbeAction::Stream, None),
-            Tried::StreamFailed => (ProbeAction::StreamFailed, None),
-            Tried::Nack(helper) => (ProbeAction::Nack, Some(helper)),
-            Tried::Silence => (ProbeAction::Silence, None),
+            bruit::ProbeAction::Ping => (ProbeAction::Ping, None),
+            bruit::ProbeAction::Helper(helper) => (ProbeAction::AskHelper, Some(helper)),
+            bruit::ProbeAction::Stream => (ProbeAction::Stream, None),
+            bruit::ProbeAction::StreamFailed => (ProbeAction::StreamFailed, None),
+            bruit::ProbeAction::Nack(helper) => (ProbeAction::Nack, Some(helper)),
+            bruit::ProbeAction::Silence => (ProbeAction::Silence, None),
         };
         ProbeStep { at_ms: clock.unix_ms(step.at), what, helper: helper.as_ref().map(name) }
     };
     let end = case.end.map(|end| {
         let how = match end.how {
-            Ended::Refuted => Outcome::Refuted,
-            Ended::Dead => Outcome::Dead,
-            Ended::Left => Outcome::Left,
+            SuspicionOutcome::Refuted => Outcome::Refuted,
+            SuspicionOutcome::Dead => Outcome::Dead,
+            SuspicionOutcome::Left => Outcome::Left,
         };
         SuspicionEnd { at_ms: clock.unix_ms(end.at), how, heard_from: end.from.as_ref().map(name) }
     });

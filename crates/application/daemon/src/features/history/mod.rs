@@ -4,7 +4,6 @@ use super::{Agent, Feature, Paths, Routes};
 use crate::api::Rule::FullMembership;
 use axum::extract::State;
 use axum::{Json, routing};
-use bruit::Entry;
 use bruit_api::history::HistoryEntry;
 use bruit_http::JsonResult;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ impl Feature for HistoryFeature {
 /// Returns the membership commands that operators have issued, oldest first.
 async fn history(State(agent): State<Arc<Agent>>) -> JsonResult<Vec<HistoryEntry>> {
     let all = agent.node.history().await?;
-    let entry = |e: &Arc<Entry>| HistoryEntry {
+    let entry = |e: &Arc<bruit::HistoryEntry>| HistoryEntry {
         at_ms: e.at.0,
         what: e.what.to_string().as_str().into(),
         node: e.node.to_string(),

@@ -18,8 +18,8 @@ use axum::extract::State;
 use axum::routing;
 use bruit::kv::Stage;
 use bruit_api::kv::{self as api, ReplicaStatus};
+use bruit_dashboard::Names;
 use bruit_http::{JsonResult, Routes};
-use bruit_observer::Names;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -19,7 +19,7 @@ pub(super) async fn all(State(agent): State<Arc<Agent>>) -> JsonResult<Peers> {
     };
     let peer = |record: &Arc<Record>| Peer {
         name: record.name().into(),
-        addresses: bruit_observer::addresses(record),
+        addresses: bruit_dashboard::addresses(record),
     };
     Ok(Json(Peers {
         membership: word(&MEMBERSHIPS, &view.membership).into(),

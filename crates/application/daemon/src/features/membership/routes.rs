@@ -16,8 +16,8 @@ use bruit_api::membership::{
     MemberStatus, MembersQuery, Rtt,
 };
 use bruit_api::observer::AtQuery;
+use bruit_dashboard::status;
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
-use bruit_observer::status;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -73,7 +73,7 @@ fn describe(member: &bruit::Member, now: Time, with_rtt: bool) -> Member {
         .rtt()
         .map(|(rtt, at)| (rtt.as_micros() as u64, now.since(at).as_millis() as u64))
         .unzip();
-    Member { rtt: with_rtt.then_some(Rtt { us, age_ms }), ..bruit_observer::member(member, now) }
+    Member { rtt: with_rtt.then_some(Rtt { us, age_ms }), ..bruit_dashboard::member(member, now) }
 }
 
 async fn join(

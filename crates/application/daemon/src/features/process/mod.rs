@@ -6,7 +6,7 @@ use super::{
     Agent, CallError, Exposition, Feature, Outcome, Problem, Routes, Settings, async_trait,
 };
 use crate::process;
-use bruit_observer::unix_ms;
+use bruit_dashboard::unix_ms;
 
 pub(super) struct ProcessFeature;
 

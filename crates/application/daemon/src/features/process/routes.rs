@@ -11,8 +11,8 @@ use axum::extract::State;
 use axum::response::Response;
 use axum::routing;
 use bruit_api::process::{self as api, Info, LogFilter, NewLogFilter, Reloaded};
+use bruit_dashboard::{census, unix_ms};
 use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
-use bruit_observer::{census, unix_ms};
 use std::sync::Arc;
 use tracing::info;
 
@@ -42,7 +42,7 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
             api::Phase::Leaving
         },
         bound: node.local_addr().to_string(),
-        advertised: bruit_observer::addresses(&members[0].record),
+        advertised: bruit_dashboard::addresses(&members[0].record),
         http: agent.http.address.map(|at| at.to_string()),
         http_auth: protects_changes(&settings),
         membership: word(&MEMBERSHIPS, &settings.membership).into(),
@@ -54,7 +54,7 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
         data_dir: settings.data_dir.map(|dir| dir.display().to_string()),
         started_ms: unix_ms(agent.started_at),
         uptime_ms: agent.started.elapsed().as_millis() as u64,
-        tags: bruit_observer::tags(&tags),
+        tags: bruit_dashboard::tags(&tags),
         members: census(&members),
     }))
 }

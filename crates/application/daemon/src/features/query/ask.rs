@@ -10,8 +10,8 @@ use bruit_api::bytes;
 use bruit_api::query::{
     NewQuery, OutcomeCounts, QueryEvent, QueryResult, QueryStart, QuerySummary,
 };
+use bruit_dashboard::StreamPermit;
 use bruit_http::{Body, Caller, Problem, body_json};
-use bruit_observer::StreamPermit;
 use futures_util::{Stream, StreamExt, stream};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) async fn ask(
     body: Body,
 ) -> Result<Sse<impl Stream<Item = Result<Event, Infallible>>>, Problem> {
     let request: NewQuery = body_json(&body)?;
-    let permit = bruit_observer::permit(&agent.observer)?;
+    let permit = bruit_dashboard::permit(&agent.observer)?;
     let replies =
         agent.node.query(query(&request)?).await.map_err(problem).inspect_err(|problem| {
             info!(target: LOG, by = %caller, reason = problem.detail(), "query not started");

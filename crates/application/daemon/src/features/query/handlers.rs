@@ -11,8 +11,8 @@ use axum::{Extension, Json};
 use bruit::query::{Answer, Handler, IncomingQuery};
 use bruit_api::bytes;
 use bruit_api::query::{self as api, Answered, Claim, HandlerEvent, NewHandler};
+use bruit_dashboard::StreamPermit;
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, abridge, body_json};
-use bruit_observer::StreamPermit;
 use futures_util::{Stream, StreamExt, stream};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub(super) async fn register(
 
 impl Connection {
     fn open(agent: &Agent, names: &[String]) -> Result<Connection, Problem> {
-        let permit = bruit_observer::permit(&agent.observer)?;
+        let permit = bruit_dashboard::permit(&agent.observer)?;
         let registration = agent.state.pending_queries.register()?;
         Ok(Connection {
             handler: agent.node.handle_queries(names).map_err(problem)?,
@@ -88,7 +88,7 @@ pub(super) async fn claim(
     State(agent): State<Arc<Agent>>,
     Path(id): Path<String>,
 ) -> JsonResult<Claim> {
-    let tags = bruit_observer::tags(&agent.node.tags().await?);
+    let tags = bruit_dashboard::tags(&agent.node.tags().await?);
     let settings = &agent.loaded().settings;
     let encrypt = word(&ENCRYPT_MODES, &settings.encrypt_mode()).into();
     let http_auth = protects_changes(settings);

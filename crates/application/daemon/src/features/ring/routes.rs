@@ -7,8 +7,8 @@ use axum::routing;
 use bruit::PeerId;
 use bruit::ring::{RingStatus, slot};
 use bruit_api::ring::{Drain, NewStatus, Owner, Owners, OwnersQuery, StatusChanged};
+use bruit_dashboard::{addresses, zone};
 use bruit_http::{Body, JsonResult, Path, Problem, Query, Routes, body_json};
-use bruit_observer::{addresses, zone};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -52,7 +52,7 @@ impl Signals {
 }
 
 pub(super) fn now() -> Now {
-    Now { instant: Instant::now(), unix_ms: bruit_observer::unix_ms(SystemTime::now()) }
+    Now { instant: Instant::now(), unix_ms: bruit_dashboard::unix_ms(SystemTime::now()) }
 }
 
 /// A running check. Dropping it stops the check.

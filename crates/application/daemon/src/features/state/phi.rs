@@ -9,8 +9,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::{Detector, Disagreement, HeartbeatStats, PeerId, StateConfig, Status};
 use bruit_api::state::{self as api, Liveness, NodePhi, NodeQuery, PhiReport};
+use bruit_dashboard::{Names, rounded, unix_ms};
 use bruit_http::{JsonResult, Problem, ProblemCode, Query};
-use bruit_observer::{Names, rounded, unix_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -67,7 +67,7 @@ fn node_phi(node: String, pulse: Option<HeartbeatStats>, status: Option<Status>)
         samples: pulse.map_or(0, |pulse| pulse.samples),
         last_ms: pulse.map(|pulse| pulse.silence.as_millis() as u64),
         by_phi: pulse.map(|pulse| liveness(pulse.alive)),
-        by_swim: status.map(bruit_observer::status),
+        by_swim: status.map(bruit_dashboard::status),
     }
 }
 

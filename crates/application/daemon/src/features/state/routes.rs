@@ -45,7 +45,7 @@ async fn all(
             generation: endpoint.heart_beat.generation,
             version: endpoint.max_version(),
             values: values
-                .map(|(key, value)| bruit_observer::state_value(&node, key, value))
+                .map(|(key, value)| bruit_dashboard::state_value(&node, key, value))
                 .collect(),
             node,
         }
@@ -80,7 +80,7 @@ async fn get(
         )
     };
     let found = agent.node.state().get(&node, &key.name).await?.ok_or_else(not_found)?;
-    Ok(Json(bruit_observer::state_value(&node, &key, &found)))
+    Ok(Json(bruit_dashboard::state_value(&node, &key, &found)))
 }
 
 /// Returns the latest value of a shared key, and the node that wrote it.
@@ -98,7 +98,7 @@ async fn get_in(
     };
     let found = agent.node.state().get_in(&namespace, &key.name).await?.ok_or_else(not_found)?;
     let writer = agent.names.find(&agent.node, [found.writer].into()).await?.name(found.writer);
-    Ok(Json(bruit_observer::state_value(&writer, &key, &found.value)))
+    Ok(Json(bruit_dashboard::state_value(&writer, &key, &found.value)))
 }
 
 /// Returns the local number of keys in a namespace, and the number of writers whose values a

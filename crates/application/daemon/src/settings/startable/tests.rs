@@ -172,7 +172,7 @@ async fn start(loaded: &Loaded) -> anyhow::Result<()> {
         socket.as_os_str().len() <= crate::socket_path::MAX_PATH,
         "{socket:?} is too long"
     );
-    match node.aggregate().query(bruit::Query::names(), Duration::ZERO).await {
+    match node.aggregate().query(bruit::AggregateQuery::names(), Duration::ZERO).await {
         Err(bruit::CallError::NoCluster { .. })
             if !settings.join.is_empty() || settings.bootstrap_expect > 1 => {}
         outcome => _ = outcome?,

@@ -48,7 +48,10 @@ async fn a_stalled_write_or_compaction_is_a_failure() {
         Opened { table: Log::new(table, None), separate: None }.run(mpsc::channel(1).1).unwrap();
     // The first write creates the log, and is large enough to start a compaction.
     assert_eq!(
-        disk.persist(Receipt(0), vec![(vec![1], Some(vec![1; bruit_store::MIN_COMPACTION_SIZE]))]),
+        disk.persist(
+            Receipt(0),
+            vec![(vec![1], Some(vec![1; bruit_disk_log::MIN_COMPACTION_SIZE]))]
+        ),
         None
     );
     for operation in ["a write", "compaction"] {

@@ -4,7 +4,7 @@
 mod numbers;
 
 use bruit_antientropy::{AntiEntropy, Compare, Config, Database, Entry, Key, Retention};
-use bruit_kit::{Hlc, Ledger, Order, Set, Span};
+use bruit_data_structures::{Hlc, Ledger, Order, Set, Span};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, Malformed, PeerId, Reader, Wall, Wire, mix};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub(crate) fn write(net: &mut Harness<Node>, site: u32, items: impl IntoIterator
 }
 
 /// Returns the checksum of all items at a site.
-pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_kit::Checksum {
+pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_data_structures::Checksum {
     net.site(site).ledger().checksum(Order::Place, Span::ALL)
 }
 

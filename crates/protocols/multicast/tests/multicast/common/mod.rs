@@ -3,7 +3,7 @@
 #[path = "../../../../rumor/tests/rumor/common/numbers.rs"]
 mod numbers;
 
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_multicast::tree::{self, Tree};
 use bruit_multicast::{Build, Mail, Root, mail};
 use bruit_proto::harness::{Harness, Links};

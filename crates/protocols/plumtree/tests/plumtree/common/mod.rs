@@ -5,7 +5,7 @@
 #[path = "../../../../rumor/tests/rumor/common/numbers.rs"]
 mod numbers;
 
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_plumtree::{Config, Counters, Plumtree};
 use bruit_proto::Duration;
 use bruit_proto::harness::{Harness, Links};

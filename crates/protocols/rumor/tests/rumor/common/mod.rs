@@ -2,7 +2,7 @@
 
 mod numbers;
 
-use bruit_kit::Set;
+use bruit_data_structures::Set;
 use bruit_proto::Duration;
 use bruit_proto::harness::{Harness, Links};
 use bruit_rumor::{Config, Rumor};

@@ -5,8 +5,8 @@
 use super::{Log, Run, Script, lossless_links};
 use crate::experiment::{Experiment, PacketKind, Round, Share, State};
 use crate::overlay::{largest_component, records};
+use bruit_data_structures::Roster;
 use bruit_hyparview::{Config, HyParView, Message};
-use bruit_kit::Roster;
 use bruit_proto::{PeerId, Peers, Rng};
 use bruit_sim::Solo;
 use bruit_sim::cycles::{CYCLE, Isolated};

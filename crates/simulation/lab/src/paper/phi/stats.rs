@@ -2,7 +2,7 @@ use super::trace::{
     PUBLISHED_DELAY, PUBLISHED_DEVIATION, PUBLISHED_LOSS, PUBLISHED_MEAN, SENT, Trace,
 };
 use crate::paper::Verdict;
-use bruit_kit::ArrivalWindow;
+use bruit_data_structures::ArrivalWindow;
 use bruit_proto::{Duration, Time};
 
 /// The relative tolerance between the moments of the trace and the published ones.

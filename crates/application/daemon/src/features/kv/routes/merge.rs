@@ -11,8 +11,8 @@ use bruit::CallError;
 use bruit::kv::{Awaiting, MergeEffect, Stage, Status};
 use bruit::text::name_some;
 use bruit_api::kv::{MergePreview, MergeQuery, Merged};
+use bruit_dashboard::Names;
 use bruit_http::{JsonResult, Problem, ProblemCode, Query};
-use bruit_observer::Names;
 use std::sync::Arc;
 
 /// What a merge would do now.

@@ -12,8 +12,8 @@ use bruit::stacks::kv::{Kv, Row};
 use bruit::{CallError, Full, PeerId};
 use bruit_api::bytes;
 use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
+use bruit_dashboard::Names;
 use bruit_http::{JsonResult, Path, Problem, Query, SMALL_BODY};
-use bruit_observer::Names;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 

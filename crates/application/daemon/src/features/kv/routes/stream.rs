@@ -14,8 +14,8 @@ use bruit::kv::{Cursor, MAX_VALUE, PURGE_WRITER, Version, Watch, WatchEvent};
 use bruit::stacks::kv::{Change, Kv};
 use bruit::{Full, PeerId};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
+use bruit_dashboard::{Names, StreamPermit};
 use bruit_http::{Problem, ProblemCode, Query, Rendered, Room};
-use bruit_observer::{Names, StreamPermit};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -53,7 +53,7 @@ pub(super) async fn watch(
         cursor.parse::<Cursor>().map_err(|why| Problem::bad_request(format!("{cursor:?}: {why}")))
     });
     let from = from.transpose()?;
-    let permit = bruit_observer::permit(&agent.observer)?;
+    let permit = bruit_dashboard::permit(&agent.observer)?;
     // Fails like any read if the node is not synced.
     agent.node.kv().list(&prefix, None, 0).await?;
     let watch = open(&agent, &prefix, from).await?;

@@ -1,6 +1,6 @@
 //! The choice of nodes and the comparison of their views, in virtual time.
 
-use bruit_interop::{
+use bruit_observe::{
     CassandraDetails, Denied, Details, Kind, Member, PollError, Report, SerfDetails, Status,
     Tracker, View,
 };

@@ -6,9 +6,9 @@ mod session;
 mod tls;
 mod yaml;
 
-use bruit_interop::cassandra::codec::{Ack, Syn};
-use bruit_interop::cassandra::{Client, Config, NodeSession, fixture};
-use bruit_interop::{CassandraDetails, Details, PollError, Session, Source, View};
+use bruit_observe::cassandra::codec::{Ack, Syn};
+use bruit_observe::cassandra::{Client, Config, NodeSession, fixture};
+use bruit_observe::{CassandraDetails, Details, PollError, Session, Source, View};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;

@@ -4,10 +4,10 @@ use super::{
     TIMEOUT, all_states, details, endpoint, error, healthy, listen, poll_until, session, start,
     view,
 };
-use bruit_interop::cassandra::codec::{Ack, Digest, Framing, Syn};
-use bruit_interop::cassandra::fixture::{self, Node};
-use bruit_interop::cassandra::{Client, Config, DEFAULT_PARTITIONER};
-use bruit_interop::{PollError, Source, Status};
+use bruit_observe::cassandra::codec::{Ack, Digest, Framing, Syn};
+use bruit_observe::cassandra::fixture::{self, Node};
+use bruit_observe::cassandra::{Client, Config, DEFAULT_PARTITIONER};
+use bruit_observe::{PollError, Source, Status};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;

@@ -1,6 +1,6 @@
 //! Reading `cassandra.yaml`.
 
-use bruit_interop::cassandra::{DEFAULT_PARTITIONER, Yaml};
+use bruit_observe::cassandra::{DEFAULT_PARTITIONER, Yaml};
 
 /// The relevant settings of the stock file, in its layout, with examples of its other constructs.
 const STOCK: &str = r#"

@@ -1,9 +1,9 @@
 //! Recovery of a damaged log: which records survive, and when the marker row is added.
 
-use bruit_proto::{Batch, Rng};
-use bruit_store::{
+use bruit_disk_log::{
     Damage, LogFile, MAGIC, MIN_COMPACTION_SIZE, Medium, Memory, Options, Rows, Table,
 };
+use bruit_proto::{Batch, Rng};
 use std::io;
 use std::ops::Range;
 
@@ -106,7 +106,7 @@ fn flipped_bit_anywhere_costs_one_record_and_sets_the_marker() {
             let mut damaged = log.bytes.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
             // A higher format number is refused.
-            if bruit_store::check_format(&damaged).is_ok() {
+            if bruit_disk_log::check_format(&damaged).is_ok() {
                 assert_eq!(recover(&damaged), (log.intact(&damaged), true), "bit {bit}");
             }
         }

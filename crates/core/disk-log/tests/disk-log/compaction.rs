@@ -2,8 +2,8 @@
 
 use crate::effort;
 use crate::table::apply;
+use bruit_disk_log::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
 use bruit_proto::{Batch, Rng};
-use bruit_store::{LogFile, MIN_COMPACTION_SIZE, Medium, Memory, Rows, Table};
 use std::io;
 
 /// A medium that crashes after a number of calls: the last call is torn, and all later ones fail.

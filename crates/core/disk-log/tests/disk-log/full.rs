@@ -1,7 +1,7 @@
 //! Regaining space on a full medium.
 
+use bruit_disk_log::{LogFile, Medium, Memory, Options, Rows, Table};
 use bruit_proto::Batch;
-use bruit_store::{LogFile, Medium, Memory, Options, Rows, Table};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 

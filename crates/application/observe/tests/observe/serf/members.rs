@@ -1,7 +1,7 @@
 //! The status, address and tags that are derived for a member.
 
 use super::{decode, push_pull, rows, serf_state};
-use bruit_interop::serf::ViewDecoder;
+use bruit_observe::serf::ViewDecoder;
 
 const WEB: &[u8] = b"\xff\x81\xa4role\xa3web";
 const NO_TAGS: &[u8] = b"\xff\x80";

@@ -1,8 +1,8 @@
 //! Durability of a table under torn writes, bit flips, a full medium and long sequences of changes.
 
 use crate::effort;
+use bruit_disk_log::{Damage, MAGIC, MIN_COMPACTION_SIZE, Memory, Rows, Table};
 use bruit_proto::{Batch, Rng};
-use bruit_store::{Damage, MAGIC, MIN_COMPACTION_SIZE, Memory, Rows, Table};
 
 fn batch(rng: &mut Rng, keys: u32) -> Batch {
     let change = |rng: &mut Rng| {

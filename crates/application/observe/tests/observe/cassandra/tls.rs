@@ -1,9 +1,9 @@
 //! Internode encryption with mock nodes.
 
 use super::{endpoint, error, healthy, session, start, view};
-use bruit_interop::PollError;
-use bruit_interop::cassandra::fixture::Node;
-use bruit_interop::cassandra::{Client, Config, NodeSession, TlsFiles};
+use bruit_observe::PollError;
+use bruit_observe::cassandra::fixture::Node;
+use bruit_observe::cassandra::{Client, Config, NodeSession, TlsFiles};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa, KeyPair,
 };

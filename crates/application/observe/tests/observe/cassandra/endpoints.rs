@@ -1,9 +1,9 @@
 //! Merging and failure detection, in virtual time.
 
 use super::{details, endpoint};
-use bruit_interop::cassandra::codec::{Ack, Digest, EndpointState, Value, VersionedValue, key};
-use bruit_interop::cassandra::{Endpoints, fixture};
-use bruit_interop::{MAX_MEMBERS, Status};
+use bruit_observe::cassandra::codec::{Ack, Digest, EndpointState, Value, VersionedValue, key};
+use bruit_observe::cassandra::{Endpoints, fixture};
+use bruit_observe::{MAX_MEMBERS, Status};
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Key files.
 
 use super::{key, vector};
-use bruit_interop::serf::{Client, Codec, Keyring, KeyringError};
+use bruit_observe::serf::{Client, Codec, Keyring, KeyringError};
 
 #[test]
 fn keys_are_found_however_the_file_was_saved() {

@@ -1,4 +1,4 @@
-//! Integration tests of `bruit-store`.
+//! Integration tests of `bruit-disk-log`.
 
 mod compaction;
 #[path = "../../../../bruit/tests/bruit/effort.rs"]

@@ -1,8 +1,8 @@
 //! The codec against streams that real programs sent.
 
 use super::{decode, keyring, rows, vector};
-use bruit_interop::serf::{Codec, DecodeError};
-use bruit_interop::{UserEvent, View};
+use bruit_observe::serf::{Codec, DecodeError};
+use bruit_observe::{UserEvent, View};
 
 fn plain(name: &str) -> View {
     decode("", &[], &vector(name)).unwrap()

@@ -1,8 +1,8 @@
 //! Replies that claim or expand to more than the limits.
 
 use super::{Pack, decode, header, push_pull, serf_state};
-use bruit_interop::serf::{Codec, DecodeError};
-use bruit_interop::{MAX_INFLATED, MAX_MEMBERS, MAX_MESSAGE};
+use bruit_observe::serf::{Codec, DecodeError};
+use bruit_observe::{MAX_INFLATED, MAX_MEMBERS, MAX_MESSAGE};
 use weezl::BitOrder;
 
 #[track_caller]

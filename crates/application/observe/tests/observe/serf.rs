@@ -7,13 +7,13 @@ mod limits;
 mod members;
 
 use base64::Engine;
-use bruit_interop::serf::{Codec, DecodeError, Keyring, ViewDecoder};
-use bruit_interop::{Details, View};
+use bruit_observe::serf::{Codec, DecodeError, Keyring, ViewDecoder};
+use bruit_observe::{Details, View};
 use rmp::encode;
 
 /// Returns a captured stream from the folder `vectors`.
 fn vector(name: &str) -> Vec<u8> {
-    let path = format!("{}/tests/interop/serf/vectors/{name}.hex", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/tests/observe/serf/vectors/{name}.hex", env!("CARGO_MANIFEST_DIR"));
     let hex = std::fs::read_to_string(path).expect("a vector");
     (0..hex.trim().len())
         .step_by(2)

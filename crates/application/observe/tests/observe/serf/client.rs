@@ -1,8 +1,8 @@
 //! The client against a scripted node: which failures stop it, and how many requests it sends.
 
 use super::{keyring, vector};
-use bruit_interop::serf::{Client, ClientSession, Codec};
-use bruit_interop::{PollError, Session, Source};
+use bruit_observe::serf::{Client, ClientSession, Codec};
+use bruit_observe::{PollError, Session, Source};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

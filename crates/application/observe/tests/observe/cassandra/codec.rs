@@ -1,9 +1,9 @@
 //! The wire format. The hexadecimal vectors were sent or accepted by real nodes.
 
 use super::endpoint;
-use bruit_interop::cassandra::codec::*;
-use bruit_interop::cassandra::{DEFAULT_PARTITIONER, Exchange, fixture};
-use bruit_interop::{MAX_INFLATED, MAX_MEMBERS, MAX_MESSAGE};
+use bruit_observe::cassandra::codec::*;
+use bruit_observe::cassandra::{DEFAULT_PARTITIONER, Exchange, fixture};
+use bruit_observe::{MAX_INFLATED, MAX_MEMBERS, MAX_MESSAGE};
 
 const FRAMINGS: [Framing; 3] = [Framing::Unprotected, Framing::Lz4, Framing::Crc];
 
