@@ -82,7 +82,7 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
             }
             // A capture may contain other traffic.
             (Err(_), Position::Packet(_)) => *skips.entry(Skipped::Foreign).or_default() += 1,
-            (Err(error), at) => errors.push((at, bruit::describe_reason(error.0).into())),
+            (Err(error), at) => errors.push((at, error.0.into())),
         }
     }
     for (reason, count) in &skips {

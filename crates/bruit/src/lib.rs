@@ -245,4 +245,3 @@ pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use types::event::Event;
 #[doc(hidden)]
 pub use types::exposition;
-pub use types::reason::describe_reason;

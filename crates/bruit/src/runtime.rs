@@ -7,7 +7,7 @@ mod connection;
 pub(crate) mod disk;
 pub(crate) mod driver;
 pub(crate) mod encrypt;
-mod failures;
+pub(crate) mod failures;
 pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod interfaces;

@@ -5,6 +5,5 @@ pub mod capture;
 pub(crate) mod error;
 pub(crate) mod event;
 pub mod exposition;
-pub(crate) mod reason;
 #[cfg(feature = "kv")]
 pub(crate) mod write;

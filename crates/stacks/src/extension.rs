@@ -138,7 +138,7 @@ impl Wire for Extension {
             INTRODUCTION => {
                 let is_reply = decode_flag(input)?;
                 let count @ 0..=MAX_CLUSTER_IDS = input.u8()? else {
-                    return Err(Malformed("too many databases in one"));
+                    return Err(Malformed("too many merged databases"));
                 };
                 let ids = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
                 Ok(Extension::Introduction { ids, is_reply })

@@ -3,7 +3,6 @@
 use super::Datagram;
 use crate::cli::DecodeOptions;
 use bruit::capture::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
-use bruit::describe_reason;
 use bruit::proto::{Malformed, PeerId, Protocol};
 use bruit::stacks::composite;
 use bruit::stacks::swim::{Message as Swim, Update};
@@ -149,7 +148,7 @@ impl<'a> Reader<'a> {
                     return decoded;
                 }
                 Ok(None) => {}
-                Err(error) => return undecrypted(Some(describe_reason(error.0))),
+                Err(error) => return undecrypted(Some(error.0)),
             }
         }
         undecrypted(Some(
@@ -164,11 +163,7 @@ impl<'a> Reader<'a> {
         let (notes, error) = notes::<Message>(body, &|id| self.name(id));
         let sender = (sender != PeerId::NONE).then(|| self.name(sender));
         let unreadable = error.map(|(at, why)| {
-            format!(
-                "cannot decode {} bytes at offset {at}: {}",
-                body.len() - at,
-                describe_reason(why.0)
-            )
+            format!("cannot decode {} bytes at offset {at}: {}", body.len() - at, why.0)
         });
         Decoded { sender, verified: None, sealed: None, notes: Some(notes), unreadable }
     }

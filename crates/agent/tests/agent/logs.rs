@@ -21,7 +21,8 @@ fn log_after_state_from_non_member(filter: &str) -> String {
     UdpSocket::bind("127.0.0.1:0")
         .and_then(|socket| socket.send_to(&packet, address))
         .expect("the packet is sent");
-    let counter = "bruit_packets_dropped_total{reason=\"state of a stranger\"} 1";
+    let counter =
+        "bruit_packets_dropped_total{reason=\"endpoint state from a node that is not a member\"} 1";
     wait::until("the packet is counted", || get(&machine, "/metrics").1.contains(counter));
     assert_exit(&machine.bruit(&["leave"]), 0);
     agent.wait().1

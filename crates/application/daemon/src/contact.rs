@@ -201,8 +201,7 @@ async fn remedy(agent: &Agent, if_gone: &str) -> Result<String, Stopped> {
     let host = address.ip();
     let if_gone = if agent.node.mismatch_with(host).await?.is_some() { "" } else { if_gone };
     Ok(format!(
-        "input from {host} is rejected ({}): check that all agents have the same keys and label, \
-         and different names{if_gone}",
-        bruit::describe_reason(reason)
+        "input from {host} is rejected ({reason}): check that all agents have the same keys and \
+         label, and different names{if_gone}"
     ))
 }

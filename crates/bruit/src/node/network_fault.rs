@@ -3,8 +3,8 @@
 use crate::node::Node;
 use crate::node::diagnosis::loopback_obstacle;
 use crate::runtime::address::{Addresses, list};
+use crate::runtime::failures::OTHER_CLUSTER;
 use crate::types::error::Stopped;
-use crate::types::reason::OTHER_CLUSTER;
 use bruit_node::{Mismatch, Refusal};
 use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
@@ -178,7 +178,6 @@ impl Node {
 
     /// Returns the sender of the latest input that this node rejected in the last minute, and the
     /// reason. A peer with a different key or label shows up here.
-    /// [`describe_reason`](crate::describe_reason) explains the reason.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

@@ -2,7 +2,6 @@
 //! the debug level.
 
 use crate::runtime::task::LOG_TARGET;
-use crate::types::reason::{OTHER_CLUSTER, describe_reason, is_from_non_member};
 use bruit_node::Failure;
 use std::time::Duration;
 use tracing::{debug, field, info};
@@ -14,6 +13,10 @@ const STARTUP: Duration = Duration::from_secs(30);
 const NO_ANSWER: &str = "the peer did not answer in time";
 const REFUSED: &str = "the TCP connection was refused";
 const BROKEN: &str = "the connection broke";
+const EARLIER_SESSION: &str = "encrypted packet from an earlier session of the sender";
+/// The peer and address of this rejection may be those of a local member with the sender's name, so
+/// it is reported only through [`Node::refused_cluster`](crate::Node::refused_cluster).
+pub(crate) const OTHER_CLUSTER: &str = "sender belongs to another cluster";
 
 /// What the node knows when an exchange fails.
 pub(super) struct FailureContext<'a> {
@@ -26,7 +29,7 @@ pub(super) struct FailureContext<'a> {
 pub(super) fn log(failure: &Failure, context: &FailureContext<'_>) {
     let peer = context.peer_name;
     let address = failure.address.map(field::display);
-    let reason = describe_reason(failure.reason);
+    let reason = failure.reason;
     let suppressed = Some(failure.suppressed).filter(|n| *n > 0);
     if (failure.exchange, failure.reason) == ("join", REFUSED) {
         // The seed may be starting too, or its port may be wrong.
@@ -53,9 +56,9 @@ pub(super) fn log(failure: &Failure, context: &FailureContext<'_>) {
 
 fn is_routine(exchange: &str, reason: &str, context: &FailureContext<'_>) -> bool {
     match (exchange, reason) {
-        (Failure::RECEIVE, OTHER_CLUSTER) => true,
+        (Failure::RECEIVE, OTHER_CLUSTER | EARLIER_SESSION) => true,
         // Members learn of a join or a leave at different times.
-        (Failure::RECEIVE, _) => is_from_non_member(reason),
+        (Failure::RECEIVE, _) => reason.ends_with("from a node that is not a member"),
         // Requests also go to seeds and former members that may be stopped or starting. The
         // requester reports the outcome.
         ("request", _) if context.peer_name.is_none() => true,
@@ -78,8 +81,12 @@ mod tests {
         let starting = FailureContext { uptime: Duration::ZERO, ..running };
         let left = FailureContext { has_left: true, ..running };
         for (exchange, reason, expected) in [
-            (Failure::RECEIVE, "digest of a stranger", [true, true, true]),
-            (Failure::RECEIVE, "sealed by a key that is not ours", [false, false, false]),
+            (
+                Failure::RECEIVE,
+                "history digest from a node that is not a member",
+                [true, true, true],
+            ),
+            (Failure::RECEIVE, "encrypted with an unknown key", [false, false, false]),
             ("request", REFUSED, [true, true, true]),
             ("request", "there is no route for a TCP connection", [false, false, true]),
             ("membership sync", NO_ANSWER, [false, true, true]),

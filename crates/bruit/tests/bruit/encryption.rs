@@ -59,9 +59,11 @@ fn only_nodes_with_the_key_can_join() {
         let counters = one.counters().await.unwrap();
         let reasons: Vec<&str> = counters.rejected().iter().map(|r| r.0).collect();
         assert!(
-            reasons.contains(&"stream in the open")
-                && reasons.contains(&"stream damaged, of another key or cluster")
-                || reasons.contains(&"sealed by a key that is not ours"),
+            reasons.contains(&"plaintext stream, but encryption is required")
+                && reasons.contains(
+                    &"cannot decrypt the handshake: corrupt, or another key or cluster label"
+                )
+                || reasons.contains(&"encrypted with an unknown key"),
             "{reasons:?}"
         );
         assert!(counters.dropped().unspoken >= 2);

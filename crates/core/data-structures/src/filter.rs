@@ -159,8 +159,7 @@ impl Filter {
                 input.text(Filter::MAX_BYTES)?.into(),
             ));
         }
-        let filter =
-            Filter { node, terms }.checked().map_err(|_| Malformed("filter out of its bounds"))?;
+        let filter = Filter { node, terms }.checked().map_err(|_| Malformed("invalid filter"))?;
         Ok((filter, first & 0xF0))
     }
 

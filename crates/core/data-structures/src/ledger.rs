@@ -65,11 +65,12 @@ impl<K: Wire> Wire for Version<K> {
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         let at = input.u64()?;
         let encoded_delay = input.varint()?;
-        let active =
-            at.checked_add(encoded_delay >> 1).ok_or(Malformed("news later than time goes"))?;
+        let active = at
+            .checked_add(encoded_delay >> 1)
+            .ok_or(Malformed("activation timestamp out of range"))?;
         let by = if encoded_delay & 1 == 0 { PeerId::NONE } else { PeerId(input.u64()?) };
         if encoded_delay & 1 == 1 && by == PeerId::NONE {
-            return Err(Malformed("a writer who is nobody"));
+            return Err(Malformed("invalid writer id"));
         }
         Ok(Version { at: Hlc(at), active: Hlc(active), by, key: K::decode(input)? })
     }

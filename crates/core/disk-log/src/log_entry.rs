@@ -206,7 +206,7 @@ fn change<'a>(input: &mut Reader<'a>, at: usize, body: usize) -> Result<Change<'
     let value = match input.u8()? {
         DELETE => None,
         VALUE => Some(input.bytes(MAX_RECORD)?),
-        _ => return Err(Malformed("an unknown change")),
+        _ => return Err(Malformed("unknown operation")),
     };
     Ok(Change { at, end: body - input.rest().len(), key, value })
 }

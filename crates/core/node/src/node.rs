@@ -353,9 +353,9 @@ where
         self.effects.counters.datagrams.received += 1;
         self.effects.counters.datagrams.bytes_received += bytes.len() as u64;
         match self.effects.envelope.open(now.mono, from, bytes) {
-            Ok(Arrival::Packet(opened)) if opened.sender == self.effects.me => {
-                self.effects.reject_from(None, Some(from), "packet from myself")
-            }
+            Ok(Arrival::Packet(opened)) if opened.sender == self.effects.me => self
+                .effects
+                .reject_from(None, Some(from), "packet from a sender with this node's name"),
             Ok(Arrival::Packet(opened)) => {
                 if self.effects.samples() {
                     let from = Destination { peer: opened.sender, address: from };
@@ -422,15 +422,15 @@ where
             group.received += 1;
         }
         if self.effects.book.find(opened.sender).is_none() {
-            return Err(Malformed("group packet of no member"));
+            return Err(Malformed("multicast packet from a node that is not a member"));
         }
         let mut input = Reader::new(&opened.body);
         if self.effects.refuses(Mark::take(&mut input)) {
-            return Err(Malformed("group packet of another cluster"));
+            return Err(Malformed("multicast packet of another cluster"));
         }
         while !input.is_empty() {
             if take_message::<P::Message>(&mut input)?.is_some_and(|message| !message.for_group()) {
-                return Err(Malformed("not for a group"));
+                return Err(Malformed("message not allowed in a multicast packet"));
             }
         }
         if self.effects.samples() {

@@ -248,11 +248,11 @@ impl Wire for Record {
                 tags.0.push(pair);
             }
             if tags.is_empty() {
-                return Err(Malformed("tags announced but none there"));
+                return Err(Malformed("member record with an empty tag list"));
             }
         }
         Record::new(name, session, addresses, tags)
-            .map_err(|_| Malformed("record out of its bounds"))
+            .map_err(|_| Malformed("invalid name, addresses or tags in a member record"))
     }
 }
 

@@ -296,7 +296,7 @@ macro_rules! compose {
     };
     (@dispatch [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
         if $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
-            $cx.reject($from, "for a protocol that is not here");
+            $cx.reject($from, "message for a protocol that this node does not run");
             if let Some(stream) = $from.path.stream() {
                 $cx.close(stream);
             }

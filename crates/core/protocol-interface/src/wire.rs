@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
     pub fn bytes(&mut self, max: usize) -> Result<&'a [u8], Malformed> {
         let n = self.varint()?;
         if n > max as u64 {
-            return Err(Malformed("longer than its bound"));
+            return Err(Malformed("field too long"));
         }
         self.take(n as usize)
     }
@@ -189,7 +189,7 @@ mod tests {
     fn oversized_length_is_rejected_before_reading() {
         assert_eq!(
             Reader::new(&[0xFF, 0xFF, 0xFF, 0xFF, 0x0F]).bytes(16),
-            Err(Malformed("longer than its bound"))
+            Err(Malformed("field too long"))
         );
     }
 }

@@ -61,7 +61,7 @@ impl Channel {
         }
         match &mut self.kind {
             Kind::Outbound(_) if self.received.buffered() > 0 => {
-                Err(Malformed("answer on a stream that asked nothing"))
+                Err(Malformed("data received before the handshake was sent"))
             }
             Kind::Outbound(_) | Kind::Inbound => Ok(None),
             Kind::Plaintext { hello_received: true, .. } => {
@@ -240,7 +240,7 @@ fn read_plaintext_frame<'a>(
     };
     let body = &received.take(frame.size())[frame.header..];
     if frame.checksum != Some(envelope.frame_checksum(body)) {
-        return Err(Malformed("frame damaged"));
+        return Err(Malformed("bad frame checksum"));
     }
     Ok(Some(StreamItem::Body(body)))
 }

@@ -196,10 +196,10 @@ impl Encryption {
         let header = Header::read(packet)?;
         let session = header.session;
         if session == self.local.session || session == 0 {
-            return Err(Malformed("sealed packet of my own session"));
+            return Err(Malformed("encrypted packet with this node's own session id"));
         }
         if header.is_group() {
-            return Err(Malformed("group packet to one node"));
+            return Err(Malformed("multicast packet received by unicast"));
         }
         if header.is_hello() {
             return self.on_hello(now, header, packet);
@@ -218,7 +218,7 @@ impl Encryption {
                 return self.reply(
                     now,
                     hello,
-                    Some(Malformed("sealed packet of an unknown session")),
+                    Some(Malformed("encrypted packet from an unknown session")),
                 );
             };
             (sender, 0)
@@ -255,14 +255,14 @@ impl Encryption {
         let header = Header::read(packet)?;
         let Header { session, counter, .. } = header;
         if !header.is_group() {
-            return Err(Malformed("sealed packet for one node, by the group"));
+            return Err(Malformed("encrypted unicast packet received by multicast"));
         }
         if session == self.local.session || self.local.earlier.contains(&session) {
             return Ok(None);
         }
         self.sessions.precheck_group(session, counter)?;
         let Some(text) = self.local.read(header, 0, packet)? else {
-            return Err(Malformed("group packet damaged, or of another cluster"));
+            return Err(Malformed("multicast packet corrupt, or for another cluster label"));
         };
         Ok(Some((self.sessions.accept_group(session, counter)?, text)))
     }
@@ -277,7 +277,9 @@ impl Encryption {
     ) -> Result<Arrival<'a>, Malformed> {
         let text = self.local.read(header, 0, packet)?;
         if text.is_none_or(|text| text.len() != SENDER_SIZE) {
-            return Err(Malformed("hello damaged, of another key or cluster"));
+            return Err(Malformed(
+                "cannot decrypt the session request: corrupt, or another key or cluster label",
+            ));
         }
         let empty = self.encrypt_for(header.session, true, &[]);
         self.reply(now, empty, None)
@@ -300,12 +302,14 @@ impl Encryption {
                     return self.reply(
                         now,
                         empty,
-                        Some(Malformed("sealed packet for an earlier session of mine")),
+                        Some(Malformed("encrypted packet for an earlier session of this node")),
                     );
                 }
             }
         }
-        let reason = Malformed("sealed packet damaged, or for another cluster, node or session");
+        let reason = Malformed(
+            "cannot decrypt the packet: corrupt, or for another cluster label, node or session",
+        );
         // The reply must never be larger than the packet that triggered it.
         if packet.len() < HEADER + SENDER_SIZE + TAG || !self.unverified_reply_limit.try_take(now) {
             return Err(reason);
@@ -460,12 +464,17 @@ mod tests {
         (0..5_000).for_each(|_| drop(alice.open(Time(5), at, &garbage)));
         assert_eq!(
             alice.open(Time(5), at, &packet),
-            Err(Malformed("sealed packet damaged, or for another cluster, node or session"))
+            Err(Malformed(
+                "cannot decrypt the packet: corrupt, or for another cluster label, node or session"
+            ))
         );
         let later = alice.open(Time(2_000_000), at, &packet);
         assert!(matches!(
             later,
-            Ok(Arrival::Reply(_, Some(Malformed("sealed packet for an earlier session of mine"))))
+            Ok(Arrival::Reply(
+                _,
+                Some(Malformed("encrypted packet for an earlier session of this node"))
+            ))
         ));
     }
 }

@@ -200,7 +200,9 @@ impl Envelope {
         let accepts_plaintext = self.accepts_plaintext();
         match self.encryption.as_mut().filter(|s| s.mode().is_some()) {
             Some(encryption) if is_encrypted(packet) => encryption.open(now, from, packet),
-            _ if !accepts_plaintext => Err(Malformed("packet in the open")),
+            _ if !accepts_plaintext => {
+                Err(Malformed("plaintext packet, but encryption is required"))
+            }
             _ => self.open_plaintext(packet).map(Arrival::Packet),
         }
     }
@@ -233,14 +235,14 @@ impl Envelope {
             return Ok(opened.map(|(sender, body)| Opened { sender, body: Cow::Owned(body) }));
         }
         if !accepts_plaintext {
-            return Err(Malformed("packet in the open"));
+            return Err(Malformed("plaintext packet, but encryption is required"));
         }
         let (flags, checksum, sender, body) = fields(packet)?;
         if flags & GROUP == 0 {
-            return Err(Malformed("packet for one node, by the group"));
+            return Err(Malformed("unicast packet received by multicast"));
         }
         if checksum != self.datagram_checksum(PeerId::NONE, packet) {
-            return Err(Malformed("group packet damaged, or of another cluster"));
+            return Err(Malformed("multicast packet corrupt, or for another cluster label"));
         }
         let opened = Opened { sender: validate_sender(sender)?, body: Cow::Borrowed(body) };
         Ok(Some(opened).filter(|opened| opened.sender != self.me))
@@ -275,11 +277,11 @@ impl Envelope {
     pub fn open_plaintext<'a>(&self, packet: &'a [u8]) -> Result<Opened<'a>, Malformed> {
         let (flags, checksum, sender, body) = fields(packet)?;
         if flags & GROUP != 0 {
-            return Err(Malformed("group packet to one node"));
+            return Err(Malformed("multicast packet received by unicast"));
         }
         let to = if flags & ANY_RECEIVER != 0 { PeerId::NONE } else { self.me };
         if checksum != self.datagram_checksum(to, packet) {
-            return Err(Malformed("packet damaged, or for another cluster or node"));
+            return Err(Malformed("bad checksum: corrupt, or for another cluster label or node"));
         }
         Ok(Opened { sender: validate_sender(sender)?, body: Cow::Borrowed(body) })
     }
@@ -306,7 +308,7 @@ impl Envelope {
             return Err(WRONG_LABEL);
         }
         if to != PeerId::NONE && to != self.me {
-            return Err(Malformed("hello for another node"));
+            return Err(Malformed("handshake addressed to another node"));
         }
         Ok(Hello { sender: validate_sender(sender)?, by_address: to == PeerId::NONE })
     }
@@ -358,7 +360,7 @@ fn receiver(to: PeerId) -> PeerId {
 
 pub(crate) fn validate_sender(sender: PeerId) -> Result<PeerId, Malformed> {
     if sender == PeerId::NONE || sender.is_contact() {
-        Err(Malformed("sender is no peer"))
+        Err(Malformed("invalid sender id"))
     } else {
         Ok(sender)
     }

@@ -82,16 +82,12 @@ impl Frame {
         // A three-byte varint holds up to 2^21 - 1, which already exceeds the maximum frame size.
         let head = &bytes[..bytes.len().min(3)];
         if head.iter().all(|b| b & 0x80 != 0) {
-            return if head.len() < 3 {
-                Ok(None)
-            } else {
-                Err(Malformed("frame longer than its bound"))
-            };
+            return if head.len() < 3 { Ok(None) } else { Err(Malformed("frame too long")) };
         }
         let mut input = Reader::new(bytes);
         let length = input.varint()? as usize;
         if length == 0 || length > MAX_FRAME {
-            return Err(Malformed("frame empty or longer than its bound"));
+            return Err(Malformed("frame empty or too long"));
         }
         let checksum = if has_checksum { input.u32().ok() } else { None };
         let header = bytes.len() - input.rest().len();

@@ -34,7 +34,7 @@ pub(crate) struct Header {
 impl Header {
     pub(crate) fn read(packet: &[u8]) -> Result<Header, Malformed> {
         if packet.len() < HEADER + TAG {
-            return Err(Malformed("sealed packet too short"));
+            return Err(Malformed("encrypted packet too short"));
         }
         let mut input = Reader::new(packet);
         let flags = input.u8()?;

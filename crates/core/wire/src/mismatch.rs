@@ -37,12 +37,14 @@ pub enum Mismatch {
 }
 
 // The rejection reasons that indicate a configuration mismatch.
-pub(crate) const UNKNOWN_KEY: Malformed = Malformed("sealed by a key that is not ours");
-pub(crate) const NO_LOCAL_KEY: Malformed = Malformed("sealed stream without a key");
-pub(crate) const PLAINTEXT_REFUSED: Malformed = Malformed("stream in the open");
-pub(crate) const WRONG_LABEL: Malformed = Malformed("hello damaged, or for another cluster");
+pub(crate) const UNKNOWN_KEY: Malformed = Malformed("encrypted with an unknown key");
+pub(crate) const NO_LOCAL_KEY: Malformed = Malformed("encrypted stream, but this node has no key");
+pub(crate) const PLAINTEXT_REFUSED: Malformed =
+    Malformed("plaintext stream, but encryption is required");
+pub(crate) const WRONG_LABEL: Malformed =
+    Malformed("bad handshake checksum: corrupt, or for another cluster label");
 pub(crate) const HANDSHAKE_FAILED: Malformed =
-    Malformed("stream damaged, of another key or cluster");
+    Malformed("cannot decrypt the handshake: corrupt, or another key or cluster label");
 
 impl Mismatch {
     /// Returns the mismatch indicated by the reason for rejecting a stream, or `None` if the reason

@@ -163,7 +163,7 @@ impl Noise {
             return Ok(None);
         };
         let hello = read(&mut handshake, local.me, received.take(RESPONSE_SIZE))?
-            .ok_or(Malformed("answer on a stream damaged"))?;
+            .ok_or(Malformed("cannot decrypt the handshake response"))?;
         self.state = ready(*handshake);
         Ok(Some(hello))
     }
@@ -176,19 +176,19 @@ impl Noise {
     ) -> Result<bool, Malformed> {
         let Handshake::Ready(transport) = &mut self.state else { return Ok(false) };
         if self.ended && received.buffered() > 0 {
-            return Err(Malformed("record after the last"));
+            return Err(Malformed("data after the end of an encrypted stream"));
         }
         let Some(length) = received.rest().first_chunk::<LENGTH>() else { return Ok(false) };
         let size = usize::from(u16::from_be_bytes(*length));
         if !(TAG..=MAX_RECORD + TAG).contains(&size) {
-            return Err(Malformed("record longer or shorter than its bounds"));
+            return Err(Malformed("invalid length of an encrypted record"));
         }
         if received.buffered() < LENGTH + size {
             return Ok(false);
         }
         let mut opened = vec![0; size];
         let n = transport.read_message(&received.take(LENGTH + size)[LENGTH..], &mut opened);
-        let n = n.map_err(|_| Malformed("record damaged"))?;
+        let n = n.map_err(|_| Malformed("cannot decrypt a record of the stream"))?;
         self.ended = n == 0;
         text.push(&opened[..n]);
         Ok(true)
@@ -240,7 +240,7 @@ fn write(
     let ids = [me.0.to_be_bytes(), to.0.to_be_bytes()].concat();
     let written = handshake
         .write_message(&ids, message)
-        .map_err(|_| Malformed("stream with a worthless key"))?;
+        .map_err(|_| Malformed("invalid public key in the handshake"))?;
     assert_eq!(written, message.len(), "unexpected size of a handshake message");
     Ok(())
 }
@@ -259,7 +259,7 @@ fn read(
     let sender = validate_sender(PeerId(input.u64()?))?;
     let to = PeerId(input.u64()?);
     if to != PeerId::NONE && to != me {
-        return Err(Malformed("hello for another node"));
+        return Err(Malformed("handshake addressed to another node"));
     }
     Ok(Some(Hello { sender, by_address: to == PeerId::NONE }))
 }
@@ -340,7 +340,7 @@ mod tests {
         write(&mut handshake, PeerId(1), PeerId(2), &mut opening[1..]).unwrap();
         assert_eq!(
             Noise::respond(&local, &opening).err(),
-            Some(Malformed("stream with a worthless key"))
+            Some(Malformed("invalid public key in the handshake"))
         );
     }
 }

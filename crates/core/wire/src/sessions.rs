@@ -237,12 +237,12 @@ impl Sessions {
     /// state.
     pub(crate) fn precheck(&self, session: u64, counter: u64) -> Result<(), Malformed> {
         if self.retired.contains_key(&session) {
-            return Err(Malformed("sealed packet of a session that is over"));
+            return Err(Malformed("encrypted packet from an earlier session of the sender"));
         }
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
         match peer.and_then(|p| p.find(session)) {
             Some(known) if !known.windows.unicast.is_fresh(counter) => {
-                Err(Malformed("sealed packet replayed, or too late"))
+                Err(Malformed("encrypted packet replayed, or too late"))
             }
             _ => Ok(()),
         }
@@ -261,7 +261,7 @@ impl Sessions {
         self.precheck(session, counter)?;
         let owner = self.owner(session);
         if owner.is_some_and(|owner| owner != peer) {
-            return Err(Malformed("session of another peer"));
+            return Err(Malformed("the session belongs to another sender"));
         }
         let p = self.peers.entry(peer).or_insert_with(|| {
             self.non_members += 1;
@@ -296,10 +296,10 @@ impl Sessions {
         let Some(Windows { unicast, group }) =
             peer.and_then(|p| p.find(session)).map(|k| k.windows)
         else {
-            return Err(Malformed("group packet of a session that is not believed"));
+            return Err(Malformed("multicast packet from an unverified session"));
         };
         if unicast.is_too_old(counter) || !group.is_fresh(counter) {
-            return Err(Malformed("group packet replayed, or too late"));
+            return Err(Malformed("multicast packet replayed, or too late"));
         }
         Ok(())
     }

@@ -333,7 +333,7 @@ impl Aggregate {
             self.task_cx.on_late_report(cx.peers.len());
         } else {
             self.counters.rejected += 1;
-            cx.reject(from, "an answer to no question");
+            cx.reject(from, "unexpected aggregate report");
         }
     }
 
@@ -430,7 +430,7 @@ impl Protocol for Aggregate {
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             if !matches!(message, Message::Report(..)) {
-                return cx.reject(from, "a question on a stream");
+                return cx.reject(from, "aggregate query on a stream");
             }
         }
         // A node that has just joined may be unknown here. It will retry.

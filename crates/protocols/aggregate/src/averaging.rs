@@ -251,7 +251,7 @@ fn number(input: &mut Reader<'_>) -> Result<f64, Malformed> {
     let number = f64::from_bits(input.u64()?);
     match number.is_finite() {
         false => Err(Malformed("not a finite number")),
-        true if number.abs() > MAX_ACCEPTED => Err(Malformed("a number beyond all values")),
+        true if number.abs() > MAX_ACCEPTED => Err(Malformed("gauge value out of range")),
         true => Ok(number),
     }
 }

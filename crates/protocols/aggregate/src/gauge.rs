@@ -240,11 +240,11 @@ pub(crate) fn take_number(input: &mut Reader<'_>) -> Result<f64, Malformed> {
     } else {
         let size = POWERS_OF_TEN
             .get(usize::from(first & !NEGATIVE))
-            .ok_or(Malformed("a number of unknown form"))?;
+            .ok_or(Malformed("unknown gauge value format"))?;
         let value = input.varint()? as f64 / size;
         if first & NEGATIVE == 0 { value } else { -value }
     };
-    if value.is_finite() { Ok(value) } else { Err(Malformed("a number that is not finite")) }
+    if value.is_finite() { Ok(value) } else { Err(Malformed("gauge value is not finite")) }
 }
 
 #[cfg(test)]

@@ -175,7 +175,7 @@ impl Ask {
     fn decode(input: &mut Reader<'_>) -> Result<Ask, Malformed> {
         let flags = input.u8()?;
         if flags & !(BELOW | KEPT | FOUND) != 0 || flags & (KEPT | FOUND) == FOUND {
-            return Err(Malformed("a question of unknown form"));
+            return Err(Malformed("unknown aggregate query format"));
         }
         let id = number(input)?;
         let within = number(input)?;

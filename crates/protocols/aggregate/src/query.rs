@@ -104,11 +104,11 @@ impl Query {
         let (group, flags) = Filter::decode(input)?;
         let gauge = if flags & GAUGE == 0 { None } else { Some(input.text(MAX_NAME)?) };
         if gauge.is_some_and(|name| check_name(name).is_err()) {
-            return Err(Malformed("a number without a name"));
+            return Err(Malformed("gauge without a name"));
         }
         let top = if flags & TOP == 0 { 0 } else { input.u8()? };
         if usize::from(top) > MAX_TOP {
-            return Err(Malformed("a list that is too long"));
+            return Err(Malformed("list too long"));
         }
         Ok(Query { gauge: gauge.map(Arc::from), group, quantiles: flags & QUANTILES != 0, top })
     }

@@ -114,17 +114,17 @@ impl QuantileSketch {
             key = i64::try_from(step)
                 .ok()
                 .and_then(|step| key.checked_add(step))
-                .ok_or(Malformed("a bucket of no size"))?;
+                .ok_or(Malformed("quantile bucket out of range"))?;
             let bucket = i32::try_from(key)
                 .ok()
                 .filter(|key| key.abs() < 2 * KEY_OFFSET)
-                .ok_or(Malformed("a bucket of no size"))?;
+                .ok_or(Malformed("quantile bucket out of range"))?;
             let count = u32::try_from(count)
                 .ok()
                 .filter(|count| *count > 0)
-                .ok_or(Malformed("a bucket of no count"))?;
+                .ok_or(Malformed("invalid count in a quantile bucket"))?;
             if buckets.insert(bucket, count).is_some() {
-                return Err(Malformed("a bucket comes twice"));
+                return Err(Malformed("duplicate quantile bucket"));
             }
         }
         Ok(QuantileSketch { buckets })

@@ -145,39 +145,45 @@ impl Totals {
         let require = |is_valid: bool, reason| if is_valid { Ok(()) } else { Err(reason) };
         require(
             nodes.is_none_or(|nodes| self.nodes() == nodes),
-            "an answer of more or fewer nodes than were asked",
+            "aggregate report covers the wrong number of nodes",
         )?;
-        require(self.count <= self.answered, "more numbers than nodes")?;
-        require(self.count > 0 || self.sum == 0.0, "a sum of nothing")?;
+        require(self.count <= self.answered, "aggregate report with more values than nodes")?;
+        require(self.count > 0 || self.sum == 0.0, "aggregate report with a sum but no values")?;
         require(
             self.min.is_some() == (self.count > 0) && self.max.is_some() == (self.count > 0),
-            "numbers without a least one",
+            "aggregate report whose minimum or maximum contradicts its count",
         )?;
         if let (Some(min), Some(max)) = (self.min, self.max) {
-            require(min.value <= max.value, "a least number above the greatest")?;
+            require(min.value <= max.value, "aggregate report whose minimum exceeds its maximum")?;
             // Allow for rounding errors, which depend on the order of summation.
             let count = f64::from(self.count);
             let slack = 1e-9 * f64::from(self.count) * min.value.abs().max(max.value.abs());
             let sums = min.value * count - slack..=max.value * count + slack;
-            require(sums.contains(&self.sum), "a sum that such numbers do not have")?;
+            require(
+                sums.contains(&self.sum),
+                "aggregate report whose sum contradicts its minimum and maximum",
+            )?;
         }
         let if_requested = |is: bool, count: u64| if is { count } else { 0 };
         require(
             self.sketch.count() == if_requested(query.quantiles, self.count.into()),
-            "quantiles of other numbers",
+            "aggregate report whose quantiles contradict its count",
         )?;
         require(
             self.top.len() as u64 == if_requested(true, self.count.min(query.top.into()).into()),
-            "a list of another length",
+            "aggregate report with a top list of the wrong length",
         )?;
         require(
             self.names.values().all(|count| *count <= self.answered),
-            "a name that more nodes have than there are",
+            "aggregate report with a gauge count above its node count",
         )?;
-        require(self.names.is_empty() || query.gauge.is_none(), "names that nobody asked for")?;
+        require(
+            self.names.is_empty() || query.gauge.is_none(),
+            "aggregate report with unrequested gauge names",
+        )?;
         require(
             self.called.keys().all(|peer| self.mentions(*peer)),
-            "names of nodes that have no part in it",
+            "aggregate report with names of unrelated nodes",
         )
     }
 }
@@ -324,7 +330,7 @@ impl Totals {
             }
             NONE => return Ok(Totals::of(PeerId::NONE, true, None, &plain_query)),
             OUTSIDE => return Ok(Totals::of(PeerId::NONE, false, None, &plain_query)),
-            _ if flags & 3 != MANY => return Err(Malformed("an answer of unknown form")),
+            _ if flags & 3 != MANY => return Err(Malformed("unknown aggregate report format")),
             _ => {}
         }
         let mut totals = Totals {
@@ -338,7 +344,7 @@ impl Totals {
             totals.min = Some(take_sample(input)?);
             totals.max = Some(take_sample(input)?);
             if totals.count == 0 {
-                return Err(Malformed("numbers of nobody"));
+                return Err(Malformed("aggregate report with an invalid count of values"));
             }
         }
         if flags & MISSING != 0 {
@@ -406,7 +412,7 @@ pub(crate) fn take_node_count(input: &mut Reader<'_>) -> Result<u32, Malformed> 
     u32::try_from(input.varint()?)
         .ok()
         .filter(|count| *count < 1 << 24)
-        .ok_or(Malformed("more nodes than there can be"))
+        .ok_or(Malformed("node count out of range"))
 }
 
 fn put_sample(out: &mut Vec<u8>, sample: &Sample) {
@@ -425,7 +431,7 @@ fn take_list<T>(
 ) -> Result<Vec<T>, Malformed> {
     let length = input.varint()?;
     if length > limit as u64 {
-        return Err(Malformed("a list longer than its bound"));
+        return Err(Malformed("list too long"));
     }
     (0..length).map(|_| take(input)).collect()
 }

@@ -93,7 +93,7 @@ pub struct Counters {
     pub crowded: u64,
 }
 
-const STREAM_ONLY: &str = "a word of streams in a packet";
+const STREAM_ONLY: &str = "anti-entropy stream message in a datagram";
 
 /// Anti-entropy over the items of `L`.
 #[derive(Debug)]

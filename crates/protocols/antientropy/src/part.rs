@@ -54,7 +54,7 @@ impl Wire for Part {
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         let depth = input.u8()?;
         if depth > MAX_DEPTH {
-            return Err(Malformed("a part of a place"));
+            return Err(Malformed("hash range prefix too long"));
         }
         let mut first = [0; 8];
         let given = input.take(Part::bytes(depth))?;
@@ -62,11 +62,7 @@ impl Wire for Part {
         let first = u64::from_be_bytes(first);
         let part = Part { depth, first };
         let rest = u64::MAX.checked_shr(4 * u32::from(depth)).unwrap_or(0);
-        if first & rest == 0 {
-            Ok(part)
-        } else {
-            Err(Malformed("a part that begins within another"))
-        }
+        if first & rest == 0 { Ok(part) } else { Err(Malformed("misaligned hash range")) }
     }
 
     fn size(&self) -> usize {

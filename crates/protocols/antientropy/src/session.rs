@@ -287,7 +287,7 @@ where
             || bytes.is_empty()
         {
             self.reassembly = Vec::new();
-            return Err("a piece that does not fit");
+            return Err("fragment with a wrong offset or size");
         }
         self.reassembly.extend_from_slice(bytes);
         if end < size as usize {
@@ -296,7 +296,7 @@ where
         let encoded = std::mem::take(&mut self.reassembly);
         let mut input = Reader::new(&encoded);
         let item = L::Item::decode(&mut input).map_err(|malformed| malformed.0)?;
-        if input.is_empty() { Ok(Some(item)) } else { Err("an item with something behind it") }
+        if input.is_empty() { Ok(Some(item)) } else { Err("trailing bytes after an item") }
     }
 
     /// Writes queued data to the stream until `room` is full.

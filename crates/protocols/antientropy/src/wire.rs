@@ -71,7 +71,7 @@ fn position_size(position: Position) -> usize {
 fn position(input: &mut Reader<'_>) -> Result<Position, Malformed> {
     let given = input.bytes(16)?;
     if given.last() == Some(&0) {
-        return Err(Malformed("a mark not in its shortest form"));
+        return Err(Malformed("hash position not in its shortest form"));
     }
     let mut all = [0; 16];
     all[..given.len()].copy_from_slice(given);
@@ -167,7 +167,7 @@ fn cells_size(cells: &[u128]) -> usize {
 fn count(input: &mut Reader<'_>, min_size: usize) -> Result<u64, Malformed> {
     let n = input.varint()?;
     if n > (input.rest().len() / min_size) as u64 {
-        Err(Malformed("more than there are bytes for"))
+        Err(Malformed("count exceeds the message size"))
     } else {
         Ok(n)
     }
@@ -178,7 +178,10 @@ impl NextMethod {
         [NextMethod::Full, NextMethod::PeelBack, NextMethod::Merkle, NextMethod::Sketch];
 
     fn of_code(code: u8) -> Result<NextMethod, Malformed> {
-        NextMethod::ALL.get(usize::from(code)).copied().ok_or(Malformed("no such way to compare"))
+        NextMethod::ALL
+            .get(usize::from(code))
+            .copied()
+            .ok_or(Malformed("unknown reconciliation method"))
     }
 }
 
@@ -376,7 +379,7 @@ fn decode_extended<K: Wire, Item: Wire>(
         ITEMS => {
             let n = count(input, 1)?;
             if n > MAX_ITEMS as u64 {
-                return Err(Malformed("more items than a turn may take"));
+                return Err(Malformed("too many items in one message"));
             }
             Message::Items((0..n).map(|_| Item::decode(input)).collect::<Result<_, _>>()?)
         }
@@ -389,7 +392,7 @@ fn decode_extended<K: Wire, Item: Wire>(
         UPTO => Message::Upto { upto: position(input)?, sum: input.u64()? },
         OVER => match input.u8()? {
             has_sent @ 0..=1 => Message::Over(has_sent == 1),
-            _ => return Err(Malformed("neither yes nor no")),
+            _ => return Err(Malformed("invalid boolean")),
         },
         _ => return Err(Malformed::UNKNOWN),
     })

@@ -110,7 +110,7 @@ impl<S: Spread> State<S> {
             _ => Role::Responder,
         };
         let Some(message) = StreamMessage::decode(message, role) else {
-            cx.reject(from, "state speaks by datagram");
+            cx.reject(from, "unexpected endpoint state message on a stream");
             return cx.close(stream);
         };
         match message {

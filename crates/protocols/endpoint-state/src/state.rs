@@ -360,9 +360,9 @@ impl<S: Spread> Protocol for State<S> {
         if let Some(stream) = from.path.stream() {
             self.on_stream_message(cx, from, stream, message);
         } else if from.peer == Some(self.me) {
-            cx.reject(from, "state of one who calls itself as I do");
+            cx.reject(from, "endpoint state from a sender with this node's name");
         } else if !self.liveness().admits(from.peer, cx.peers) {
-            cx.reject(from, "state of a stranger");
+            cx.reject(from, "endpoint state from a node that is not a member");
         } else {
             match self.phase {
                 Phase::Shadow(_) => self.in_shadow(cx, from, message),

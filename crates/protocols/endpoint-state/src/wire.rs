@@ -213,7 +213,7 @@ pub(crate) fn base(digests: &[Digest], deltas: &[Delta]) -> u64 {
 
 /// Rejects any base other than the lowest generation, so that the encoding is canonical.
 fn check_base(given: u64, digests: &[Digest], deltas: &[Delta]) -> Result<(), Malformed> {
-    if given == base(digests, deltas) { Ok(()) } else { Err(Malformed("not the least generation")) }
+    if given == base(digests, deltas) { Ok(()) } else { Err(Malformed("wrong base generation")) }
 }
 
 fn put_peer(out: &mut Vec<u8>, peer: PeerId) {
@@ -264,7 +264,7 @@ fn put_delta(out: &mut Vec<u8>, base: u64, delta: &Delta) {
 fn peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
     if peer == PeerId::NONE || peer.is_contact() {
-        Err(Malformed("no node has this id"))
+        Err(Malformed("invalid node id"))
     } else {
         Ok(peer)
     }
@@ -272,12 +272,12 @@ fn peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
 
 fn flags(input: &mut Reader<'_>, known: u8) -> Result<u8, Malformed> {
     let flags = input.u8()?;
-    if flags & !known == 0 { Ok(flags) } else { Err(Malformed("a flag that is not known")) }
+    if flags & !known == 0 { Ok(flags) } else { Err(Malformed("unknown flag")) }
 }
 
 fn generation(input: &mut Reader<'_>, base: u64) -> Result<u64, Malformed> {
     let generation = input.varint()?.checked_add(base).filter(|g| *g <= HeartBeat::MAX_GENERATION);
-    generation.ok_or(Malformed("generation beyond its bound"))
+    generation.ok_or(Malformed("generation out of range"))
 }
 
 fn version(input: &mut Reader<'_>) -> Result<u64, Malformed> {
@@ -285,7 +285,7 @@ fn version(input: &mut Reader<'_>) -> Result<u64, Malformed> {
     if version <= HeartBeat::MAX_VERSION {
         Ok(version)
     } else {
-        Err(Malformed("version beyond its bound"))
+        Err(Malformed("version out of range"))
     }
 }
 
@@ -295,7 +295,7 @@ fn list<T>(
 ) -> Result<Vec<T>, Malformed> {
     let count = input.varint()?;
     if count > MAX_LIST {
-        return Err(Malformed("a list beyond its bound"));
+        return Err(Malformed("list too long"));
     }
     // Collect incrementally, so that an untrusted count cannot force an allocation.
     (0..count).map(|_| one(input)).collect()
@@ -305,7 +305,7 @@ fn sums(input: &mut Reader<'_>) -> Result<Sums, Malformed> {
     let from = peer(input)?;
     let parts = list(input, |input| Ok((peer(input)?, input.u32()?)))?;
     if parts.len() > Sums::PARTS {
-        return Err(Malformed("more ranges than there may be"));
+        return Err(Malformed("too many ranges"));
     }
     let ends = || std::iter::once(from.0).chain(parts.iter().map(|part| part.0.0));
     if parts.first().is_some_and(|part| part.0 < from) || !ends().skip(1).is_sorted_by(|a, b| a < b)
@@ -333,7 +333,7 @@ fn digest(input: &mut Reader<'_>, base: u64) -> Result<Digest, Malformed> {
     let generation = generation(input, base)?;
     let version = input.varint()?;
     if version > HeartBeat::MAX_VERSION && version != HeartBeat::REMOVED {
-        return Err(Malformed("version beyond its bound"));
+        return Err(Malformed("version out of range"));
     }
     Ok(Digest { node, generation, version })
 }
@@ -345,11 +345,11 @@ fn delta(input: &mut Reader<'_>, base: u64) -> Result<Delta, Malformed> {
         0 => Status::Running,
         1 => Status::Shutdown,
         2 => Status::Removed,
-        _ => return Err(Malformed("no such status")),
+        _ => return Err(Malformed("unknown status")),
     };
     let generation = generation(input, base)?;
     if generation == 0 {
-        return Err(Malformed("news of no life"));
+        return Err(Malformed("endpoint state update without a generation"));
     }
     let above = version(input)?;
     let heartbeat = version(input)?;
@@ -364,7 +364,7 @@ fn delta(input: &mut Reader<'_>, base: u64) -> Result<Delta, Malformed> {
         return Err(Malformed("values out of order"));
     }
     if values.len() > Endpoint::MAX_VALUES || (status == Status::Removed && !values.is_empty()) {
-        return Err(Malformed("more values than a node has"));
+        return Err(Malformed("too many values for one node"));
     }
     Ok(Delta { node, generation, status, above, heartbeat, age, values })
 }
@@ -520,10 +520,10 @@ mod tests {
         assert_eq!(refuses(&[64]), Malformed::UNKNOWN.0);
         assert_eq!(
             refuses(&[ECHO, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]),
-            "generation beyond its bound"
+            "generation out of range"
         );
-        assert_eq!(refuses(&[ACK, 0, 0, 0xFF, 0x7F]), "a list beyond its bound");
-        assert_eq!(refuses(&[ACK2, 2]), "a flag that is not known");
+        assert_eq!(refuses(&[ACK, 0, 0, 0xFF, 0x7F]), "list too long");
+        assert_eq!(refuses(&[ACK2, 2]), "unknown flag");
         let mut twice = vec![SYN];
         twice.extend([0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2]);
         twice.extend([0, 0, 0, 0, 0, 0, 0, 4, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, 0, 1]);

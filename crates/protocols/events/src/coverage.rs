@@ -136,7 +136,7 @@ impl<S: Spread> Events<S> {
     pub(crate) fn on_report(&mut self, cx: &mut Context<'_, Self>, from: Origin, report: Report) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
         else {
-            return cx.reject(from, "report by a stranger");
+            return cx.reject(from, "event delivery report from a node that is not a member");
         };
         self.counters.reports += 1;
         let id = report.id;

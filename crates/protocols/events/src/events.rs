@@ -405,7 +405,7 @@ impl<S: Spread> Events<S> {
             Message::Event { age, hop, event } => {
                 if self.clock.witness(event.stamp.ltime).is_err() {
                     self.counters.too_far += 1;
-                    return cx.reject(from, "event from too far ahead");
+                    return cx.reject(from, "event timestamp too far ahead");
                 }
                 let age = Duration::from_millis(age.into());
                 let transport =
@@ -425,14 +425,14 @@ impl<S: Spread> Events<S> {
                 Some(peer) if peer != self.me && cx.peers.is_member(peer) => {
                     cx.send(peer, Message::Checked)
                 }
-                _ => cx.reject(from, "check by a stranger"),
+                _ => cx.reject(from, "event delivery check from a node that is not a member"),
             },
             Message::Checked => {}
             Message::Report(report) => self.on_report(cx, from, report),
             Message::Answer { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
             Message::Trace(id) => self.on_trace(cx, from, id),
             Message::Traced { id, trace } => self.on_traced(cx, from, id, trace),
-            _ => cx.reject(from, "part of a conversation by datagram"),
+            _ => cx.reject(from, "sync message in a datagram instead of a stream"),
         }
     }
 }

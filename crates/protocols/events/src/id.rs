@@ -103,7 +103,7 @@ impl Wire for Stamp {
         let ltime = input.varint()?;
         let origin = PeerId(input.u64()?);
         if !is_node(origin) {
-            return Err(Malformed("an event's origin is no node"));
+            return Err(Malformed("invalid event origin"));
         }
         Ok(Stamp { ltime, id: EventId { origin, serial: input.u32()? } })
     }

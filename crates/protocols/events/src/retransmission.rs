@@ -72,7 +72,8 @@ impl<S: Spread> Events<S> {
     pub(crate) fn on_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, id: EventId) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
         else {
-            return cx.reject(from, "request from an unknown member");
+            return cx
+                .reject(from, "event retransmission request from a node that is not a member");
         };
         if let Some(stored) = self.store.find(id) {
             self.counters.pushed += 1;

@@ -170,11 +170,11 @@ impl<S: Spread> Events<S> {
             Message::Want(list) => self.on_want(cx, from, stream, WantList::decode(&list, cx.now)),
             Message::Event { age, hop, event } => {
                 let Some(peer) = self.sessions.get(stream).map(|session| session.peer) else {
-                    return cx.reject(from, "an event in no conversation");
+                    return cx.reject(from, "event on a stream without a sync session");
                 };
                 if self.clock.witness(event.stamp.ltime).is_err() {
                     self.counters.too_far += 1;
-                    return cx.reject(from, "event from too far ahead");
+                    return cx.reject(from, "event timestamp too far ahead");
                 }
                 let stamp = event.stamp;
                 let age = Duration::from_millis(age.into());
@@ -203,8 +203,8 @@ impl<S: Spread> Events<S> {
                 }
             }
             Message::Busy if self.sessions.stop(stream) => self.wake_at(cx, cx.now),
-            Message::Busy => cx.reject(from, "busy, but nobody asked"),
-            _ => cx.reject(from, "part of a packet in a conversation"),
+            Message::Busy => cx.reject(from, "unexpected busy response"),
+            _ => cx.reject(from, "datagram message on a stream"),
         }
     }
 
@@ -217,7 +217,7 @@ impl<S: Spread> Events<S> {
         recent: RecentList<'_>,
     ) {
         if self.sessions.get(stream).is_some() {
-            return cx.reject(from, "a second hello");
+            return cx.reject(from, "duplicate start of an event sync");
         }
         let is_calm = !self.is_under_live_load(cx.now);
         // The hello shows that older events differ, but not which side lacks them.
@@ -266,7 +266,7 @@ impl<S: Spread> Events<S> {
             .get(stream)
             .is_some_and(|session| session.is_outbound() && session.accept_turn())
         {
-            return cx.reject(from, "a reply to nothing");
+            return cx.reject(from, "unexpected event sync response");
         }
         let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
         let is_calm = !self.is_under_live_load(cx.now);
@@ -309,7 +309,7 @@ impl<S: Spread> Events<S> {
             cx.wake(stream);
             self.wake_at(cx, cx.now);
         } else {
-            cx.reject(from, "a want that answers nothing");
+            cx.reject(from, "unexpected request for events");
         }
     }
 

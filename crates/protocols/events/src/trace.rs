@@ -33,7 +33,7 @@ impl<S: Spread> Events<S> {
                 let trace = self.traced(id, cx.now);
                 cx.send(peer, Message::Traced { id, trace });
             }
-            _ => cx.reject(from, "trace by a stranger"),
+            _ => cx.reject(from, "event trace request from a node that is not a member"),
         }
     }
 

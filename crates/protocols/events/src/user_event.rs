@@ -46,7 +46,7 @@ impl Wait {
     fn from_flag(flag: u8) -> Result<Wait, Malformed> {
         let known =
             [Wait::No, Wait::Named, Wait::Counted].into_iter().find(|wait| wait.flag() == flag);
-        known.ok_or(Malformed("no such way to wait"))
+        known.ok_or(Malformed("unknown acknowledgement mode of an event"))
     }
 }
 

@@ -159,8 +159,9 @@ impl Wire for Message {
             ANSWER => {
                 let id = id(input)?;
                 let seq = varint_u32(input)?;
-                let answer =
-                    *ANSWERS.get(usize::from(input.u8()?)).ok_or(Malformed("no such answer"))?;
+                let answer = *ANSWERS
+                    .get(usize::from(input.u8()?))
+                    .ok_or(Malformed("unknown delivery status"))?;
                 Message::Answer { id, seq, answer }
             }
             TRACE => Message::Trace(id(input)?),
@@ -224,7 +225,7 @@ fn id(input: &mut Reader<'_>) -> Result<EventId, Malformed> {
 
 fn node(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
-    if is_node(peer) { Ok(peer) } else { Err(Malformed("no node has this id")) }
+    if is_node(peer) { Ok(peer) } else { Err(Malformed("invalid node id")) }
 }
 
 fn varint_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
@@ -258,12 +259,12 @@ fn have(input: &mut Reader<'_>) -> Result<Have, Malformed> {
         1 => {
             let count = input.varint()?;
             if count > MAX_IDS as u64 {
-                return Err(Malformed("more ids than a report holds"));
+                return Err(Malformed("too many ids in a delivery report"));
             }
             Have::Ids((0..count).map(|_| node(input)).collect::<Result<_, _>>()?)
         }
         2 => Have::Bits { view: input.u32()?, bits: input.bytes(MAX_NAMED / 8)?.to_vec() },
-        _ => return Err(Malformed("no such report")),
+        _ => return Err(Malformed("unknown delivery report")),
     })
 }
 
@@ -305,7 +306,7 @@ fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Malformed("a flag is 0 or 1")),
+        _ => Err(Malformed("invalid boolean")),
     }
 }
 
@@ -316,7 +317,7 @@ fn floor(input: &mut Reader<'_>) -> Result<Option<Stamp>, Malformed> {
 fn fingerprints(input: &mut Reader<'_>, max: usize) -> Result<Vec<u32>, Malformed> {
     let count = input.varint()?;
     if count > max as u64 {
-        return Err(Malformed("more prints than a window holds"));
+        return Err(Malformed("too many event fingerprints"));
     }
     let bytes = input.take(4 * count as usize)?;
     Ok(bytes.as_chunks().0.iter().map(|chunk| u32::from_be_bytes(*chunk)).collect())
@@ -477,7 +478,7 @@ mod tests {
     #[test]
     fn decoder_enforces_limits() {
         let error_for = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
-        assert_eq!(error_for(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "more prints than a window holds");
+        assert_eq!(error_for(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "too many event fingerprints");
         assert_eq!(error_for(&[31]), Malformed::UNKNOWN.0);
         // A reply repeats the recent list, so a long one would make it exceed a frame.
         let mut hello = Vec::new();
@@ -490,12 +491,12 @@ mod tests {
             older: 0,
         })
         .encode(&mut hello);
-        assert_eq!(error_for(&hello), "more prints than a window holds");
+        assert_eq!(error_for(&hello), "too many event fingerprints");
         let mut out = Vec::new();
         event(901, Filter::all()).encode(&mut out);
-        assert_eq!(error_for(&out), "longer than its bound");
+        assert_eq!(error_for(&out), "field too long");
         let mut no_origin = vec![EVENT, 0, 1, 1];
         no_origin.extend([0; 12]);
-        assert_eq!(error_for(&no_origin), "an event's origin is no node");
+        assert_eq!(error_for(&no_origin), "invalid event origin");
     }
 }

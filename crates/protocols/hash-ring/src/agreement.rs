@@ -135,7 +135,7 @@ impl Wire for Message {
         let slots = input.u16()?;
         let on_crash = *[OnCrash::Move, OnCrash::Hold]
             .get(usize::from(input.u8()?))
-            .ok_or(Malformed("an unknown setting"))?;
+            .ok_or(Malformed("unknown ring setting"))?;
         Ok(Message {
             version: Version { slots, on_crash, hash: input.u64()? },
             asks: tag == REQUEST_TAG,
@@ -218,7 +218,7 @@ impl Protocol for Agreement {
     ) {
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
-            return cx.reject(from, "versions of the ring go by datagram");
+            return cx.reject(from, "ring version on a stream");
         }
         let Some(local) = self.local else { return };
         if asks {

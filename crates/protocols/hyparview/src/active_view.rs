@@ -318,7 +318,7 @@ impl HyParView {
         from: Origin,
         sender: &PeerDescriptor,
     ) -> Option<Request> {
-        if !self.check_sender(cx, from, sender, "accepts in another's name") {
+        if !self.check_sender(cx, from, sender, "neighbour response with another node's record") {
             return None;
         }
         if let Ok(i) = self.find(sender.id())

@@ -75,7 +75,7 @@ impl Wire for PeerDescriptor {
         let before = input.rest();
         let record = Record::decode(input)?;
         if !record.tags().is_empty() || record.addresses().len() > PeerDescriptor::MAX_ADDRESSES {
-            return Err(Malformed("more than a card says"));
+            return Err(Malformed("trailing bytes after a peer descriptor"));
         }
         Ok(PeerDescriptor {
             id: record.id(),
@@ -114,7 +114,7 @@ mod tests {
         record.encode(&mut encoded);
         assert_eq!(
             PeerDescriptor::decode(&mut Reader::new(&encoded)),
-            Err(Malformed("more than a card says"))
+            Err(Malformed("trailing bytes after a peer descriptor"))
         );
     }
 }

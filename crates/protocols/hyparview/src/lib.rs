@@ -375,7 +375,7 @@ impl Protocol for HyParView {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         let Some(peer) = from.peer.filter(|peer| self.is_member(*peer)) else {
-            return cx.reject(from, "no name of another node");
+            return cx.reject(from, "sender is unidentified or has this node's name");
         };
         if self.left {
             return;

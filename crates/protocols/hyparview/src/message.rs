@@ -93,7 +93,7 @@ fn put_descriptors(out: &mut Vec<u8>, descriptors: &[PeerDescriptor]) {
 fn read_descriptors(input: &mut Reader<'_>) -> Result<Vec<PeerDescriptor>, Malformed> {
     let n = usize::from(input.u8()?);
     if n > MAX_DESCRIPTORS {
-        return Err(Malformed("too many cards"));
+        return Err(Malformed("too many peer descriptors"));
     }
     (0..n).map(|_| PeerDescriptor::decode(input)).collect()
 }
@@ -101,7 +101,7 @@ fn read_descriptors(input: &mut Reader<'_>) -> Result<Vec<PeerDescriptor>, Malfo
 fn read_optional(input: &mut Reader<'_>) -> Result<Option<PeerDescriptor>, Malformed> {
     let mut descriptors = read_descriptors(input)?;
     if descriptors.len() > 1 {
-        Err(Malformed("one has room, or nobody"))
+        Err(Malformed("more than one suggested neighbour"))
     } else {
         Ok(descriptors.pop())
     }
@@ -179,7 +179,7 @@ impl Wire for Message {
                 let priority = match input.u8()? {
                     0 => Priority::Low,
                     1 => Priority::High,
-                    _ => return Err(Malformed("no such priority")),
+                    _ => return Err(Malformed("unknown priority")),
                 };
                 Message::Neighbour {
                     card: PeerDescriptor::decode(input)?,
@@ -190,7 +190,7 @@ impl Wire for Message {
             ANSWER => match input.u8()? {
                 0 => Message::Refuse(read_descriptors(input)?),
                 1 => Message::Accept(PeerDescriptor::decode(input)?, read_descriptors(input)?),
-                _ => return Err(Malformed("neither yes nor no")),
+                _ => return Err(Malformed("invalid boolean")),
             },
             DISCONNECT => Message::Disconnect(read_optional(input)?),
             PING => {
@@ -221,7 +221,7 @@ impl Wire for Message {
             SHUFFLE => match (input.u8()?, read_descriptors(input)?) {
                 (0, descriptors) => Message::ShuffleReply(descriptors),
                 (_, descriptors) if descriptors.is_empty() => {
-                    return Err(Malformed("a shuffle of nobody"));
+                    return Err(Malformed("empty shuffle"));
                 }
                 (hops_left, descriptors) => Message::Shuffle(descriptors, hops_left),
             },

@@ -207,7 +207,8 @@ impl HyParView {
         referral: Option<PeerDescriptor>,
     ) {
         let peer = requester.id();
-        if !self.check_sender(cx, from, &requester, "asks in another's name") {
+        if !self.check_sender(cx, from, &requester, "neighbour request with another node's record")
+        {
             return;
         }
         if !self.is_linked(peer) && !self.has_accepted(peer) {

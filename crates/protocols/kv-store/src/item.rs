@@ -153,7 +153,7 @@ impl Wire for Item {
         let flags = input.u8()?;
         let version = Version { at: Hlc(input.u64()?), by: PeerId(input.u64()?) };
         if flags & !(TOMBSTONE | HAS_TTL | HAS_GENERATION) != 0 {
-            return Err(Malformed("an item of unknown form"));
+            return Err(Malformed("unknown item format"));
         }
         let generation = if flags & HAS_GENERATION == 0 { 0 } else { input.u64()? };
         if flags & HAS_GENERATION != 0 && generation == 0 {
@@ -171,7 +171,7 @@ impl Wire for Item {
             .transpose()?;
         let key = input.text(MAX_KEY)?;
         if !is_valid_key(key) {
-            return Err(Malformed("a key that is none"));
+            return Err(Malformed("invalid key"));
         }
         let row = Row::new(version, lifetime, key, input.bytes(MAX_VALUE)?);
         Ok(Item::Value(row.with_generation(generation)))

@@ -63,7 +63,7 @@ pub(crate) fn take_bool(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Malformed("neither yes nor no")),
+        _ => Err(Malformed("invalid boolean")),
     }
 }
 

@@ -202,11 +202,11 @@ impl Wire for Origin {
         let age = input.varint()?;
         let flags = input.u8()?;
         if flags > 3 {
-            return Err(Malformed("a database of unknown form"));
+            return Err(Malformed("unknown database id format"));
         }
         let count = usize::from(input.u8()?);
         if count > MAX_MERGED {
-            return Err(Malformed("too many databases in one"));
+            return Err(Malformed("too many merged databases"));
         }
         let merged = (0..count).map(|_| input.u64()).collect::<Result<_, _>>()?;
         Ok(Origin { id, age, filled: flags & 1 != 0, whole: flags & 2 != 0, merged })

@@ -76,7 +76,7 @@ impl Reassembly {
         bytes: &[u8],
         now: Time,
     ) -> Result<Progress, &'static str> {
-        const MISFIT: &str = "a piece that does not fit";
+        const MISFIT: &str = "fragment with a wrong offset or size";
         let mut item = self.items.remove(&stream).ok_or(MISFIT)?;
         if at != item.received
             || (at > 0 && size != item.size)

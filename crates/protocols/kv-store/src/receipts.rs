@@ -248,7 +248,7 @@ impl Arrivals {
     }
 }
 
-const MISFIT: &str = "a piece that does not fit";
+const MISFIT: &str = "fragment with a wrong offset or size";
 
 #[cfg(test)]
 mod tests {

@@ -44,7 +44,7 @@ impl Checkpoint {
         let checkpoint =
             Checkpoint { upto: EntryId::decode(input)?, count: input.varint()?, sum: input.u64()? };
         if checkpoint.count == 0 || checkpoint.count > Checkpoint::MAX_COUNT {
-            return Err(Malformed("a checkpoint of nothing or of too much"));
+            return Err(Malformed("invalid history checkpoint size"));
         }
         Ok(checkpoint)
     }

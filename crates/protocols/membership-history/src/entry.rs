@@ -90,7 +90,7 @@ impl Operation {
         Operation::ALL
             .into_iter()
             .find(|operation| operation.code() == code)
-            .ok_or(Malformed("an unknown change"))
+            .ok_or(Malformed("unknown operation"))
     }
 }
 
@@ -148,14 +148,14 @@ impl Entry {
     pub(crate) fn decode(input: &mut Reader<'_>) -> Result<Entry, Malformed> {
         let id = EntryId::decode(input)?;
         if !id.is_valid() {
-            return Err(Malformed("an entry of no node or no time"));
+            return Err(Malformed("history entry with an invalid origin or timestamp"));
         }
         let what = Operation::from_code(input.u8()?)?;
         let at = Wall(input.varint()?);
         let node: Arc<str> = input.text(Entry::MAX_NODE)?.into();
         let by = input.text(Entry::MAX_BY)?.into();
         if node.is_empty() {
-            return Err(Malformed("an entry about nobody"));
+            return Err(Malformed("history entry without a node name"));
         }
         Ok(Entry { id, what, node, by, at })
     }

@@ -209,7 +209,7 @@ impl History {
     ) -> bool {
         if self.clock.witness(entry.id.ltime).is_err() {
             self.counters.too_far += 1;
-            cx.reject(from, "entry from too far ahead");
+            cx.reject(from, "history entry timestamp too far ahead");
             return false;
         }
         let (seen, folded) = self.log.insert(entry.clone());
@@ -346,7 +346,7 @@ impl History {
     fn on_digest(&mut self, cx: &mut Context<'_, Self>, from: Origin, digest: u16) {
         let Some(peer) = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
         else {
-            return cx.reject(from, "digest of a stranger");
+            return cx.reject(from, "history digest from a node that is not a member");
         };
         if digest == short_digest(self.log.digest(), peer, self.me)
             || mutant("histories compare equal always")
@@ -380,7 +380,7 @@ impl Protocol for History {
             (Some(stream), message) => self.on_stream_message(cx, from, stream, message),
             (None, Message::Digest(digest)) => self.on_digest(cx, from, digest),
             (None, Message::Entry(entry)) => self.on_pushed_entry(cx, from, entry),
-            (None, _) => cx.reject(from, "part of a conversation by datagram"),
+            (None, _) => cx.reject(from, "sync message in a datagram instead of a stream"),
         }
     }
 

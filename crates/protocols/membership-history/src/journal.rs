@@ -144,9 +144,13 @@ pub(crate) fn restore(restored: &Restored) -> (Vec<Arc<Entry>>, Option<Checkpoin
 }
 
 fn require_end<T>(decoded: Result<T, Malformed>, rest: Reader<'_>) -> Result<T, Malformed> {
-    decoded.and_then(
-        |value| if rest.is_empty() { Ok(value) } else { Err(Malformed("more than a record")) },
-    )
+    decoded.and_then(|value| {
+        if rest.is_empty() {
+            Ok(value)
+        } else {
+            Err(Malformed("trailing bytes after a stored record"))
+        }
+    })
 }
 
 /// Returns the key of an entry. Keys sort in the same order as entries.

@@ -89,7 +89,7 @@ impl History {
             Message::Turn(turn) => self.on_turn(cx, from, stream, &turn),
             Message::Entry(entry) => {
                 if self.sessions.get(stream).is_none() {
-                    return cx.reject(from, "an entry in no conversation");
+                    return cx.reject(from, "history entry on a stream without a sync session");
                 }
                 let is_new = self.receive_entry(cx, from, entry);
                 if let Some(session) = self.sessions.get(stream) {
@@ -97,8 +97,8 @@ impl History {
                 }
             }
             Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
-            Message::Busy => cx.reject(from, "busy, but nobody asked"),
-            Message::Digest(_) => cx.reject(from, "part of a packet in a conversation"),
+            Message::Busy => cx.reject(from, "unexpected busy response"),
+            Message::Digest(_) => cx.reject(from, "datagram message on a stream"),
         }
     }
 
@@ -112,7 +112,7 @@ impl History {
             .get(stream)
             .is_some_and(|session| session.is_queue_empty() && session.accept_turn())
         {
-            return cx.reject(from, "a turn out of turn");
+            return cx.reject(from, "unexpected history sync message");
         }
         let adopted = turn.checkpoint.is_some_and(|checkpoint| self.log.adopt(checkpoint));
         if adopted {

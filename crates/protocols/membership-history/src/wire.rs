@@ -123,7 +123,7 @@ struct ItemBudget(usize);
 impl ItemBudget {
     fn take(&mut self, input: &mut Reader<'_>) -> Result<usize, Malformed> {
         let count = usize::try_from(input.varint()?).ok().filter(|count| *count <= self.0);
-        let count = count.ok_or(Malformed("more pieces than a turn may have"))?;
+        let count = count.ok_or(Malformed("too many ranges in a history sync message"))?;
         self.0 -= count;
         Ok(count)
     }
@@ -139,7 +139,7 @@ fn turn(input: &mut Reader<'_>) -> Result<Turn, Malformed> {
     let checkpoint = match input.u8()? {
         0 => None,
         1 => Some(Checkpoint::decode(input)?),
-        _ => return Err(Malformed("a flag is 0 or 1")),
+        _ => return Err(Malformed("invalid boolean")),
     };
     let mut budget = ItemBudget(Turn::MAX_PIECES);
     let mut ranges = Vec::new();
@@ -164,8 +164,7 @@ fn range(
     let holds = match input.u8()? {
         SKIP => RangeSummary::Skip,
         SUM => {
-            let count = u32::try_from(input.varint()?)
-                .map_err(|_| Malformed("a count beyond all bounds"))?;
+            let count = u32::try_from(input.varint()?).map_err(|_| Malformed("count too large"))?;
             RangeSummary::Sum(Checksum { count, sum: input.u64()? })
         }
         LIST => {
@@ -174,11 +173,11 @@ fn range(
             let last = list.last().copied();
             let within = first.is_none() || (from < first && last <= Some(upto));
             if !within || list.windows(2).any(|pair| pair[0] >= pair[1]) {
-                return Err(Malformed("a list out of order"));
+                return Err(Malformed("list out of order"));
             }
             RangeSummary::List(list)
         }
-        _ => return Err(Malformed("an unknown kind of range")),
+        _ => return Err(Malformed("unknown kind of range")),
     };
     Ok(Range { upto, holds })
 }
@@ -274,16 +273,16 @@ mod tests {
         let skip = |ltime| Range { upto: id(ltime), holds: RangeSummary::Skip };
         let list = |ids: Vec<EntryId>| Range { upto: id(9), holds: RangeSummary::List(ids) };
         assert_eq!(error_for(ranges(vec![skip(2), skip(2)])), "ranges out of order");
-        assert_eq!(error_for(ranges(vec![list(vec![id(3), id(3)])])), "a list out of order");
-        assert_eq!(error_for(ranges(vec![list(vec![id(10)])])), "a list out of order");
-        assert_eq!(error_for(ranges(vec![skip(2), list(vec![id(2)])])), "a list out of order");
+        assert_eq!(error_for(ranges(vec![list(vec![id(3), id(3)])])), "list out of order");
+        assert_eq!(error_for(ranges(vec![list(vec![id(10)])])), "list out of order");
+        assert_eq!(error_for(ranges(vec![skip(2), list(vec![id(2)])])), "list out of order");
         let want = (0..4_096).map(id).collect();
         assert_eq!(
             error_for(Message::Turn(Turn { ranges: vec![skip(1)], want, checkpoint: None })),
-            "more pieces than a turn may have"
+            "too many ranges in a history sync message"
         );
-        assert_eq!(error_for(entry("", "ops")), "an entry about nobody");
-        assert_eq!(error_for(entry(&"n".repeat(129), "ops")), "longer than its bound");
+        assert_eq!(error_for(entry("", "ops")), "history entry without a node name");
+        assert_eq!(error_for(entry(&"n".repeat(129), "ops")), "field too long");
         let at =
             |id| Entry { id, what: Operation::Join, node: "n".into(), by: "".into(), at: Wall(0) };
         for id in [
@@ -294,7 +293,7 @@ mod tests {
         ] {
             assert_eq!(
                 error_for(Message::Entry(Arc::new(at(id)))),
-                "an entry of no node or no time"
+                "history entry with an invalid origin or timestamp"
             );
         }
         assert_eq!(Message::decode(&mut Reader::new(&[52])), Err(Malformed::UNKNOWN));

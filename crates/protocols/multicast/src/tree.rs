@@ -200,7 +200,7 @@ impl<S: Set> Tree<S> {
         is_reply: bool,
     ) {
         if !matches!(self.config.repair, Repair::Ack { .. }) {
-            cx.reject(from, "nobody asked for acknowledgements");
+            cx.reject(from, "ACK received, but ACK repair is off");
             return;
         }
         // Items are sent only to members, regardless of the source of the request.
@@ -281,7 +281,7 @@ impl<S: Set> Tree<S> {
     fn on_nak(&mut self, cx: Cx<'_, '_, S>, from: Origin, nak: Nak) {
         let Nak { key, seq, hops, .. } = nak;
         let Repair::Nak { answer: delay_range, hop: hop_latency, .. } = self.config.repair else {
-            cx.reject(from, "nobody repairs by request");
+            cx.reject(from, "NAK received, but NAK repair is off");
             return;
         };
         let Some(i) = self.extend_stream(cx, from, key, seq) else { return };

@@ -53,7 +53,7 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
             CALL => Message::Call,
             ACCEPT => Message::Accept,
             BUSY => Message::Busy,
-            _ => return Err(Malformed("no such rumor message")),
+            _ => return Err(Malformed("unknown rumor message")),
         })
     }
 }

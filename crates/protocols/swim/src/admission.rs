@@ -135,7 +135,7 @@ impl Swim {
         record: Arc<Record>,
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a join outside a conversation");
+            return cx.reject(from, "join request in a datagram instead of a stream");
         };
         let peer = record.id();
         if peer == self.id() {

@@ -216,7 +216,7 @@ impl Swim {
                     partial_view.full_membership_peer = Some(record.name().into());
                 }
             }
-            _ => cx.reject(from, "membership of a cluster in which all know each other"),
+            _ => cx.reject(from, "full membership message, but this node uses partial membership"),
         }
         if let Some(stream) = from.path.stream() {
             cx.close(stream);

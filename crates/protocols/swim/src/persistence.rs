@@ -410,7 +410,11 @@ fn bytes(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 fn decode_local(value: &[u8]) -> Result<(u64, u64), Malformed> {
     let mut input = Reader::new(value);
     let found = (input.varint()?, input.varint()?);
-    if input.is_empty() { Ok(found) } else { Err(Malformed("more than a record")) }
+    if input.is_empty() {
+        Ok(found)
+    } else {
+        Err(Malformed("trailing bytes after a stored record"))
+    }
 }
 
 /// Encodes a record, followed by the time of death if the member is dead.
@@ -425,5 +429,9 @@ fn decode_member(value: &[u8]) -> Result<(Arc<Record>, Option<Wall>), Malformed>
     let mut input = Reader::new(value);
     let record = Arc::new(Record::decode(&mut input)?);
     let dead_since = if input.is_empty() { None } else { Some(Wall(input.varint()?)) };
-    if input.is_empty() { Ok((record, dead_since)) } else { Err(Malformed("more than a record")) }
+    if input.is_empty() {
+        Ok((record, dead_since))
+    } else {
+        Err(Malformed("trailing bytes after a stored record"))
+    }
 }

@@ -246,7 +246,7 @@ impl Swim {
         fingerprints: &[u32],
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         if asks && (self.is_leaving() || !self.open_session(stream)) {
             self.write_leave_update(cx, stream);
@@ -285,7 +285,7 @@ impl Swim {
         fingerprints: &[u32],
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         let now = cx.now;
         let mut wanted: Vec<u32> = fingerprints.to_vec();
@@ -319,7 +319,7 @@ impl Swim {
         clock: u64,
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         self.active.clock.witness_clamped(clock);
         if self.active.sync.initiated != Some(stream) {
@@ -369,10 +369,10 @@ impl Swim {
         sums: &[u32],
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         if depth > MAX_DEPTH || sums.len() != 1 << depth {
-            return cx.reject(from, "sums of another depth");
+            return cx.reject(from, "wrong number of bucket checksums");
         }
         let mine = self.sums(depth);
         let buckets: Vec<u16> =
@@ -398,7 +398,7 @@ impl Swim {
         fingerprints: &[u32],
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         let mut buckets = buckets.to_vec();
         buckets.sort_unstable();

@@ -50,7 +50,7 @@ impl Swim {
         let Some(held) = self.members.get(peer) else {
             if self.members.len() >= MAX_MEMBERS {
                 self.active.counters.members_refused += 1;
-                return cx.reject(from, "more members than this node keeps");
+                return cx.reject(from, "the member limit is reached");
             }
             self.members.insert(record.clone(), incarnation, Status::Alive, cx.now);
             cx.set_peer_record(peer, Some(&record));
@@ -58,7 +58,7 @@ impl Swim {
             return self.on_update_applied(cx, from, Update::Alive { incarnation, record });
         };
         if held.record.name() != record.name() {
-            return cx.reject(from, "two names with one id");
+            return cx.reject(from, "two node names hash to the same id");
         }
         if is_far_ahead(incarnation, held.incarnation) {
             return cx.reject(from, "incarnation far ahead");

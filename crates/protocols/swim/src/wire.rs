@@ -122,13 +122,13 @@ impl Wire for Message {
                 let depth = read_depth(input)?;
                 let count = input.varint()?;
                 if count > 1 << depth {
-                    return Err(Malformed("more buckets than there are"));
+                    return Err(Malformed("too many buckets"));
                 }
                 let bucket = |_| {
                     u16::try_from(input.varint()?)
                         .ok()
                         .filter(|b| *b < 1 << depth)
-                        .ok_or(Malformed("no such bucket"))
+                        .ok_or(Malformed("bucket out of range"))
                 };
                 let buckets = (0..count).map(bucket).collect::<Result<_, _>>()?;
                 Message::Buckets { depth, buckets, fingerprints: read_words(input)? }
@@ -190,7 +190,7 @@ impl Wire for Update {
                 let peer = read_peer(input)?;
                 let count = input.u8()?;
                 if !(1..=MAX_ACCUSERS).contains(&usize::from(count)) {
-                    return Err(Malformed("a suspicion has one to four accusers"));
+                    return Err(Malformed("invalid number of accusers in a suspicion"));
                 }
                 Update::Suspect {
                     peer,
@@ -238,7 +238,7 @@ fn read_seq(input: &mut Reader<'_>) -> Result<u32, Malformed> {
 fn read_peer(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
     let peer = PeerId(input.u64()?);
     if peer.is_contact() || peer == PeerId::NONE {
-        Err(Malformed("not a member's id"))
+        Err(Malformed("invalid node id"))
     } else {
         Ok(peer)
     }
@@ -248,7 +248,7 @@ fn read_flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Malformed("a flag is 0 or 1")),
+        _ => Err(Malformed("invalid boolean")),
     }
 }
 

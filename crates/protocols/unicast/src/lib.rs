@@ -340,7 +340,7 @@ impl Protocol for Unicast {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "letters go by stream");
+            return cx.reject(from, "direct message in a datagram instead of a stream");
         };
         match (Decoded::new(message, self.role_on(stream)), from.peer) {
             // The sender may have just joined, so membership is not checked. The cluster label and
@@ -350,7 +350,7 @@ impl Protocol for Unicast {
                 cx.notify(Event::Came(stream, peer, direct));
             }
             (Decoded::Direct(_), None) => {
-                cx.reject(from, "a letter without a sender");
+                cx.reject(from, "direct message from an unidentified sender");
                 cx.close(stream);
             }
             (Decoded::Ack { taken }, _) => self.on_ack(cx, stream, taken),

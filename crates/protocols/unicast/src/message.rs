@@ -62,7 +62,7 @@ impl Wire for Message {
             })),
             ACK => match input.u8()? {
                 taken @ 0..=1 => Ok(Message::Ack { taken: taken == 1 }),
-                _ => Err(Malformed("neither taken nor refused")),
+                _ => Err(Malformed("invalid acknowledgement of a direct message")),
             },
             _ => Err(Malformed::UNKNOWN),
         }

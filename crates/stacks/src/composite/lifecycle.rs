@@ -174,7 +174,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     pub(super) fn on_missing_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         let mut list = self.core.swim.missing_list(cx.now);
         let mut bytes = 0;
@@ -193,7 +193,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         list: Vec<MissingMember>,
     ) {
         let Some(stream) = from.path.stream() else {
-            return cx.reject(from, "a sync outside a conversation");
+            return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
         cx.close(stream);
         self.call_lifecycle(cx, |lifecycle, cx| lifecycle.on_missing_list(cx, stream, list));

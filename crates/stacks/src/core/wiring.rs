@@ -184,7 +184,7 @@ pub(crate) trait CoreWiring: Protocol {
         message: hyparview::Message,
     ) {
         if self.core().view.is_none() {
-            cx.reject(from, "for a protocol that is not here");
+            cx.reject(from, "message for a protocol that this node does not run");
             if let Some(stream) = from.path.stream() {
                 cx.close(stream);
             }
@@ -245,7 +245,7 @@ pub(crate) trait CoreWiring: Protocol {
         if let Some((parcel, hop)) = message.parcel() {
             let Core { events, carrier, .. } = self.core_mut();
             if !events.admits(parcel) {
-                return cx.reject(from, "event from too far ahead");
+                return cx.reject(from, "event timestamp too far ahead");
             }
             if !carrier.as_ref().is_some_and(|carrier| carrier.handles(&message)) {
                 // Acknowledge the event, or the sender would keep retransmitting it.

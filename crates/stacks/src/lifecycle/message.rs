@@ -98,7 +98,7 @@ impl Wire for Answer {
             clearance @ 0..=FULL_CLEARANCE => ClusterStatus::New { clearance },
             UNCONFIRMED => ClusterStatus::Unconfirmed,
             MEMBER => ClusterStatus::Member,
-            _ => return Err(Malformed("unknown lifecycle standing")),
+            _ => return Err(Malformed("unknown lifecycle status")),
         };
         Ok(Answer { token, status, digest: input.u32()? })
     }

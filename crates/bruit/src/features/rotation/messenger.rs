@@ -8,7 +8,6 @@ use crate::node::Node;
 use crate::runtime::disk::REPLACE_TIMEOUT;
 use crate::runtime::platform::Platform;
 use crate::types::error::CallError;
-use crate::types::reason::describe_reason;
 use bruit_node::rotation::{Message, Reply, Request};
 use bruit_proto::PeerId;
 use bruit_proto::reserved::KEY_ROTATION_PORT;
@@ -113,7 +112,7 @@ async fn receive(keys: Arc<NodeKeys>, mut inbox: Inbox) {
                 debug!(
                     target: LOG,
                     ?from,
-                    reason = describe_reason(why.0),
+                    reason = why.0,
                     "dropped an invalid key rotation message"
                 )
             }

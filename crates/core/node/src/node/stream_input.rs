@@ -140,7 +140,7 @@ where
     /// Handles a hello with the local node's id. Either the node has connected to its own address,
     /// in which case it holds both ends of the connection, or another node has the same name.
     fn on_hello_with_own_id(&mut self, stream: StreamId) {
-        self.effects.counters.reject("stream from myself");
+        self.effects.counters.reject("stream from a sender with this node's name");
         let awaits_hello = self.effects.streams.has_unanswered_outbound();
         let own_id_stream =
             &mut self.effects.diagnostics.get_or_insert_default().mismatches.own_id_stream;

@@ -126,8 +126,8 @@ fn replayed_streams_are_rejected_even_after_a_restart() {
     }
     assert_eq!([1, 2, 3].map(|i| w.log(i).len()), log_lengths);
     let rejections = |i: usize| w.nodes[&i].counters().rejected().to_vec();
-    assert_eq!(rejections(2), [("record damaged", 1)]);
-    assert_eq!(rejections(3), [("hello for another node", 1)]);
+    assert_eq!(rejections(2), [("cannot decrypt a record of the stream", 1)]);
+    assert_eq!(rejections(3), [("handshake addressed to another node", 1)]);
 }
 
 #[test]

@@ -59,14 +59,14 @@ fn group_packets_are_accepted_once_and_only_from_members() {
         assert_eq!(refused(&mut w, 1), [], "the looped-back packet is not counted as rejected");
         deliver(&mut w, 4, 1, &bytes);
         let reason = if encrypted {
-            "group packet of a session that is not believed"
+            "multicast packet from an unverified session"
         } else {
-            "group packet of no member"
+            "multicast packet from a node that is not a member"
         };
         assert_eq!((w.log(4).len(), refused(&mut w, 4)), (1, vec![(reason, 1)]));
         if encrypted {
             deliver(&mut w, 2, 1, &bytes);
-            assert_eq!(refused(&mut w, 2), [("group packet replayed, or too late", 1)]);
+            assert_eq!(refused(&mut w, 2), [("multicast packet replayed, or too late", 1)]);
         }
         let counted =
             [1, 2, 3].map(|i| w.node(i).group().map(|group| (group.sent, group.received)).unwrap());
@@ -90,7 +90,10 @@ fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
             .for_each(|message| put_message(&mut draft, message));
         let bytes = envelope.finish_group(draft);
         deliver(&mut w, 2, 1, &bytes);
-        assert_eq!((w.log(2).len(), refused(&mut w, 2)), (1, vec![("not for a group", 1)]));
+        assert_eq!(
+            (w.log(2).len(), refused(&mut w, 2)),
+            (1, vec![("message not allowed in a multicast packet", 1)])
+        );
         let message = multicast(&mut w, 1);
         for i in 0..message.len() {
             let mut bad = message.clone();

@@ -81,9 +81,9 @@ fn misaddressed_packets_are_rejected_with_a_reason() {
     send("test", id(1), id(1));
     send("test", PeerId::NONE, id(1));
     let counted = [
-        ("packet damaged, or for another cluster or node", 2),
-        ("packet from myself", 1),
-        ("sender is no peer", 1),
+        ("bad checksum: corrupt, or for another cluster label or node", 2),
+        ("packet from a sender with this node's name", 1),
+        ("invalid sender id", 1),
     ];
     assert_eq!(node.counters().rejected(), counted);
     assert!(drain(&mut node).is_empty());

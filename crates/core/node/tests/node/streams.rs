@@ -129,7 +129,7 @@ fn stream_to_another_node_at_the_same_address_is_reset() {
     });
     w.run(second());
     assert_eq!(stream_events(&w, 1), ["1 Opened", "1 Closed(Reset)"]);
-    assert_eq!(w.node(2).counters().rejected(), [("hello for another node", 1)]);
+    assert_eq!(w.node(2).counters().rejected(), [("handshake addressed to another node", 1)]);
 }
 
 #[test]

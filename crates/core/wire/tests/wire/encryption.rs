@@ -119,7 +119,7 @@ fn replays_are_rejected_and_reordering_within_the_window_is_accepted() {
     for n in (1..128).rev() {
         assert_eq!(take(n), Ok(n as u8));
     }
-    let late = Err(Malformed("sealed packet replayed, or too late"));
+    let late = Err(Malformed("encrypted packet replayed, or too late"));
     assert_eq!([take(0), take(1), take(128)], [late, late, late]);
     assert_eq!(take(199), Ok(199));
     assert_eq!([take(71), take(100)], [late, late]);
@@ -140,7 +140,10 @@ fn packet_for_another_node_session_label_or_key_is_rejected() {
     let open = draft(&alice, b"word");
     let mut plaintext = open.clone();
     Envelope::plaintext("test", ALICE).finish_plaintext(BOB, &mut plaintext);
-    assert_eq!(body(&mut bob, ALICE, &plaintext), Err(Malformed("packet in the open")));
+    assert_eq!(
+        body(&mut bob, ALICE, &plaintext),
+        Err(Malformed("plaintext packet, but encryption is required"))
+    );
     assert!(body(&mut bob, ALICE, &packet).is_ok());
 }
 
@@ -158,7 +161,7 @@ fn previous_sender_session_rejects_replays_and_older_ones_are_retired() {
     restart(&mut bob, 11);
     assert_eq!(
         body(&mut bob, ALICE, &old[0]),
-        Err(Malformed("sealed packet replayed, or too late"))
+        Err(Malformed("encrypted packet replayed, or too late"))
     );
     assert_eq!(
         body(&mut bob, ALICE, &old[1]).unwrap(),
@@ -168,7 +171,7 @@ fn previous_sender_session_rejects_replays_and_older_ones_are_retired() {
     restart(&mut bob, 12);
     assert_eq!(
         body(&mut bob, ALICE, &old[2]),
-        Err(Malformed("sealed packet of a session that is over"))
+        Err(Malformed("encrypted packet from an earlier session of the sender"))
     );
 }
 
@@ -300,10 +303,7 @@ fn keys_rotate_under_traffic() {
     let mut late = make(PeerId(3), 30, Mode::Require, keys(&[OLD]), "test");
     late.set_peer_session(BOB, Some(20), None);
     let packet = encrypt(&mut late, BOB, b"late");
-    assert_eq!(
-        body(&mut bob, PeerId(3), &packet),
-        Err(Malformed("sealed by a key that is not ours"))
-    );
+    assert_eq!(body(&mut bob, PeerId(3), &packet), Err(Malformed("encrypted with an unknown key")));
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn multicast_is_accepted_once_and_only_from_known_sessions() {
     assert!(packet.len() == 15 + 4 + 16 && !packet.windows(4).any(|w| w == b"news"));
     assert_eq!(alice.open_group(&packet), Ok(None), "the sender ignores its own packet");
     let mut carol = require(PeerId(3), 30);
-    let unknown_session = Err(Malformed("group packet of a session that is not believed"));
+    let unknown_session = Err(Malformed("multicast packet from an unverified session"));
     assert_eq!(carol.open_group(&packet), unknown_session);
     assert_eq!(
         carol.encryption_stats().unwrap().answered + carol.encryption_stats().unwrap().asked,
@@ -359,7 +359,7 @@ fn multicast_is_accepted_once_and_only_from_known_sessions() {
         assert_eq!((opened.sender, &opened.body[..]), (ALICE, &b"news"[..]));
         assert_eq!(
             reader.open_group(&packet),
-            Err(Malformed("group packet replayed, or too late"))
+            Err(Malformed("multicast packet replayed, or too late"))
         );
     }
     assert_eq!(
@@ -385,7 +385,7 @@ fn multicast_has_its_own_window_and_rejects_stale_counters() {
     assert_eq!(body(&mut bob, ALICE, &last).unwrap(), b"word");
     assert_eq!(
         bob.open_group(&group_packet[1]),
-        Err(Malformed("group packet replayed, or too late")),
+        Err(Malformed("multicast packet replayed, or too late")),
         "a window behind unicast"
     );
 }
@@ -395,10 +395,13 @@ fn multicast_and_unicast_packets_are_not_interchangeable() {
     let (mut alice, mut bob) = pair();
     let (group_packet, unicast) =
         (multicast(&mut alice, b"news"), encrypt(&mut alice, BOB, b"word"));
-    assert_eq!(body(&mut bob, ALICE, &group_packet), Err(Malformed("group packet to one node")));
+    assert_eq!(
+        body(&mut bob, ALICE, &group_packet),
+        Err(Malformed("multicast packet received by unicast"))
+    );
     assert_eq!(
         bob.open_group(&unicast),
-        Err(Malformed("sealed packet for one node, by the group"))
+        Err(Malformed("encrypted unicast packet received by multicast"))
     );
     let [_, Some(hello)] = finish(&mut alice, PeerId(9), b"word") else { panic!("no hello") };
     assert!(bob.open_group(&hello).is_err());
@@ -422,14 +425,20 @@ fn plaintext_multicast_is_bound_to_the_label_and_used_in_permissive_mode() {
     assert_eq!(plaintext(ALICE).open_group(&packet), Ok(None), "the sender ignores its own packet");
     assert_eq!(plaintext(BOB).open_group(&packet).unwrap().unwrap().sender, ALICE);
     assert!(Envelope::plaintext("other", BOB).open_group(&packet).is_err());
-    assert_eq!(plaintext(BOB).open_plaintext(&packet), Err(Malformed("group packet to one node")));
+    assert_eq!(
+        plaintext(BOB).open_plaintext(&packet),
+        Err(Malformed("multicast packet received by unicast"))
+    );
     let mut unicast = draft(&plaintext(ALICE), b"word");
     plaintext(ALICE).finish_plaintext(PeerId::NONE, &mut unicast);
     assert_eq!(
         plaintext(BOB).open_group(&unicast),
-        Err(Malformed("packet for one node, by the group"))
+        Err(Malformed("unicast packet received by multicast"))
     );
-    assert_eq!(require(BOB, 20).open_group(&packet), Err(Malformed("packet in the open")));
+    assert_eq!(
+        require(BOB, 20).open_group(&packet),
+        Err(Malformed("plaintext packet, but encryption is required"))
+    );
     let permissive = || make(BOB, 20, Mode::Permissive, keys(&[OLD]), "test");
     assert_eq!(multicast(&mut permissive(), b"news")[0] & 0x80, 0);
     assert!(permissive().open_group(&packet).unwrap().is_some());

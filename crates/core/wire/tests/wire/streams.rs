@@ -132,16 +132,19 @@ fn replay_to_another_session_node_label_or_key_is_rejected() {
     let bytes = recorded(&[b"word"]);
     let restarted = envelope(BOB, 21, "test", 7);
     let mut channel = Channel::inbound();
-    assert_eq!(read(&mut channel, &restarted, &bytes, 1_000), Err(Malformed("record damaged")));
+    assert_eq!(
+        read(&mut channel, &restarted, &bytes, 1_000),
+        Err(Malformed("cannot decrypt a record of the stream"))
+    );
     let others = [
         envelope(PeerId(3), 20, "test", 7),
         envelope(BOB, 20, "other", 7),
         envelope(BOB, 20, "test", 8),
     ];
     let reason = [
-        "hello for another node",
-        "stream damaged, of another key or cluster",
-        "sealed by a key that is not ours",
+        "handshake addressed to another node",
+        "cannot decrypt the handshake: corrupt, or another key or cluster label",
+        "encrypted with an unknown key",
     ];
     for (other, reason) in others.iter().zip(reason) {
         let mut channel = Channel::inbound();
@@ -156,7 +159,7 @@ fn replay_to_another_session_node_label_or_key_is_rejected() {
         "a reflected handshake message is not a valid response"
     );
     let unsolicited = read(&mut Channel::outbound(None), &alice, b"b", 1);
-    assert_eq!(unsolicited, Err(Malformed("answer on a stream that asked nothing")));
+    assert_eq!(unsolicited, Err(Malformed("data received before the handshake was sent")));
     let second = write(&mut Channel::outbound(None), &alice, BOB, &mut body);
     assert_ne!(opening[1..33], second[1..33], "each stream has its own ephemeral key");
 }
@@ -166,11 +169,14 @@ fn invalid_record_lengths_and_data_after_the_end_are_rejected() {
     let handshake = &recorded(&[b"x"])[..INITIATION_SIZE];
     for length in [0_u16, 15, 16 * 1024 + 17, u16::MAX] {
         let (got, channel) = replay(&[handshake, &length.to_be_bytes()].concat(), 7);
-        assert_eq!(got, Err(Malformed("record longer or shorter than its bounds")), "{length}");
+        assert_eq!(got, Err(Malformed("invalid length of an encrypted record")), "{length}");
         assert!(channel.buffered() <= 2);
     }
     let after = [recorded(&[b"x"]), vec![0]].concat();
-    assert_eq!(replay(&after, 1_000).0, Err(Malformed("record after the last")));
+    assert_eq!(
+        replay(&after, 1_000).0,
+        Err(Malformed("data after the end of an encrypted stream"))
+    );
 }
 
 #[test]
@@ -182,7 +188,7 @@ fn unauthenticated_input_buffers_at_most_one_record() {
     let (got, channel) = replay(&garbage, 1_400);
     assert_eq!((got, channel.buffered()), (Ok(vec![]), 16 * 1024 + 17));
     garbage.push(7);
-    assert_eq!(replay(&garbage, 1_400).0, Err(Malformed("record damaged")));
+    assert_eq!(replay(&garbage, 1_400).0, Err(Malformed("cannot decrypt a record of the stream")));
     assert_eq!(replay(&handshake[..INITIATION_SIZE - 1], 1).1.buffered(), INITIATION_SIZE - 1);
     for first in [0xA0, 0xC0, 0xFF] {
         assert_eq!(replay(&[first], 1).0, Err(Malformed("stream of an unknown kind or version")));

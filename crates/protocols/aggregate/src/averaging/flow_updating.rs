@@ -102,7 +102,7 @@ impl Method for Flows {
         from: Option<PeerId>,
         message: Flow,
     ) -> Result<Option<Flow>, &'static str> {
-        let peer = from.ok_or("a flow from nobody that is known by an id")?;
+        let peer = from.ok_or("flow from an unidentified sender")?;
         self.forget(peer);
         if self.links.len() == MAX_NEIGHBOURS {
             return Ok(None);
@@ -140,7 +140,7 @@ impl Wire for Flow {
         match input.u8()? {
             ASK => Ok(Flow::Ask { flow: number(input)?, estimate: number(input)? }),
             ANSWER => number(input).map(Flow::Answer),
-            _ => Err(Malformed("no such message of flows")),
+            _ => Err(Malformed("unknown flow-updating message")),
         }
     }
 }

@@ -49,7 +49,7 @@ impl Method for Exchange {
             Half::Pull(delta) => delta,
         };
         if (self.0 + delta).abs() > MAX_ACCEPTED {
-            return Err("an estimate beyond all values");
+            return Err("estimate out of range");
         }
         self.0 += delta;
         Ok(matches!(message, Half::Push(_)).then_some(Half::Pull(-delta)))
@@ -70,7 +70,7 @@ impl Wire for Half {
         match input.u8()? {
             PUSH => number(input).map(Half::Push),
             PULL => number(input).map(Half::Pull),
-            _ => Err(Malformed("no such half of an exchange")),
+            _ => Err(Malformed("unknown push-pull message")),
         }
     }
 }

@@ -18,11 +18,9 @@ impl Wire for Mass {
         let [sum, weight] = [f64::from_bits(input.u64()?), f64::from_bits(input.u64()?)];
         match sum.is_finite() && weight.is_finite() {
             false => Err(Malformed("not a finite number")),
-            true if weight <= 0.0 => Err(Malformed("a sum without a weight")),
-            true if weight > MAX_WEIGHT => Err(Malformed("a weight beyond all nodes")),
-            true if sum.abs() > MAX_ACCEPTED * weight => {
-                Err(Malformed("a number beyond all values"))
-            }
+            true if weight <= 0.0 => Err(Malformed("sum without a weight")),
+            true if weight > MAX_WEIGHT => Err(Malformed("weight out of range")),
+            true if sum.abs() > MAX_ACCEPTED * weight => Err(Malformed("gauge value out of range")),
             true => Ok(Mass { sum, weight }),
         }
     }

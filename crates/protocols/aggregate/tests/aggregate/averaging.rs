@@ -79,12 +79,12 @@ fn out_of_range_numbers_are_rejected_with_a_reason() {
             assert_eq!(refused, Some("not a finite number"), "{number}");
         }
     }
-    assert_eq!(reason::<Mass>(&[], &[1.0, 0.0]), Some("a sum without a weight"));
-    assert_eq!(reason::<Mass>(&[], &[1.0, 1e11]), Some("a weight beyond all nodes"));
-    assert_eq!(reason::<Mass>(&[], &[1e90, 1e-20]), Some("a number beyond all values"));
-    assert_eq!(reason::<Half>(&[0], &[1e104]), Some("a number beyond all values"));
-    assert_eq!(reason::<Flow>(&[2], &[1.0]), Some("no such message of flows"));
-    assert_eq!(reason::<Half>(&[2], &[1.0]), Some("no such half of an exchange"));
+    assert_eq!(reason::<Mass>(&[], &[1.0, 0.0]), Some("sum without a weight"));
+    assert_eq!(reason::<Mass>(&[], &[1.0, 1e11]), Some("weight out of range"));
+    assert_eq!(reason::<Mass>(&[], &[1e90, 1e-20]), Some("gauge value out of range"));
+    assert_eq!(reason::<Half>(&[0], &[1e104]), Some("gauge value out of range"));
+    assert_eq!(reason::<Flow>(&[2], &[1.0]), Some("unknown flow-updating message"));
+    assert_eq!(reason::<Half>(&[2], &[1.0]), Some("unknown push-pull message"));
 }
 
 #[test]

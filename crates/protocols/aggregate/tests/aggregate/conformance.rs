@@ -125,12 +125,21 @@ fn inconsistent_reports_are_rejected() {
     let bad = [
         (
             Totals { answered: 2, ..good.clone() },
-            "an answer of more or fewer nodes than were asked",
+            "aggregate report covers the wrong number of nodes",
         ),
-        (Totals { count: 3, ..good.clone() }, "more numbers than nodes"),
-        (Totals { min: sample(3.0), ..good.clone() }, "a least number above the greatest"),
-        (Totals { sum: 2.5, ..good.clone() }, "a sum that such numbers do not have"),
-        (Totals { names: [("x".into(), 1)].into(), ..good.clone() }, "names that nobody asked for"),
+        (Totals { count: 3, ..good.clone() }, "aggregate report with more values than nodes"),
+        (
+            Totals { min: sample(3.0), ..good.clone() },
+            "aggregate report whose minimum exceeds its maximum",
+        ),
+        (
+            Totals { sum: 2.5, ..good.clone() },
+            "aggregate report whose sum contradicts its minimum and maximum",
+        ),
+        (
+            Totals { names: [("x".into(), 1)].into(), ..good.clone() },
+            "aggregate report with unrequested gauge names",
+        ),
     ];
     let origin =
         bruit_proto::Origin { peer: Some(PeerId(2)), path: bruit_proto::Path::new(2, None) };
@@ -149,7 +158,7 @@ fn inconsistent_reports_are_rejected() {
     for (totals, reason) in bad {
         assert_eq!(report(2, totals), Some(reason));
     }
-    assert_eq!(report(99, good.clone()), Some("an answer to no question"));
+    assert_eq!(report(99, good.clone()), Some("unexpected aggregate report"));
     report(2, good.clone());
     report(2, good);
     let events = cluster.h.events(1);

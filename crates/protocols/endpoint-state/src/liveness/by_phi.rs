@@ -130,7 +130,7 @@ impl<S: Spread> State<S> {
         let Some((node, entry)) =
             from.peer.and_then(|node| Some((node, self.table.get_mut(node)?)))
         else {
-            return cx.reject(from, "an echo of nobody");
+            return cx.reject(from, "echo from an unknown node");
         };
         let asked = entry.echo.take().is_some_and(|asked| asked.age(cx.now) <= timeout);
         let is_current = entry.endpoint.heart_beat.generation == generation

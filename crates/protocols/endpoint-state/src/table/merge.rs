@@ -82,7 +82,7 @@ impl Table {
         if held.generation > 0
             && delta.generation > held.generation.saturating_add(HeartBeat::MAX_GENERATION_JUMP)
         {
-            return Effect::Refused("generation from too far ahead").into();
+            return Effect::Refused("generation too far ahead").into();
         }
         let removes = delta.status == Status::Removed;
         let later = delta.generation > held.generation;
@@ -101,7 +101,7 @@ impl Table {
             return Effect::Duplicate.into();
         }
         let Some(entry) = self.entry(delta.node, now) else {
-            return Effect::Refused("more nodes than there may be").into();
+            return Effect::Refused("the node limit of endpoint state is reached").into();
         };
         entry.last_seen = LastSeen::aged(delta.age, now);
         if removes {
@@ -359,7 +359,7 @@ mod tests {
         check(delta(4, 0, 99, &[]), Effect::Duplicate, (5, 9));
         check(
             delta(6 + HeartBeat::MAX_GENERATION_JUMP, 0, 1, &[]),
-            Effect::Refused("generation from too far ahead"),
+            Effect::Refused("generation too far ahead"),
             (5, 9),
         );
         // shutdown, and removal of the current, an earlier and a later generation
@@ -401,7 +401,11 @@ mod tests {
         };
         assert_eq!(
             [apply(1), apply(2), apply(3)],
-            [Effect::Joined, Effect::Joined, Effect::Refused("more nodes than there may be")]
+            [
+                Effect::Joined,
+                Effect::Joined,
+                Effect::Refused("the node limit of endpoint state is reached")
+            ]
         );
         assert_eq!((table.len(), table.full), (2, 1));
     }

@@ -276,7 +276,7 @@ fn a_forged_generation_is_refused() {
     let from = Origin { peer: Some(id(2)), path: Path::new(2, None) };
     cluster.turn(1, |state, cx| state.on_message(cx, from, Message::News(forged)));
     assert_eq!(cluster.generation(1, 3), Some(held));
-    assert_eq!(cluster.net.rejected(1), ["generation from too far ahead"]);
+    assert_eq!(cluster.net.rejected(1), ["generation too far ahead"]);
 }
 
 /// Membership decides liveness, even when phi contradicts it.

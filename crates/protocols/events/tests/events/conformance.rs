@@ -143,6 +143,6 @@ fn event_from_too_far_ahead_is_rejected() {
     let message = common::Message::Events(event(1 << 30, 2));
     cluster.net.turn(1, |node, cx| node.on_message(cx, from, message));
     assert_eq!(cluster.events(1).counters().too_far, 1);
-    assert_eq!(cluster.net.rejected(1), ["event from too far ahead"]);
+    assert_eq!(cluster.net.rejected(1), ["event timestamp too far ahead"]);
     assert_eq!(cluster.events(1).store().len(), 1);
 }

@@ -98,7 +98,13 @@ fn descriptor_of_another_node_is_rejected() {
         Message::Neighbour { card: descriptor(7), priority: Priority::High, room: None },
     );
     deliver(&mut cluster, 1, Message::Accept(descriptor(7), vec![]));
-    assert_eq!(cluster.net.rejected(1), ["asks in another's name", "accepts in another's name"]);
+    assert_eq!(
+        cluster.net.rejected(1),
+        [
+            "neighbour request with another node's record",
+            "neighbour response with another node's record"
+        ]
+    );
 }
 
 #[test]

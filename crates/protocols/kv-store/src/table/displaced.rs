@@ -331,7 +331,7 @@ impl Table {
             Item::Value(row) if is_lost => {
                 self.displaced.add_lost(hash, Lost { row, is_delete, cause })
             }
-            Item::Gone(..) if is_lost => return Err(Malformed("a lost write without a key")),
+            Item::Gone(..) if is_lost => return Err(Malformed("lost write without a key")),
             item => _ = self.displaced.held.insert(hash, Entry::from_disk(item)),
         }
         Ok(())

@@ -121,7 +121,7 @@ fn inbound_sessions_are_limited() {
 fn turn_is_rejected_until_the_previous_response_is_sent() {
     let mut cluster = Cluster::settled(2, 2, 0, 100);
     (0..50).for_each(|_| send_on_stream(&mut cluster, 1_000, turn(vec![everything(0)], vec![])));
-    assert_eq!(cluster.net.rejected(1), ["a turn out of turn"; 49]);
+    assert_eq!(cluster.net.rejected(1), ["unexpected history sync message"; 49]);
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn entry_from_too_far_ahead_is_rejected() {
     send_on_stream(&mut cluster, 1_000, turn(vec![everything(3)], vec![]));
     send_on_stream(&mut cluster, 1_000, entry(1 << 30));
     assert_eq!(cluster.net.site(1).counters().too_far, 1);
-    assert_eq!(cluster.net.rejected(1), ["entry from too far ahead"]);
+    assert_eq!(cluster.net.rejected(1), ["history entry timestamp too far ahead"]);
     assert_eq!(cluster.entries(1).len(), 1);
 }
 
@@ -144,13 +144,19 @@ fn messages_from_non_members_or_on_the_wrong_transport_are_rejected() {
         cluster.net.turn(1, |history, cx| history.on_message(cx, from, message));
         cluster.net.rejected(1).last().copied().unwrap_or_default()
     };
-    assert_eq!(rejection(77, None, Message::Digest(1)), "digest of a stranger");
+    assert_eq!(
+        rejection(77, None, Message::Digest(1)),
+        "history digest from a node that is not a member"
+    );
     assert_eq!(rejection(77, None, entry(1)), "history entry from a node that is not a member");
     assert_eq!(
         rejection(2, None, Message::Turn(Turn::default())),
-        "part of a conversation by datagram"
+        "sync message in a datagram instead of a stream"
     );
-    assert_eq!(rejection(2, Some(1_000), entry(1)), "an entry in no conversation");
-    assert_eq!(rejection(2, Some(1_000), Message::Digest(1)), "part of a packet in a conversation");
-    assert_eq!(rejection(2, Some(1_000), Message::Busy), "busy, but nobody asked");
+    assert_eq!(
+        rejection(2, Some(1_000), entry(1)),
+        "history entry on a stream without a sync session"
+    );
+    assert_eq!(rejection(2, Some(1_000), Message::Digest(1)), "datagram message on a stream");
+    assert_eq!(rejection(2, Some(1_000), Message::Busy), "unexpected busy response");
 }

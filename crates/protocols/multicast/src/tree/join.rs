@@ -94,7 +94,7 @@ impl<S: Set> Tree<S> {
             || path.contains(&self.me)
             || self.joined.children.contains(&peer)
         {
-            cx.reject(from, "a line of ancestors that goes in a circle");
+            cx.reject(from, "cycle in the multicast tree");
             return self.orphaned(cx, None);
         }
         path.truncate(MAX_PATH);

@@ -86,7 +86,7 @@ fn key(input: &mut Reader<'_>) -> Result<Key, Malformed> {
 /// Decodes a sequence number. `u64::MAX` is invalid, so that every sequence number has a successor.
 fn seq(input: &mut Reader<'_>) -> Result<u64, Malformed> {
     match input.varint()? {
-        0 | u64::MAX => Err(Malformed("not a number of an item")),
+        0 | u64::MAX => Err(Malformed("invalid sequence number")),
         seq => Ok(seq),
     }
 }
@@ -147,7 +147,7 @@ impl<Item: Wire> Wire for Message<Item> {
                 let next = seq(input)?;
                 let have = input.bytes(MAX_BITMAP)?.to_vec();
                 if have.last() == Some(&0) || u64::MAX - next <= have.len() as u64 * 8 {
-                    return Err(Malformed("not a bitmap of a stream"));
+                    return Err(Malformed("invalid sequence bitmap"));
                 }
                 Message::Report(key, Report { next, have }, tag == ANSWER)
             }
@@ -161,7 +161,7 @@ impl<Item: Wire> Wire for Message<Item> {
             WELCOME => {
                 let len = usize::from(input.u8()?);
                 if len > MAX_PATH {
-                    return Err(Malformed("a tree is not so deep"));
+                    return Err(Malformed("multicast tree too deep"));
                 }
                 let path = input.take(len * 8)?.chunks_exact(8);
                 Message::Welcome(

@@ -169,11 +169,11 @@ impl<S: Set> Tree<S> {
     ) -> Option<usize> {
         let known = self.highest_known(key);
         if key == self.own() && highest > known {
-            cx.reject(from, "a number of mine that I did not give");
+            cx.reject(from, "sequence number that this node has not issued");
             return None;
         }
         if known > 0 && highest > known.saturating_add(MAX_SEQ_JUMP) {
-            cx.reject(from, "a number too far ahead");
+            cx.reject(from, "sequence number too far ahead");
             return None;
         }
         let i = self.open(key);

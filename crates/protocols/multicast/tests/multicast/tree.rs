@@ -298,7 +298,10 @@ fn implausible_messages_are_rejected() {
     deliver(&mut net, Message::Data(key, 5, 1, Number(1)));
     deliver(&mut net, Message::Session(key, 5 + (1 << 20) + 1, 1, 1));
     deliver(&mut net, Message::Report(key, Report::default(), false));
-    assert_eq!(net.rejected(1), ["a number too far ahead", "nobody asked for acknowledgements"]);
+    assert_eq!(
+        net.rejected(1),
+        ["sequence number too far ahead", "ACK received, but ACK repair is off"]
+    );
 }
 
 /// A node whose peer table differs may send its reports to a node that is not its parent.

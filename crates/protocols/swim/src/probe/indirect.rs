@@ -90,8 +90,8 @@ impl Indirect {
     pub(super) fn failure_reason(&self) -> &'static str {
         match (self.helpers.len(), self.nacks.len()) {
             (0, _) => "no answer",
-            (_, 0) => "no answer, and none from the helpers",
-            _ => "no answer, and the helpers got none either",
+            (_, 0) => "no answer, and no response from the members asked to probe indirectly",
+            _ => "no answer to the direct or the indirect probes",
         }
     }
 
