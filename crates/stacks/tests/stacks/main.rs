@@ -40,3 +40,4 @@ mod state_cost;
 mod state_world;
 mod suspend;
 mod wide_area;
+mod wire_samples;
