@@ -110,8 +110,7 @@
 //! # Custom protocols and fault injection
 //!
 //! [`Builder::custom_protocol`] adds your own protocol to a node, sharing its sockets and member
-//! list. [`Driver`] runs any protocol or composition without the default stack. [`Faults`] injects
-//! pauses, partitions and packet loss into a running node.
+//! list. [`Faults`] injects pauses, partitions and packet loss into a running node.
 //!
 //! # Logging and runtime
 //!
@@ -129,8 +128,7 @@
 //! # Where to look
 //!
 //! Start with [`Node`], [`Builder`] and [`Event`], and then the module of each feature that you
-//! use. The re-exports below are former names, apart from [`proto`] and [`stacks`]. They keep
-//! earlier programs working, and new ones need none of them.
+//! use. [`protocols`] has the settings and errors of the built-in protocols.
 
 // Marks each item with the Cargo feature that it needs. Only a nightly rustdoc supports this.
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -162,7 +160,7 @@ pub use features::rotation;
 pub use features::service;
 #[cfg(feature = "state")]
 pub use features::state;
-pub use types::capture;
+pub use types::{capture, protocols};
 
 /// Whether a node has found its cluster, as [`Node::lifecycle`] reports it.
 pub mod lifecycle {
@@ -170,22 +168,18 @@ pub mod lifecycle {
     pub use bruit_stacks::lifecycle::{Bootstrap, InitRefusal, Obstacle, Phase, Status, Wait};
 }
 
-// For the agent, which reads addresses and text files as the library does. Not part of the stable
-// API.
+// The hidden items serve the agent and the tests, and may change in any release.
 pub use bruit_disk_log::Damage;
 #[doc(hidden)]
 pub use bruit_node::text;
 pub use bruit_node::{
-    BadKeys, Counters, Direction, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY,
+    BadKeys, Counters, Direction, Dropped, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY,
     Tally as EncryptionStats, Tapped, TransportCounters,
 };
 /// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;
 pub use bruit_proto::{PeerId, Record, Tags};
-/// The protocol stacks and the protocols in them, for building custom compositions.
-///
-/// Items that were added here after 0.1.0 for the use of the stack or the simulator are not part of
-/// the stable API.
+#[doc(hidden)]
 pub use bruit_stacks as stacks;
 #[cfg(any(feature = "aggregate", feature = "state"))]
 pub use bruit_stacks::aggregate::Schema;
@@ -206,7 +200,9 @@ pub use bruit_stacks::swim::{
     ProbeStep, Profile, Status, SuspicionOutcome, SuspicionRecord,
 };
 pub use bruit_stacks::unicast::Undelivered;
-pub use bruit_stacks::{Core, CoreConfig, Full, Membership, Spread};
+#[doc(hidden)]
+pub use bruit_stacks::{Core, Full};
+pub use bruit_stacks::{CoreConfig, Membership, Spread};
 pub use builder::starting::Starting;
 #[cfg(feature = "aggregate")]
 #[doc(inline)]
@@ -232,9 +228,12 @@ pub use runtime::disk::Storage;
 pub use runtime::disk::{
     SmallFiles, check_format as check_data_format, replace_file, sync_directory,
 };
-pub use runtime::driver::{Driver, Local, SPAN_TARGET, Stack, SubscriberEvent};
+#[doc(hidden)]
+pub use runtime::driver::Driver;
+pub use runtime::driver::{Local, SPAN_TARGET, Stack, SubscriberEvent};
 pub use runtime::encrypt::{Encrypt, read_keys};
 pub use runtime::faults::{Faults, Partition, Paused};
+#[doc(hidden)]
 pub use runtime::handle::Handle;
 pub use runtime::resolve::{Contact, resolve};
 pub use runtime::subscribers::{EVENT_QUEUE_CAPACITY, Events, Lagged, Notification};

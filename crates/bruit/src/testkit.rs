@@ -105,7 +105,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use bruit_sim::{Links, NodeEvent, ProcessStart, Traffic, World};
+pub use bruit_sim::{
+    Bandwidth, Burst, Delay, Direction, Disk, Links, NodeEvent, PathFault, PathMtu, ProcessStart,
+    Traffic, Uplink, World,
+};
 
 #[cfg(feature = "aggregate")]
 pub use aggregate::SimAggregates;

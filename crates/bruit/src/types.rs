@@ -5,5 +5,6 @@ pub mod capture;
 pub(crate) mod error;
 pub(crate) mod event;
 pub mod exposition;
+pub mod protocols;
 #[cfg(feature = "kv")]
 pub(crate) mod write;

@@ -67,7 +67,7 @@ impl Node {
     /// This returns without waiting for delivery. A new node holds up to 64 events until it has
     /// found its cluster and has that cluster's clock; further calls wait. The name must be 1 to
     /// 128 bytes long, and the payload at most 512 bytes unless
-    /// [configured](crate::stacks::events::Config::payload) otherwise.
+    /// [configured](crate::protocols::events::Config::payload) otherwise.
     ///
     /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or
     /// 512 KiB a second. Above that rate, packet loss could lose events permanently, so this call

@@ -179,6 +179,7 @@ impl Node {
     }
 
     /// Returns the underlying [`Handle`], for low-level access to the protocol stack.
+    #[doc(hidden)]
     pub fn handle(&self) -> &Handle<Full, Event> {
         &self.handle
     }

@@ -32,7 +32,7 @@ pub const SPAN_TARGET: &str = "bruit::span";
 /// The capacity of a node's command queue. Callers wait while it is full.
 const COMMAND_QUEUE_CAPACITY: usize = 64;
 
-/// A protocol that the [`Driver`] can run: its messages have a wire format, and it can be sent
+/// A protocol that a node can run: its messages have a wire format, and it can be sent
 /// between threads.
 pub trait Stack: Protocol<Message: Wire + Send, Timer: Send, Event: Send> + Send + 'static {}
 
@@ -57,7 +57,7 @@ pub struct Local {
     pub record: Arc<Record>,
     /// The seed of all the node's random number generators.
     pub seed: u64,
-    /// The rows that were restored from the [data directory](Driver::data_dir).
+    /// The rows that were restored from the [data directory](crate::Builder::data_dir).
     pub restored: Restored,
 }
 

@@ -67,6 +67,7 @@ mod unconfirmed;
 mod unsaved;
 mod version;
 
+pub use bruit_antientropy::{Compare, Config as RepairConfig, Exchange};
 pub use changes::{Change, Changes, Cursor, ParseCursorError};
 pub use config::Config;
 pub use counters::Counters;
