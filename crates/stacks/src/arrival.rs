@@ -5,7 +5,7 @@
 //! has none, or the wait times out. The node that waits asks, so a lost answer is requested again,
 //! and nothing is sent while no member is awaited.
 //!
-//! Only faulty members and those of earlier releases run into the timeout.
+//! Only faulty members run into the timeout.
 
 #[cfg(feature = "state")]
 pub(crate) mod endpoint;

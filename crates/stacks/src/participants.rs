@@ -10,8 +10,6 @@ pub(crate) type Capability = (&'static str, Arc<str>);
 #[derive(Debug, Default)]
 pub(crate) struct Participants {
     peers: Vec<PeerId>,
-    /// The wire revision of each peer, in the same order.
-    revisions: Vec<u8>,
     /// The protocol's announcement, or `None` if this node does not run the protocol.
     capability: Option<Capability>,
     /// Every member counts as a participant, whether or not it has announced the protocol.
@@ -27,12 +25,10 @@ impl Participants {
         self.capability.as_ref()
     }
 
-    /// Adds a participant that has announced the wire revision `revision`. Returns `false` if it
-    /// was already present.
-    pub(crate) fn add(&mut self, peer: PeerId, revision: u8) -> bool {
+    /// Adds a participant. Returns `false` if it was already present.
+    pub(crate) fn add(&mut self, peer: PeerId) -> bool {
         let Err(at) = self.peers.binary_search(&peer) else { return false };
         self.peers.insert(at, peer);
-        self.revisions.insert(at, revision);
         true
     }
 
@@ -40,15 +36,7 @@ impl Participants {
     pub(crate) fn remove(&mut self, peer: PeerId) -> bool {
         let Ok(at) = self.peers.binary_search(&peer) else { return false };
         self.peers.remove(at);
-        self.revisions.remove(at);
         true
-    }
-
-    /// Sets the wire revision of `peer`, if it is a participant.
-    pub(crate) fn set_revision(&mut self, peer: PeerId, revision: u8) {
-        if let Ok(at) = self.peers.binary_search(&peer) {
-            self.revisions[at] = revision;
-        }
     }
 }
 
@@ -67,8 +55,5 @@ impl Peers for Participants {
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
         Sorted(&self.peers).previous(peer)
-    }
-    fn supports(&self, peer: PeerId, revision: u8) -> bool {
-        revision <= self.peers.binary_search(&peer).map_or(1, |at| self.revisions[at])
     }
 }

@@ -1,8 +1,7 @@
 //! Ring membership: the status that each member publishes, and the hash ring derived from it.
 //!
 //! Each node publishes its own ring status in endpoint state. The ring is a pure function of that
-//! replicated state, so no consensus is needed. A member that publishes no status, such as one
-//! running an earlier version, owns no slots.
+//! replicated state, so no consensus is needed. A member that publishes no status owns no slots.
 
 mod claim;
 mod control;

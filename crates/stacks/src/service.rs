@@ -26,29 +26,23 @@ pub use address::Address;
 pub use capacity::check_capacity;
 pub use catalog::{Catalog, Instance};
 pub use definition::{
-    MAX_DRAIN_REASON_LEN, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_REASON_LEN,
-    MAX_TAG_BYTES, MAX_TAGS, Service, Status,
+    MAX_DRAIN_REASON_LEN, MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_REASON_LEN, Service,
+    Status,
 };
 pub use error::{InvalidService, ServiceError};
 pub use node_checks::NodeCheck;
 pub use selection::Selector;
 
-use crate::composite::{KV_KEY, REVISION_KEY, TurnHook};
+use crate::composite::TurnHook;
 use crate::parts::ServicesPart;
 use crate::{Full, FullEvent};
-use bruit_proto::{Context, Duration, Record};
+use bruit_proto::{Context, Duration};
 use bruit_state::State;
 use bruit_swim::Member;
-use encoding::Format;
 use publication::Publication;
 use registration::{Registrar, Registrations};
-use std::cell::LazyCell;
 use tracker::{Sources, Tracker};
 
-/// The wire revision from which nodes read format 2.
-const EXTENDED_REVISION: u8 = 4;
-/// The wire revision from which nodes read format 3.
-const MULTIPART_REVISION: u8 = 5;
 /// The maximum number of instances on a node. Their total size is [limited](check_capacity) too.
 pub const MAX_SERVICES_PER_NODE: usize = 200;
 /// The number of instances on live members at which further registrations are refused. Every node
@@ -102,7 +96,7 @@ impl TurnHook<Full> for ServiceHook {
                 let essential: Vec<Service> =
                     initial.iter().map(Service::without_drain_reasons).collect();
                 for service in essential.iter().chain(&initial) {
-                    // After `check_initial`, a write is refused only if restored shared keys have
+                    // After `check_capacity`, a write is refused only if restored shared keys have
                     // filled the state.
                     _ = registrar.register(service);
                 }
@@ -131,28 +125,11 @@ pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
         && !instances.any(|instance| instance.is_from(member.record.session()))
 }
 
-/// Checks that a node whose values of endpoint state may have `value_limit` bytes can start with
-/// these services.
-///
-/// # Errors
-/// Returns [`ServiceError`] if there are too many services, or if they are too large.
-pub fn check_initial(services: &[Service], value_limit: usize) -> Result<(), ServiceError> {
-    check_capacity(services)?;
-    let basic = services.iter().filter(|service| service.is_basic());
-    let largest = basic
-        .flat_map(|service| encoding::encode(service, Format::Basic, 0))
-        .map(|entry| entry.value.len())
-        .max();
-    largest
-        .filter(|size| *size > value_limit)
-        .map_or(Ok(()), |size| Err(ServiceError::TooLarge { size, limit: value_limit }))
-}
-
 impl Full {
     /// Adds service discovery. Call this before the node starts and after
     /// [`with_state`](Full::with_state).
     ///
-    /// `services` must pass [`check_initial`]. They are published in the first turn, so peers never
+    /// `services` must pass [`check_capacity`]. They are published in the first turn, so peers never
     /// see the state of a restarted node without them.
     #[must_use]
     pub fn with_services(
@@ -232,29 +209,6 @@ impl Full {
             Ok(registrar.deregister(id)? || registrar.deregister(&id.to_ascii_lowercase())?)
         })
         .ok_or(ServiceError::Disabled)?
-    }
-
-    /// Returns the sorted names of the live members that are too old to list all instances that the
-    /// cluster has now. A member that announces neither a revision nor the key-value store could be
-    /// of any release, and is not named.
-    pub fn members_missing_instances(&self) -> Vec<String> {
-        let (Ok(tracker), Some(state)) = (self.tracker(), self.state()) else { return Vec::new() };
-        let revision = |record: &Record| match state.get(record.id(), REVISION_KEY) {
-            Some(revision) => revision.value.parse::<u8>().ok(),
-            None => state.get(record.id(), KV_KEY).filter(|kv| &*kv.value == "1").map(|_| 1),
-        };
-        let lacks_extended = LazyCell::new(|| tracker.has_hidden_instances(state));
-        let lacks_multipart = LazyCell::new(|| tracker.has_multipart_instances());
-        let is_too_old = |record: &&Record| match revision(record) {
-            Some(..EXTENDED_REVISION) => *lacks_extended,
-            Some(EXTENDED_REVISION..MULTIPART_REVISION) => *lacks_multipart,
-            _ => false,
-        };
-        let Some(catalog) = tracker.catalog() else { return Vec::new() };
-        let mut names: Vec<String> =
-            catalog.members().filter(is_too_old).map(|record| record.name().to_owned()).collect();
-        names.sort_unstable();
-        names
     }
 
     fn tracker(&self) -> Result<&Tracker, ServiceError> {

@@ -51,8 +51,7 @@ mod watch;
 pub use bruit_stacks::service::{
     Address, Catalog, DEFAULT_STALE_FOR, Instance, InvalidService, MAX_DRAIN_REASON_LEN,
     MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_REASON_LEN,
-    MAX_SERVICES_PER_NODE, MAX_TAG_BYTES, MAX_TAGS, NodeCheck, Selector, Service, ServiceError,
-    Status, check_capacity,
+    MAX_SERVICES_PER_NODE, NodeCheck, Selector, Service, ServiceError, Status, check_capacity,
 };
 pub use watch::ServiceWatch;
 

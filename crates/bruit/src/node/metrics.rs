@@ -12,6 +12,7 @@ use crate::node::extension::Extension;
 use crate::node::health::Verdicts;
 use crate::types::error::Stopped;
 use bruit_proto::Wall;
+use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Phase;
 
 const PHASES: [Phase; 6] = [
@@ -60,6 +61,7 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     page.check("running", verdicts.running);
     page.check("joined", verdicts.joined);
     page.check("connected", verdicts.connected);
+    page.check("compatible", node.handle().inspect(Full::outdated_members).await?.is_empty());
     page.check("punctual", verdicts.punctual);
     Ok(())
 }

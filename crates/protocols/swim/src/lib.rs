@@ -377,16 +377,6 @@ impl Swim {
     fn native(&self) -> bool {
         self.config.dialect == Dialect::Native
     }
-
-    /// Returns the wire revision that `peer` has announced, or 1. See [`Peers::supports`].
-    pub fn revision(&self, peer: PeerId) -> u8 {
-        self.members.get(peer).map_or(1, |member| member.revision)
-    }
-
-    /// Records the wire revision that the member `peer` has announced.
-    pub fn set_revision(&mut self, peer: PeerId, revision: u8) {
-        self.members.set_revision(peer, revision);
-    }
 }
 
 /// The peer table for the other protocols of a stack: the live members, excluding the local node.
@@ -411,9 +401,6 @@ impl Peers for Swim {
     }
     fn is_member(&self, peer: PeerId) -> bool {
         self.is_cluster_member(peer)
-    }
-    fn supports(&self, peer: PeerId, revision: u8) -> bool {
-        revision <= self.revision(peer)
     }
     fn round_trip(&self, peer: PeerId) -> Duration {
         let own = self.members.get(peer).and_then(Member::rtt);

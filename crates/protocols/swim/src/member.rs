@@ -71,8 +71,6 @@ pub struct Member {
     /// Whether a member that is listed as left was removed by a force-leave on the local node.
     pub(crate) is_removed_here: bool,
     restored: bool,
-    /// The wire revision that the member has announced.
-    pub(crate) revision: u8,
     pub(crate) id: PeerId,
     /// The member's index in the list of live peers, or `u32::MAX` if it is not in that list.
     pub(crate) live_index: u32,
@@ -124,7 +122,6 @@ impl Member {
             pruned: false,
             is_removed_here: false,
             restored: false,
-            revision: 1,
             id,
             live_index: u32::MAX,
             rtt_micros: NO_RTT,

@@ -286,13 +286,6 @@ impl Members {
         })
     }
 
-    /// Sets the wire revision of a member. Does nothing for members that are only in the base.
-    pub(crate) fn set_revision(&mut self, id: PeerId, revision: u8) {
-        if let Some(member) = self.overridden_mut(id) {
-            member.revision = revision;
-        }
-    }
-
     /// Returns another member for a change that affects neither the digest nor the list of live
     /// peers.
     fn overridden_mut(&mut self, id: PeerId) -> Option<&mut Member> {

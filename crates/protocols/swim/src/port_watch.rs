@@ -13,8 +13,6 @@
 //!   nack. In a small cluster all are asked, so a suspect that is reachable on any path still
 //!   refutes. In a large one, that would fail whenever one nack of hundreds is lost, so a sample
 //!   is asked. It includes members of the suspect's zone, which a firewall between zones spares.
-//!
-//! Only existing messages are used, so members that lack this rule take part as helpers.
 
 use crate::survey::shuffle;
 use crate::sync::IDLE_TIMEOUT;
@@ -36,8 +34,6 @@ const VERIFY_PERIODS: u32 = 300;
 const RETRY_PERIODS: u32 = 60;
 /// The number of periods in which a predecessor makes two attempts to connect.
 const VISIT_PERIODS: u32 = RETRY_PERIODS + 15;
-/// A wire revision whose releases all verify ports, and the largest cluster in which they do.
-const VERIFYING_REVISIONS: [(u8, u32); 2] = [(5, 256), (7, u32::MAX)];
 
 /// Whether any member has connected to the local process.
 #[derive(Clone, Copy)]
@@ -131,21 +127,16 @@ impl Swim {
         if matches!(self.active.visit, Visit::Received) || self.members.has_base() {
             return;
         }
-        let verifies = |peer: &PeerId| {
-            self.uses_refusals()
-                && self.has_watchable_size()
-                && VERIFYING_REVISIONS.iter().any(|(revision, members)| {
-                    self.revision(*peer) >= *revision && self.members.count() <= *members
-                })
+        // The neighbours in a partial view do not share a ring.
+        let is_watched = self.uses_refusals() && self.has_watchable_size() && !self.is_partial();
+        let predecessor = if is_watched { self.members.previous(self.id()) } else { None };
+        self.active.visit = match (predecessor, self.active.visit) {
+            (None, _) => Visit::Unexpected,
+            (Some(peer), Visit::Awaited { predecessor, periods }) if peer == predecessor => {
+                Visit::Awaited { predecessor, periods: periods.saturating_add(1) }
+            }
+            (Some(predecessor), _) => Visit::Awaited { predecessor, periods: 0 },
         };
-        self.active.visit =
-            match (self.members.previous(self.id()).filter(verifies), self.active.visit) {
-                (None, _) => Visit::Unexpected,
-                (Some(peer), Visit::Awaited { predecessor, periods }) if peer == predecessor => {
-                    Visit::Awaited { predecessor, periods: periods.saturating_add(1) }
-                }
-                (Some(predecessor), _) => Visit::Awaited { predecessor, periods: 0 },
-            };
     }
 
     /// Returns the member that has been trying to connect to this node, if none has ever succeeded,

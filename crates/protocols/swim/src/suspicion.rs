@@ -365,8 +365,8 @@ impl Swim {
         self.mark_gone(cx, peer, incarnation, Status::Dead, None);
         self.note_recent_change(peer);
         let by = self.id();
-        // Without a witness this node may be the one that is cut off, and earlier releases accept
-        // every verdict.
+        // Without a witness this node may be the one that is cut off, and not every member checks
+        // a verdict.
         let update = if has_witness || !self.checks_verdicts() {
             Update::Dead { peer, incarnation, by }
         } else {

@@ -2,14 +2,14 @@
 //! it understands.
 //!
 //! A node announces a custom protocol, aggregation and the key-value store. The peers of such a
-//! part are only the members with the same announcement. Agents of every release run membership,
-//! events, the history and endpoint state, so these need none. Protocols read a member's revision
-//! with [`Peers::supports`].
+//! part are only the members with the same announcement. Every node runs membership, events and the
+//! history, so these need none.
 
 use super::Composite;
 use crate::participants::{Capability, Participants};
 use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
 use bruit_proto::{Change, Context, PeerId, Peers, Protocol};
+use bruit_swim::Member;
 use bruit_wire::REVISION;
 
 /// The keys under which a node announces its custom protocol, aggregation and the key-value store.
@@ -19,6 +19,9 @@ pub(crate) const KV_KEY: &str = "kv";
 /// The key under which a node announces its wire revision. A node without other announcements uses
 /// an unlisted key instead, so that its endpoint state shows only the application's keys.
 pub(crate) const REVISION_KEY: &str = bruit_proto::reserved::STATE_REVISION_KEY;
+
+/// The wire revision of 0.7.0, the oldest release that can share a cluster with this one.
+const OLDEST_REVISION: u8 = 7;
 
 const KEYS: [&str; 5] =
     [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, STATE_REVISION_MARKER_KEY];
@@ -76,7 +79,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             return;
         };
         self.invalidate_outlook();
-        self.update_revision(peer);
         self.update_arrival(peer, cx.now);
         self.update_participation(cx, peer);
     }
@@ -86,19 +88,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         for protocol in &Self::ANNOUNCED {
             let change = if self.participates(protocol, peer) { Change::Up } else { Change::Left };
             self.notify_announced(cx, protocol, peer, change);
-        }
-    }
-
-    /// Copies the wire revision that `peer` has announced to the peer tables, where protocols read
-    /// it.
-    pub(super) fn update_revision(&mut self, peer: PeerId) {
-        let Some(state) = self.endpoint_state() else {
-            return;
-        };
-        let revision = state.revision(peer).unwrap_or(1);
-        self.core.swim.set_revision(peer, revision);
-        for protocol in &Self::ANNOUNCED {
-            (protocol.peers)(self).set_revision(peer, revision);
         }
     }
 
@@ -129,10 +118,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     ) {
         let is_relevant = match change {
             Change::Up => {
-                let revision = self.core.swim().revision(peer);
                 self.core.swim().contains(peer)
                     && self.participates(protocol, peer)
-                    && (protocol.peers)(self).add(peer, revision)
+                    && (protocol.peers)(self).add(peer)
             }
             Change::Down | Change::Left => (protocol.peers)(self).remove(peer),
             Change::Changed | Change::Suspected => (protocol.peers)(self).contains(peer),
@@ -160,6 +148,21 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             }
             None => self.endpoint_state().is_none_or(|state| state.value(peer, key) == Some(value)),
         }
+    }
+
+    /// Returns the sorted names of the live members that announce a release before 0.7.0. The first
+    /// releases announce only the key-value store, or nothing.
+    pub fn outdated_members(&self) -> Vec<String> {
+        let Some(state) = self.endpoint_state() else { return Vec::new() };
+        let is_outdated = |member: &&Member| match state.revision(member.id()) {
+            Some(revision) => revision < OLDEST_REVISION,
+            None => state.value(member.id(), KV_KEY) == Some("1"),
+        };
+        let live = self.core.swim().members().filter(|member| member.is_live());
+        let mut names: Vec<String> =
+            live.filter(is_outdated).map(|member| member.name().to_owned()).collect();
+        names.sort_unstable();
+        names
     }
 
     /// Returns whether a member has said that it does not run aggregation, which this node runs.

@@ -92,7 +92,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     fn admit_unlisted(&mut self, cx: &mut Context<'_, Self>) {
         if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.take_unlisted())
             && self.core.swim().contains(peer)
-            && self.kv.peers.add(peer, self.core.swim().revision(peer))
+            && self.kv.peers.add(peer)
         {
             self.call_kv(cx, |kv, cx| kv.on_peer(cx, peer, Change::Up));
         }

@@ -142,7 +142,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// The offer precedes the answer in the same packet or frame, so a joiner has it before it is
-    /// confirmed. An earlier release reads the whole frame before it resets the stream.
+    /// confirmed.
     fn reply_to_probe(&self, cx: &mut Context<'_, Self>, path: Path, answer: Answer) {
         if let Some(offer) = self.missing_offer() {
             cx.reply(path, offer);

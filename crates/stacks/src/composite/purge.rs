@@ -59,7 +59,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if !options.force && swim.is_empty() && has_unreached_seed {
             return Err(PurgeError::UnreachedSeed);
         }
-        // A member whose announcements have not arrived may be a replica of an earlier release.
+        // A member whose announcements have not arrived may be a replica.
         let unknown: Vec<_> = self
             .possible_replicas()
             .filter(|(_, status)| *status != Status::Dead)

@@ -138,7 +138,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     fn notify_peer_change(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
         self.invalidate_outlook();
-        self.update_revision(peer);
         self.update_arrival(peer, cx.now);
         self.call_required(cx, |required, cx| required.on_peer(cx, peer, change));
         self.call_optional(cx, |optional, cx| optional.on_peer(cx, peer, change));

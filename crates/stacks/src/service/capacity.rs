@@ -1,6 +1,6 @@
 //! How much of a node's endpoint state its instances may take.
 
-use super::encoding::{self, Format};
+use super::encoding;
 use super::{MAX_REASON_LEN, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
 use bruit_state::Endpoint;
 use std::iter::Sum;
@@ -20,8 +20,8 @@ impl Space {
     /// All of a node's state.
     pub(super) const STATE: Space =
         Space { keys: Endpoint::MAX_VALUES, bytes: Endpoint::MAX_BYTES };
-    /// The share of instances and their copies. The rest is left to the announcements of protocols
-    /// and to the application.
+    /// The share of instances. The rest is left to the announcements of protocols and to the
+    /// application.
     pub(super) const BUDGET: Space = Space { keys: 240, bytes: 56 << 10 };
 
     pub(super) fn of_value(key: &str, value: &str) -> Space {
@@ -33,7 +33,7 @@ impl Space {
     pub(super) fn reserved_for(service: &Service) -> Space {
         let longest =
             service.clone().with_status(Status::Warning).with_reason(&" ".repeat(MAX_REASON_LEN));
-        let entries = encoding::encode(&longest, Format::Extended, 0);
+        let entries = encoding::encode(&longest, 0);
         entries.iter().map(|entry| Space::of_value(&entry.key, &entry.value)).sum()
     }
 

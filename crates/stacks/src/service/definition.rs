@@ -17,14 +17,6 @@ pub const MAX_ID_LEN: usize = 255;
 /// The maximum total size of an instance's name, id, address, tags and metadata. Each tag and each
 /// entry of the metadata counts one byte more than its text.
 pub const MAX_INSTANCE_BYTES: usize = 8 << 10;
-/// The number of tags, and of metadata entries, up to which earlier releases list an instance. This
-/// release accepts any number within [`MAX_INSTANCE_BYTES`].
-pub const MAX_TAGS: usize = 16;
-/// The total size of the keys and values of a service's tags up to which release 0.2.0 lists it.
-/// Its largest instance then takes 512 bytes, which is the default limit for a value of endpoint
-/// state: 32 for the header, 64 for the reason, and 384 + 2 x 16 for the tags. Later releases
-/// accept tags within [`MAX_INSTANCE_BYTES`].
-pub const MAX_TAG_BYTES: usize = 384;
 /// The length in bytes to which the reason for a status is truncated.
 pub const MAX_REASON_LEN: usize = 63;
 /// The length in bytes to which the reason for a drain is truncated.
@@ -257,10 +249,6 @@ impl Service {
 
     fn options(&self) -> &Options {
         self.options.as_deref().unwrap_or_else(|| &DEFAULT_OPTIONS)
-    }
-
-    pub(super) fn has_options(&self) -> bool {
-        self.options.is_some()
     }
 
     fn check_size(self) -> Result<Service, InvalidService> {

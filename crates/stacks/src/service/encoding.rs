@@ -7,11 +7,9 @@
 //!   @:c46662e179e6be3c = service/3 5f3a09c1 0 passing<tab><tab>=3:web5:web-20:1:11:11:01:0
 //! ```
 //!
-//! Format 1 is the only one that release 0.2.0 reads. It is keyed by the name of the service, and
-//! has no id, address, weight or metadata. Format 2 is keyed by a hash of the id. For the sake of
-//! that release, one instance of format 2 for each service is also written in format 1, as a
-//! *copy*. Its port has a plus sign, which that release accepts, and for which later ones skip it.
-//! Format 3 has the key of format 2, and is used only for what that cannot hold.
+//! Format 2 is keyed by a hash of the id. Format 3 has the same key, and is used only for what
+//! format 2 cannot hold. Format 1 is keyed by the name of the service, and has no id, address,
+//! weight or metadata. It is only read, because nodes of 0.7.0 write it.
 //!
 //! A key has at most 64 bytes and a name up to 63, so the prefix is one character. The marker in
 //! the value distinguishes an instance from an application's key of the same name. The session
@@ -38,25 +36,8 @@ const MARKER_3: &str = "service/3 ";
 const PART_SEPARATOR: char = '.';
 const MOVED: &str = " moved";
 
-/// The form in which an instance is written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Format {
-    /// Format 1.
-    Basic,
-    /// Format 2 or 3.
-    Extended,
-    /// An extended instance in the basic format.
-    Copy,
-}
-
-impl Format {
-    pub(super) fn key(self, service: &Service) -> String {
-        if self == Format::Extended { id_key(service.id()) } else { name_key(service.name()) }
-    }
-}
-
 /// Returns the key of format 1.
-pub(super) fn name_key(name: &str) -> String {
+fn name_key(name: &str) -> String {
     format!("{NAME_PREFIX}{name}")
 }
 
@@ -96,12 +77,6 @@ pub(crate) fn is_instance(key: &str, value: &str) -> bool {
             && key.starts_with(ID_PREFIX))
 }
 
-/// Returns whether release 0.2.0 lists an instance of this service on a node.
-pub(super) fn has_basic_form(state: &State, node: PeerId, name: &str) -> bool {
-    let text = state.get(node, &name_key(name)).and_then(|held| held.value.strip_prefix(MARKER_1));
-    text.is_some_and(|text| decode_placeholder(text).is_none())
-}
-
 /// A key of endpoint state and its value.
 pub(super) struct Entry {
     pub(super) key: String,
@@ -109,19 +84,14 @@ pub(super) struct Entry {
 }
 
 /// Returns the keys of an instance, in the order in which they are written.
-pub(super) fn encode(service: &Service, format: Format, session: u64) -> Vec<Entry> {
-    if format == Format::Extended && !service.is_compact() {
+pub(super) fn encode(service: &Service, session: u64) -> Vec<Entry> {
+    if !service.is_compact() {
         return multipart::encode(service, session);
     }
-    vec![Entry { key: format.key(service), value: compact::encode(service, format, session) }]
+    vec![Entry { key: id_key(service.id()), value: compact::encode(service, session) }]
 }
 
-/// Returns what takes the place of a basic instance that has become extended, if no copy does. A
-/// removal of the key could reach a peer before the latest version of the head.
-pub(super) fn placeholder(name: &str, session: u64) -> Entry {
-    Entry { key: name_key(name), value: format!("{MARKER_1}{:08x}{MOVED}", session as u32) }
-}
-
+/// Decodes what takes the place of an instance of format 1 that has moved to the key of its id.
 fn decode_placeholder(text: &str) -> Option<Published<'_>> {
     let session = u32::from_str_radix(text.strip_suffix(MOVED)?, 16).ok()?;
     Some(Published { session, content: Content::Partial(None) })
@@ -205,7 +175,7 @@ pub(super) fn all(state: &State, node: PeerId) -> impl Iterator<Item = Published
 }
 
 /// Returns the keys of a node that are not shared, with their values.
-pub(super) fn own_values(state: &State, node: PeerId) -> impl Iterator<Item = (&str, &str)> {
+fn own_values(state: &State, node: PeerId) -> impl Iterator<Item = (&str, &str)> {
     let values = state.endpoint(node).into_iter().flat_map(|endpoint| endpoint.values());
     values.filter(|(key, _)| !key.is_shared()).map(|(key, held)| (&*key.name, &*held.value))
 }

@@ -1,9 +1,7 @@
 //! The errors of describing, registering and resolving services.
 
 use super::capacity::Space;
-use super::{
-    MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_SERVICES_PER_NODE, MAX_TAGS,
-};
+use super::{MAX_ID_LEN, MAX_INSTANCE_BYTES, MAX_INSTANCES, MAX_NAME_LEN, MAX_SERVICES_PER_NODE};
 use bruit_state::Endpoint;
 use std::fmt;
 
@@ -17,8 +15,6 @@ pub enum InvalidService {
     Port,
     /// The tag with this key has an empty key, `=` in its key, or a control character.
     Tag(String),
-    /// Earlier releases returned this for more than [`MAX_TAGS`] tags.
-    TooManyTags,
     /// The tags alone take this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
     TagsTooLarge(usize),
     /// This id is empty, longer than [`MAX_ID_LEN`], or has a control character.
@@ -29,8 +25,6 @@ pub enum InvalidService {
     Weight,
     /// The metadata entry with this key has an empty key, `=` in its key, or a control character.
     Meta(String),
-    /// Earlier releases returned this for more than [`MAX_TAGS`] metadata entries.
-    TooMuchMeta,
     /// The instance takes this many bytes, which is more than [`MAX_INSTANCE_BYTES`].
     TooLarge(usize),
     /// This verbatim name, id or address is empty or has a control character.
@@ -53,9 +47,6 @@ impl fmt::Display for InvalidService {
                 "invalid service tag {key:?}: the key must not be empty or contain `=`, and \
                  neither key nor value may contain control characters"
             ),
-            InvalidService::TooManyTags => {
-                write!(f, "too many service tags: the limit is {MAX_TAGS}")
-            }
             InvalidService::TagsTooLarge(size) => {
                 write!(
                     f,
@@ -83,9 +74,6 @@ impl fmt::Display for InvalidService {
                 "invalid metadata {key:?}: the key must not be empty or contain `=`, and neither \
                  key nor value may contain control characters"
             ),
-            InvalidService::TooMuchMeta => {
-                write!(f, "too many metadata entries: the limit is {MAX_TAGS}")
-            }
             InvalidService::Text(text) => write!(
                 f,
                 "invalid service name, id or address {text:?}: must not be empty or contain \
@@ -119,14 +107,6 @@ pub enum ServiceError {
     TooManyInstances,
     /// The node's other keys of endpoint state leave no room.
     StateFull,
-    /// The instance exceeds the limit on values of endpoint state, which was configured below its
-    /// default.
-    TooLarge {
-        /// The size of the encoded instance, in bytes.
-        size: usize,
-        /// The limit, in bytes.
-        limit: usize,
-    },
     /// The application has set this key of endpoint state, which the instance needs.
     KeyInUse(String),
     /// The node has stopped or is leaving the cluster.
@@ -175,13 +155,6 @@ impl fmt::Display for ServiceError {
                 Endpoint::MAX_VALUES,
                 Endpoint::MAX_BYTES >> 10
             ),
-            ServiceError::TooLarge { size, limit } => {
-                write!(
-                    f,
-                    "the service takes {size} bytes, but values of endpoint state are limited to \
-                     {limit}; use fewer tags"
-                )
-            }
             ServiceError::KeyInUse(key) => {
                 write!(
                     f,

@@ -1,7 +1,7 @@
 //! The results of a node's own checks, in one value of its endpoint state.
 //!
 //! They are for display: the status of each instance already includes them. The key and the marker
-//! are those of instances, so earlier releases protect the value, and skip it as undecodable.
+//! are those of instances, so applications cannot change the value.
 
 use super::shards::Named;
 use super::{MAX_REASON_LEN, ServiceError, Status};

@@ -1,12 +1,11 @@
-//! Writes this node's instances to its endpoint state, in the [formats](super::encoding) that they
-//! need.
+//! Writes this node's instances to its endpoint state, in their [encoding](super::encoding).
 //!
 //! Peers receive the latest value of each key in the order of the writes, and may read their copy
 //! after any of them. Every such copy must show an instance whole, or show that it is incomplete.
 
 use super::capacity::{Space, check_reservations};
-use super::encoding::{self, Entry, Format};
-use super::{Service, ServiceError, Status};
+use super::encoding::{self, Entry};
+use super::{Service, ServiceError};
 use bruit_proto::{Context, PeerId};
 use bruit_state::{Refused, State, Value};
 use std::collections::BTreeMap;
@@ -19,29 +18,15 @@ pub(super) type Registrations = BTreeMap<Arc<str>, Registered>;
 pub(super) struct Registered {
     pub(super) service: Service,
     reserved: Space,
-    format: Format,
     /// The number of its keys beside the head.
     parts: usize,
-    /// Whether it began in the basic format.
-    was_basic: bool,
 }
 
 /// What the keys of this node take.
 #[derive(Clone, Copy, Default)]
 struct Usage {
     instances: Space,
-    copies: Space,
     others: Space,
-}
-
-impl Usage {
-    fn has_room_in_state(self, added: Space) -> bool {
-        (self.instances + self.copies + self.others + added).fits(Space::STATE)
-    }
-
-    fn has_room_in_budget(self, added: Space) -> bool {
-        (self.instances + self.copies + added).fits(Space::BUDGET)
-    }
 }
 
 /// The endpoint state of the local process.
@@ -71,14 +56,11 @@ impl Registrar<'_, '_> {
     /// Removes an instance. Returns whether there was one.
     pub(super) fn deregister(&mut self, id: &str) -> Result<bool, ServiceError> {
         let Some(old) = self.registered.get(id) else { return Ok(false) };
-        let name = old.service.name().to_owned();
-        let head = old.format.key(&old.service);
+        let head = encoding::id_key(id);
         let parts = (0..old.parts).map(|index| encoding::part_key(&head, index));
         let keys: Vec<String> = [head.clone()].into_iter().chain(parts).collect();
         self.remove(&keys)?;
         self.registered.remove(id);
-        self.update_copy(&name, false);
-        self.update_copy(id, false);
         Ok(true)
     }
 
@@ -91,72 +73,43 @@ impl Registrar<'_, '_> {
         if self.is_published(&service) {
             return Ok(());
         }
-        let format = self.format_of(&service);
-        let mut entries = self.encode(&service, format)?;
+        let mut entries = self.encode(&service)?;
         let parts = entries.len() - 1;
-        let old = self.registered.get(service.id());
-        let was_basic = old.map_or(format == Format::Basic, |old| old.was_basic);
-        let surplus: Vec<String> = (parts..old.map_or(0, |old| old.parts))
-            .map(|index| encoding::part_key(&format.key(&service), index))
+        let old_parts = self.registered.get(service.id()).map_or(0, |old| old.parts);
+        let surplus: Vec<String> = (parts..old_parts)
+            .map(|index| encoding::part_key(&encoding::id_key(service.id()), index))
             .collect();
-        let id = Arc::clone(&service.id);
-        let name = service.name().to_owned();
-        // The copy needs the key of a basic sibling.
-        let sibling = self.basic(&name).filter(|sibling| sibling.id() != service.id());
-        if let Some(sibling) = sibling {
-            entries.extend(self.encode(sibling, Format::Extended)?);
-        }
-        let moves_sibling = sibling.is_some();
         entries.retain(|entry| self.value(&entry.key) != Some(&entry.value));
 
-        self.make_room(&service, &entries, &surplus)?;
+        self.check_room(&service, &entries, &surplus)?;
+        self.remove(&surplus)?;
         for entry in &entries {
-            self.set(entry, format)?;
+            self.set(entry)?;
         }
-        if moves_sibling && let Some(sibling) = self.registered.get_mut(&*name) {
-            sibling.format = Format::Extended;
-        }
-        let new = Registered { service, reserved, format, parts, was_basic };
-        let old = self.registered.insert(Arc::clone(&id), new);
-        // A copy that has replaced the basic form must not reach a peer before the head.
-        self.update_copy(&id, was_basic);
-        self.update_copy(&name, false);
-        if let Some(old) = old.filter(|old| old.service.name() != name) {
-            self.update_copy(old.service.name(), false);
-        }
-        self.remove_copies_until(|usage| usage.has_room_in_budget(Space::default()));
+        self.registered.insert(Arc::clone(&service.id), Registered { service, reserved, parts });
         Ok(())
     }
 
-    /// Once extended, an instance stays so until it is removed.
-    fn format_of(&self, service: &Service) -> Format {
-        let is_basic = service.is_basic()
-            && self.instances_of(service.name()).all(|other| other.id() == service.id())
-            && self.registered.get(service.id()).is_none_or(|old| old.format == Format::Basic);
-        if is_basic { Format::Basic } else { Format::Extended }
-    }
-
     /// Encodes an instance, and checks that its keys can be written.
-    fn encode(&self, service: &Service, format: Format) -> Result<Vec<Entry>, ServiceError> {
-        let entries = encoding::encode(service, format, self.session);
+    fn encode(&self, service: &Service) -> Result<Vec<Entry>, ServiceError> {
+        let entries = encoding::encode(service, self.session);
         // Otherwise, an instance in these keys has another id with the same hash.
-        let owns_keys = format == Format::Basic
-            || self.registered.get(service.id()).is_some_and(|old| old.format == format);
+        let owns_keys = self.registered.contains_key(service.id());
         for Entry { key, value } in &entries {
             if self.value(key).is_some_and(|held| !owns_keys || !encoding::is_instance(key, held)) {
                 return Err(ServiceError::KeyInUse(key.clone()));
             }
+            // Only the reasons for a drain can make a value this large.
             if value.len() > Value::MAX {
-                return Err(ServiceError::TooLarge { size: value.len(), limit: Value::MAX });
+                return Err(ServiceError::StateFull);
             }
         }
         Ok(entries)
     }
 
-    /// Removes the `surplus` keys, and as many copies as the `entries` displace. Nothing is removed
-    /// if that would not be enough.
-    fn make_room(
-        &mut self,
+    /// Checks that the `entries` fit once the `surplus` keys are removed.
+    fn check_room(
+        &self,
         service: &Service,
         entries: &[Entry],
         surplus: &[String],
@@ -164,91 +117,14 @@ impl Registrar<'_, '_> {
         let growth: Space = entries.iter().map(|entry| self.growth(entry)).sum();
         let freed: Space = surplus.iter().map(|key| self.space_of(key)).sum();
         let usage = self.usage();
-        let least = Usage { instances: usage.instances - freed, copies: Space::default(), ..usage };
+        let instances = usage.instances - freed + growth;
         // No room is reserved for these reasons.
         let has_drain_reason = service.drain_reason().or(service.node_drain_reason()).is_some();
-        if has_drain_reason && !least.has_room_in_budget(growth) {
-            return Err(ServiceError::StateFull);
-        }
-        if !least.has_room_in_state(growth) {
-            // The sizes are upper bounds, and a single write cannot fail halfway.
-            let may_try = entries.len() == 1 && surplus.is_empty();
-            return if may_try { Ok(()) } else { Err(ServiceError::StateFull) };
-        }
-        self.remove(surplus)?;
-        self.remove_copies_until(|usage| usage.has_room_in_state(growth));
-        Ok(())
-    }
-
-    fn instances_of(&self, name: &str) -> impl Iterator<Item = &Service> {
-        let all = self.registered.values().map(|registered| &registered.service);
-        all.filter(move |service| service.name() == name)
-    }
-
-    fn basic(&self, name: &str) -> Option<&Service> {
-        self.registered.get(name).filter(|one| one.format == Format::Basic).map(|one| &one.service)
-    }
-
-    /// Shows release 0.2.0 one of a service's extended instances, preferably a passing one. With
-    /// `renew`, the copy is written even if it is unchanged.
-    fn update_copy(&mut self, name: &str, renew: bool) {
-        let key = encoding::name_key(name);
-        let current = self.value(&key);
-        if encoding::service_name(&key).is_none()
-            || self.basic(name).is_some()
-            || current.is_some_and(|current| !encoding::is_instance(&key, current))
-        {
-            return;
-        }
-        let copy = self.best_copy(name);
-        let renew = renew && copy.is_some();
-        let has_moved =
-            current.is_some() && self.registered.get(name).is_some_and(|one| one.was_basic);
-        let wanted = copy.or_else(|| has_moved.then(|| encoding::placeholder(name, self.session)));
-        if !renew && wanted.as_ref().map(|entry| &*entry.value) == current {
-            return;
-        }
-        // Without room for the new copy, none is better than an outdated one.
-        if wanted.is_none_or(|entry| self.set(&entry, Format::Copy).is_err()) {
-            _ = self.state.remove(self.cx, &key);
-        }
-    }
-
-    fn best_copy(&self, name: &str) -> Option<Entry> {
-        let rank = |service: &&Service| {
-            let status = service.status();
-            (!status.is_serving(), status == Status::Warning, service.id() != name)
-        };
-        let best = self.instances_of(name).filter(|one| one.is_expressible()).min_by_key(rank)?;
-        let usage = self.usage();
-        let fits = |entry: &Entry| {
-            let growth = self.growth(entry);
-            growth == Space::default()
-                || (usage.has_room_in_budget(growth) && usage.has_room_in_state(growth))
-        };
-        let copy = |service: &Service| {
-            encoding::encode(service, Format::Copy, self.session).pop().filter(fits)
-        };
-        copy(best).or_else(|| copy(&best.clone().with_reason("")))
-    }
-
-    /// Removes copies, the largest first.
-    fn remove_copies_until(&mut self, is_enough: impl Fn(Usage) -> bool) {
-        while !is_enough(self.usage()) {
-            let copies = encoding::own_values(self.state, self.me)
-                .filter(|(key, value)| self.is_copy(key, value));
-            let largest =
-                copies.max_by_key(|(_, value)| value.len()).map(|(key, _)| key.to_owned());
-            if largest.is_none_or(|key| self.remove(&[key]).is_err()) {
-                return;
-            }
-        }
-    }
-
-    /// A placeholder counts as a copy.
-    fn is_copy(&self, key: &str, value: &str) -> bool {
-        encoding::service_name(key).is_some_and(|name| self.basic(name).is_none())
-            && encoding::is_instance(key, value)
+        // The sizes are upper bounds, and a single write cannot fail halfway.
+        let may_try = entries.len() == 1 && surplus.is_empty();
+        let fits = (!has_drain_reason || instances.fits(Space::BUDGET))
+            && (may_try || (instances + usage.others).fits(Space::STATE));
+        if fits { Ok(()) } else { Err(ServiceError::StateFull) }
     }
 
     fn usage(&self) -> Usage {
@@ -259,12 +135,10 @@ impl Registrar<'_, '_> {
                 // A shared key also has a timestamp.
                 space.bytes += key.namespace.len() + size_of::<u64>();
                 &mut usage.others
-            } else if !encoding::is_instance(&key.name, &value.value) {
-                &mut usage.others
-            } else if self.is_copy(&key.name, &value.value) {
-                &mut usage.copies
-            } else {
+            } else if encoding::is_instance(&key.name, &value.value) {
                 &mut usage.instances
+            } else {
+                &mut usage.others
             };
             *total = *total + space;
         }
@@ -283,16 +157,12 @@ impl Registrar<'_, '_> {
         Space::of_value(&entry.key, &entry.value) - self.space_of(&entry.key)
     }
 
-    fn set(&mut self, Entry { key, value }: &Entry, format: Format) -> Result<(), ServiceError> {
-        let outcome = match format {
-            Format::Basic => self.state.set(self.cx, key, value),
-            Format::Extended | Format::Copy => self.state.set_internal(self.cx, key, value),
-        };
-        outcome.map(drop).map_err(|refused| match refused {
-            Refused::Full => ServiceError::StateFull,
-            Refused::Value { size, limit } => ServiceError::TooLarge { size, limit },
-            _ => ServiceError::Stopped,
-        })
+    fn set(&mut self, Entry { key, value }: &Entry) -> Result<(), ServiceError> {
+        match self.state.set_internal(self.cx, key, value) {
+            Ok(_) => Ok(()),
+            Err(Refused::Full) => Err(ServiceError::StateFull),
+            Err(_) => Err(ServiceError::Stopped),
+        }
     }
 
     fn remove(&mut self, keys: &[String]) -> Result<(), ServiceError> {

@@ -125,27 +125,6 @@ impl Tracker {
         (self.availability.phase() != Phase::Syncing).then(|| self.catalog.clone())
     }
 
-    /// Returns whether a live member has an instance that needs format 3.
-    pub(super) fn has_multipart_instances(&self) -> bool {
-        self.catalog.iter().any(|one| one.is_member_up() && !one.definition().is_compact())
-    }
-
-    /// Returns whether a live member has an instance that release 0.2.0 does not list.
-    pub(super) fn has_hidden_instances(&self, state: &State) -> bool {
-        self.instances.iter().any(|(peer, instances)| {
-            let mut names = BTreeSet::new();
-            let mut live = instances
-                .values()
-                .filter(|instance| instance.is_member_up())
-                .map(Instance::definition);
-            live.any(|service| {
-                !service.is_expressible()
-                    || !encoding::has_basic_form(state, *peer, service.name())
-                    || !names.insert(service.name())
-            })
-        })
-    }
-
     pub(super) fn count_up(&self) -> usize {
         self.count_up
     }

@@ -49,6 +49,15 @@ fn event_reaches_all_nodes_with_partial_views() {
 }
 
 #[test]
+fn neighbour_that_never_connects_is_no_sign_of_nat() {
+    let mut net = joined(20, 3, 0, Membership::Partial);
+    net.run(90 * SECOND);
+    for i in 1..=20 {
+        assert_eq!(net.site(i).swim().failed_visitor(), None, "node {i}");
+    }
+}
+
+#[test]
 fn departed_neighbours_are_replaced() {
     let n = 30;
     let mut net = joined(n, 5, 0, Membership::Partial);

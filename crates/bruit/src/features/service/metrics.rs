@@ -5,7 +5,6 @@ use super::{Catalog, ServiceError};
 use crate::node::Node;
 use crate::types::error::Stopped;
 use crate::types::exposition::{Exposition, escaped};
-use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Unready;
 use std::collections::BTreeMap;
 use tokio::task::coop::consume_budget;
@@ -52,10 +51,6 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         healthy,
     );
     page.check("catalog", catalog.is_some());
-    if catalog.is_some_and(|catalog| !catalog.is_empty()) {
-        let too_old = node.handle().inspect(Full::members_missing_instances).await?;
-        page.check("compatible", too_old.is_empty());
-    }
     local_instances(page, node).await
 }
 

@@ -9,10 +9,9 @@ use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::runtime::watch;
 use crate::types::error::StartError;
+use bruit_stacks::Membership;
 use bruit_stacks::parts::{Parts, ServicesPart};
-use bruit_stacks::service::check_initial;
-use bruit_stacks::{Membership, state};
-use std::sync::Arc;
+use bruit_stacks::service::check_capacity;
 use std::time::Duration;
 
 /// The latest catalog, or `None` while the node is not synced. The sender lives in the protocol
@@ -103,10 +102,7 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
     if !is_in_use(plan.settings) {
         return Ok(None);
     }
-    check_initial(
-        &services,
-        plan.settings.get::<Arc<state::Config>>().cloned().unwrap_or_default().value,
-    )?;
+    check_capacity(&services)?;
     let stale_for = plan.settings.get::<StaleFor>().map_or(DEFAULT_STALE_FOR, |setting| setting.0);
     let InitialChecks(checks) = plan.settings.get().cloned().unwrap_or_default();
     Ok(Some(Box::new(Setup { services, checks, stale_for })))

@@ -102,29 +102,33 @@ fn instances_of_a_dead_member_are_unhealthy_and_then_expire() {
     assert_eq!(cluster.node(0).services().catalog().unwrap().len(), 2);
 }
 
+/// The key of the instance with the id `web`.
+const WEB_KEY: &str = "@:6bc029b2a5b07825";
+
 #[test]
 fn instance_keys_are_reserved_and_other_values_are_not() {
     let mut cluster = web_cluster(2, 1);
     let mut node = cluster.node(0);
-    let value = node.state().get("node-000", "@web").unwrap().unwrap().value;
-    assert!(matches!(node.state().set("@web", "mine"), Err(CallError::ReservedKey(_))));
-    assert!(matches!(node.state().remove("@web"), Err(CallError::ReservedKey(_))));
-    assert!(matches!(node.state().set("@db", &value), Err(CallError::ReservedKey(_))));
+    let value = node.state().get("node-000", WEB_KEY).unwrap().unwrap().value;
+    assert!(matches!(node.state().set(WEB_KEY, "mine"), Err(CallError::ReservedKey(_))));
+    assert!(matches!(node.state().remove(WEB_KEY), Err(CallError::ReservedKey(_))));
+    for (key, value) in [("@:1", &*value), ("@db", "service/1 00000001 80 passing")] {
+        assert!(matches!(node.state().set(key, value), Err(CallError::ReservedKey(_))));
+    }
 
-    node.state().set("@db", "mine").unwrap();
-    assert_eq!(
-        node.services().register(Service::new("db", 1).unwrap()),
-        Err(ServiceError::KeyInUse("@db".into()))
-    );
-    assert_eq!(node.services().deregister("db"), Ok(false));
-    node.state().remove("@db").unwrap();
+    assert_eq!(node.services().deregister("web"), Ok(true));
+    node.state().set(WEB_KEY, "mine").unwrap();
+    assert_eq!(node.services().register(web()), Err(ServiceError::KeyInUse(WEB_KEY.into())));
+    assert_eq!(node.services().deregister("web"), Ok(false));
+    node.state().remove(WEB_KEY).unwrap();
 }
 
 #[test]
 fn garbage_from_a_peer_is_ignored() {
     let mut cluster = web_cluster(2, 1);
-    let value = cluster.node(1).state().get("node-001", "@web").unwrap().unwrap().value;
+    let value = cluster.node(1).state().get("node-001", WEB_KEY).unwrap().unwrap().value;
     for (key, value) in [
+        (WEB_KEY, "service/2 \u{1b}"),
         ("@web", "service/1 \u{1b}"),
         ("@a", "mine"),
         ("@b", "service/1 0 80 passing"),
@@ -138,7 +142,7 @@ fn garbage_from_a_peer_is_ignored() {
 
 #[test]
 fn schemas_do_not_apply() {
-    let schemas = [(Key::own("@web"), Schema::Text { max: 1 })].into();
+    let schemas = [(Key::own(WEB_KEY), Schema::Text { max: 1 })].into();
     let mut cluster = Cluster::new(2).state(StateConfig { schemas, ..StateConfig::default() });
     cluster.node(1).services().register(web()).unwrap();
     settle(&mut cluster, 0..2, &current([1]));

@@ -194,15 +194,14 @@ fn a_change_of_health_is_one_datagram_and_no_key_is_left_behind() {
 }
 
 #[test]
-fn an_old_member_is_named_only_while_it_omits_an_instance() {
+fn a_member_is_outdated_while_it_announces_a_release_before_0_7_0() {
     let mut cluster = pair();
-    cluster.command(1, |full, cx| {
-        full.in_state(cx, |state, cx| state.set(cx, "bruit.wire", "4").unwrap());
-    });
-    cluster.run(secs(1));
-    for (tags, named) in [(["a=1", "a=2"], vec!["node-001"]), (["b", "a"], vec![])] {
-        cluster.node(0).services().register(web().with_tag_list(tags).unwrap()).unwrap();
-        assert_eq!(cluster.protocol(0).members_missing_instances(), named);
+    for (revision, named) in [("6", vec!["node-001"]), ("7", vec![]), ("8", vec![])] {
+        cluster.command(1, |full, cx| {
+            full.in_state(cx, |state, cx| state.set(cx, "bruit.wire", revision).unwrap());
+        });
+        cluster.run(secs(1));
+        assert_eq!(cluster.protocol(0).outdated_members(), named);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Several instances on a node, their selection, and what release 0.2.0 sees of them.
+//! Several instances on a node, and their selection.
 
 use super::simulated::{current, lossy, observe, secs, settle, web_cluster};
 use super::web;
@@ -22,18 +22,8 @@ fn listed(cluster: &mut Cluster, i: u32) -> Vec<String> {
     all
 }
 
-/// Returns the port that release 0.2.0 reads from node 0's key `@web`.
-fn port_for_old_agents(cluster: &mut Cluster) -> Option<u16> {
-    let read = cluster.command(0, |full, _| {
-        Some(full.state()?.get(full.swim().me().id(), "@web")?.value.to_string())
-    });
-    read.and_then(|value| {
-        value.strip_prefix("service/1 ").unwrap().split(' ').nth(1).unwrap().parse().ok()
-    })
-}
-
 #[test]
-fn changes_of_format_show_neither_a_gap_nor_a_duplicate() {
+fn changes_and_restarts_show_neither_a_gap_nor_a_duplicate() {
     for seed in effort::sample(0..4) {
         let mut cluster = Cluster::new(3).seed(seed).links(lossy(10)).services();
         cluster.set_initial_services(0, [web()]);
@@ -72,29 +62,12 @@ fn an_id_can_move_to_another_service() {
         .register(Service::new("api", 1).unwrap().with_id("web").unwrap())
         .unwrap();
     cluster.wait_for(|cluster| listed(cluster, 1) == ["api web"]).expect("the instance moves");
-    assert_eq!(port_for_old_agents(&mut cluster), None);
     assert_eq!(cluster.node(0).services().deregister("web"), Ok(true));
     cluster.wait_for(|cluster| listed(cluster, 1).is_empty()).expect("the instance goes");
 }
 
 #[test]
-fn old_agents_see_a_passing_instance_at_the_address_of_the_node() {
-    let mut cluster = web_cluster(2, 1);
-    for (service, expected) in [
-        (instance("web-2", 2).with_weight(5).unwrap(), Some(8080)),
-        (web().with_status(Status::Draining), Some(2)),
-        (instance("web-2", 2).with_address("10.1.0.7").unwrap(), Some(8080)),
-        (web().with_address("web.example.org").unwrap(), None),
-        (web().with_tag("k", "v".repeat(383)).unwrap(), Some(8080)),
-        (web().with_tag("k", "v".repeat(593)).unwrap(), None),
-    ] {
-        cluster.node(0).services().register(service.clone()).unwrap();
-        assert_eq!(port_for_old_agents(&mut cluster), expected, "{service:?}");
-    }
-}
-
-#[test]
-fn the_most_that_release_0_3_0_accepts_fits_before_and_after_a_restart() {
+fn large_instances_fit_before_and_after_a_restart() {
     const COUNT: usize = 64;
     let large = |i: usize| {
         let service = Service::new(&format!("s{i:02}"), 80)

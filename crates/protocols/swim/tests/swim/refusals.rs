@@ -148,20 +148,16 @@ fn member_of_a_large_cluster_survives_if_its_zone_reaches_it() {
     }
 }
 
-/// Releases before wire revision 7 verify no ports among more than 256 members.
 #[test]
-fn missing_visit_of_an_older_predecessor_is_no_sign_of_nat() {
+fn missing_visit_is_a_sign_of_nat_in_a_large_cluster() {
     let mut world = started(260, 8, Links::default(), Profile::Lan);
     for i in 0..world.len() {
         world.reject(i, VICTIM);
     }
     settle(&mut world);
     let watcher = id(watcher(&world));
-    for (revision, visitor) in [(6, None), (7, Some(watcher))] {
-        world.command(VICTIM, |swim, _| swim.set_revision(watcher, revision));
-        world.run(secs(80));
-        assert_eq!(world.protocol(VICTIM).failed_visitor(), visitor);
-    }
+    world.run(secs(80));
+    assert_eq!(world.protocol(VICTIM).failed_visitor(), Some(watcher));
 }
 
 /// The new process starts before the old one can be declared dead, in any phase of the probe and

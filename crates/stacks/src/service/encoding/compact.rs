@@ -1,15 +1,18 @@
-//! Formats 1 and 2, which hold an instance in one value, and which earlier releases read.
+//! Formats 1 and 2, which hold an instance in one value.
 
 use super::header::{self, Header, attribute};
-use super::{Format, MARKER_1, MARKER_2, Published};
-use crate::service::definition::{find_malformed, is_label, is_name, join_tag};
-use crate::service::{Address, MAX_ID_LEN, MAX_TAG_BYTES, MAX_TAGS, Service, Status};
+use super::{MARKER_2, Published};
+use crate::service::definition::{find_malformed, is_name, join_tag};
+use crate::service::{Address, MAX_ID_LEN, Service};
 use bruit_proto::Tags;
 
 /// The maximum total size of the name, id, address, tags and metadata in format 2. With 96 bytes
 /// for the header and the reason, 74 for the weight and the separators, and 30 for attributes, it
 /// fits the 800 bytes of a value of endpoint state.
 pub(super) const MAX_BYTES: usize = 600;
+
+/// The maximum number of tags, and of metadata entries, in format 2.
+pub(super) const MAX_TAGS: usize = 16;
 
 const WARNING_WEIGHT: char = 'v';
 const TAG_ORDER: char = 'o';
@@ -28,23 +31,6 @@ fn tag_order(list: &[String], tags: &Tags) -> Option<String> {
 }
 
 impl Service {
-    /// Returns whether the instance has only the fields of format 1.
-    pub(in crate::service) fn is_basic(&self) -> bool {
-        !self.has_options()
-            && self.status() != Status::Warning
-            && self.id() == self.name()
-            && self.is_expressible()
-    }
-
-    /// Returns whether format 1 can list the instance with its tags, and at the right address.
-    pub(in crate::service) fn is_expressible(&self) -> bool {
-        self.address().is_none()
-            && self.port() != 0
-            && is_label(self.name())
-            && self.tags().size() <= MAX_TAG_BYTES
-            && self.has_plain_tags()
-    }
-
     /// Returns whether format 2 can hold the instance. This does not depend on its health.
     pub(in crate::service) fn is_compact(&self) -> bool {
         let address = self.address().map_or(0, |address| address.to_string().len())
@@ -59,8 +45,8 @@ impl Service {
             && self.has_plain_tags()
     }
 
-    /// Returns whether a release that keeps tags in a map shows each of them unchanged. A proxy
-    /// could otherwise get a route without its authentication.
+    /// Returns whether a map holds each tag unchanged. A proxy could otherwise get a route without
+    /// its authentication.
     fn has_plain_tags(&self) -> bool {
         can_encode(self.tags())
             && self
@@ -69,12 +55,9 @@ impl Service {
     }
 }
 
-pub(super) fn encode(service: &Service, format: Format, session: u64) -> String {
-    let header = header::encode(service, format, session);
+pub(super) fn encode(service: &Service, session: u64) -> String {
+    let header = header::encode(service, session);
     let tags = encode_pairs(service.tags());
-    if format != Format::Extended {
-        return format!("{MARKER_1}{header}{tags}");
-    }
     let order = service.explicit_tags().and_then(|list| tag_order(list, service.tags()));
     let attributes = header::health_attributes(service)
         + &attribute(WARNING_WEIGHT, Some(service.warning_weight()).filter(|weight| *weight != 1))
@@ -100,7 +83,7 @@ pub(super) fn decode_basic<'a>(name: &str, text: &'a str) -> Option<Published<'a
     let mut fields = text.split('\t');
     let header = Header::decode(fields.next()?, Vec::new())?;
     let service = Service::new(name, header.port).ok()?.with_tags(&decode_pairs(fields)?).ok()?;
-    service.is_basic().then(|| Published::complete(&header, service))
+    service.is_compact().then(|| Published::complete(&header, service))
 }
 
 /// Decodes what follows the marker of format 2. An empty field ends the tags, and another the

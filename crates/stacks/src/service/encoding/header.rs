@@ -1,23 +1,22 @@
 //! What all formats have in common: the process, the port and the health of an instance.
 
-use super::Format;
 use crate::service::{Service, Status};
-use bruit_proto::reserved::SERVICE_COPY_SIGN;
 
+/// The prefix of the port in a *copy*, which repeats an instance of format 2 in format 1.
+const COPY_SIGN: char = '+';
 const WARNING: char = 'w';
 const DRAIN_REASON: char = 'd';
 const NODE_DRAIN_REASON: char = 'n';
 
 /// Returns the fields that follow the marker. The names of the statuses are equally long, so that a
 /// failure needs no additional room.
-pub(super) fn encode(service: &Service, format: Format, session: u64) -> String {
+pub(super) fn encode(service: &Service, session: u64) -> String {
     let status = match service.status() {
         Status::Passing | Status::Warning => "passing",
         Status::Failing => "failing",
         Status::Draining => "drained",
     };
-    let sign = if format == Format::Copy { SERVICE_COPY_SIGN } else { "" };
-    let mut text = format!("{:08x} {sign}{} {status}", session as u32, service.port());
+    let mut text = format!("{:08x} {} {status}", session as u32, service.port());
     text.extend(service.reason().into_iter().flat_map(|reason| [" ", reason]));
     text
 }
@@ -50,7 +49,7 @@ impl<'a> Header<'a> {
         let mut words = text.splitn(4, ' ');
         Some(Header {
             session: u32::from_str_radix(words.next()?, 16).ok()?,
-            port: words.next().filter(|port| !port.starts_with(SERVICE_COPY_SIGN))?.parse().ok()?,
+            port: words.next().filter(|port| !port.starts_with(COPY_SIGN))?.parse().ok()?,
             status: match words.next()? {
                 "passing" => Status::Passing,
                 "failing" => Status::Failing,

@@ -2,7 +2,7 @@
 //! hash of one that is spread over *parts*. A change of health rewrites only the head.
 
 use super::header::{self, Header};
-use super::{Content, Entry, Format, MARKER_3, Published, hash, id_key, part_key};
+use super::{Content, Entry, MARKER_3, Published, hash, id_key, part_key};
 use crate::service::Service;
 use bruit_state::Value;
 
@@ -37,7 +37,7 @@ pub(super) fn encode(service: &Service, session: u64) -> Vec<Entry> {
         }
         format!("{} {:016x}", entries.len(), hash(&description))
     };
-    let header = header::encode(service, Format::Extended, session);
+    let header = header::encode(service, session);
     let attributes = header::health_attributes(service);
     entries.push(Entry { key, value: format!("{MARKER_3}{header}{attributes}{SEPARATOR}{body}") });
     entries

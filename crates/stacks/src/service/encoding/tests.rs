@@ -1,14 +1,12 @@
-//! The formats, their limits, and what earlier releases read of them.
+//! The formats and their limits.
 
 use super::*;
-use crate::service::{
-    InvalidService, MAX_DRAIN_REASON_LEN, MAX_INSTANCE_BYTES, MAX_NAME_LEN, MAX_TAG_BYTES,
-    MAX_TAGS, Status,
-};
+use crate::service::{InvalidService, MAX_DRAIN_REASON_LEN, MAX_INSTANCE_BYTES, Status};
 use bruit_state::Value;
+use compact::MAX_TAGS;
 
-fn encode_one(service: &Service, format: Format, session: u64) -> String {
-    let mut entries = encode(service, format, session);
+fn encode_one(service: &Service, session: u64) -> String {
+    let mut entries = encode(service, session);
     assert_eq!(entries.len(), 1);
     entries.remove(0).value
 }
@@ -28,7 +26,7 @@ fn web() -> Service {
 
 #[track_caller]
 fn assert_round_trip(service: &Service, marker: &str) {
-    let entries = encode(service, Format::Extended, u64::MAX);
+    let entries = encode(service, u64::MAX);
     for Entry { key, value } in &entries {
         assert!(value.starts_with(marker) && value.len() <= Value::MAX, "{value}");
         assert!(is_instance(key, value));
@@ -37,18 +35,19 @@ fn assert_round_trip(service: &Service, marker: &str) {
 }
 
 #[test]
-fn format_is_stable() {
+fn format_1_is_read() {
     let service =
         Service::new("Web", 8080).unwrap().with_status(Status::Failing).with_reason("HTTP\t503");
     let service = service.with_tag("zone", "a b=ü").unwrap().with_tag("canary", "").unwrap();
-    let value = encode_one(&service, Format::Basic, 0x7777_5f3a_09c1);
+    let value = "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü";
     assert_eq!(
-        (&*name_key(service.name()), &*value),
-        ("@web", "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü")
-    );
-    assert_eq!(
-        decode("@web", |_| Some(value.as_str())),
+        decode("@web", |_| Some(value)),
         Some(Published { content: Content::Complete(service), session: 0x5f3a_09c1 })
+    );
+    assert_eq!(decode_one("@web", "service/1 00000001 +8080 passing"), None, "a copy");
+    assert_eq!(
+        decode("@web", |_| Some("service/1 00000001 moved")),
+        Some(Published { content: Content::Partial(None), session: 1 })
     );
 }
 
@@ -67,8 +66,8 @@ fn extended_format_is_stable_and_ignores_later_sections() {
         .unwrap()
         .with_meta("owner", "ops")
         .unwrap();
-    let key = Format::Extended.key(&service);
-    let value = encode_one(&service, Format::Extended, 1);
+    let key = id_key(service.id());
+    let value = encode_one(&service, 1);
     assert_eq!(key, "@:c46662e179e6be3c");
     assert_eq!(
         value,
@@ -80,11 +79,6 @@ fn extended_format_is_stable_and_ignores_later_sections() {
     for length in 0..value.find("\t5").unwrap() {
         assert_eq!(decode_one(&key, &value[..length]), None);
     }
-    let copy = encode_one(&service, Format::Copy, 1);
-    assert_eq!(
-        (copy.as_str(), decode_one("@web", &copy)),
-        ("service/1 00000001 +8080 passing\tcanary=", None)
-    );
 }
 
 #[test]
@@ -111,22 +105,8 @@ fn largest_extended_instance_fits_a_value() {
 }
 
 #[test]
-fn largest_instance_fits_the_default_limits() {
-    let service =
-        Service::new(&"n".repeat(MAX_NAME_LEN), u16::MAX).unwrap().with_reason(&"€".repeat(100));
-    let value = "v".repeat(MAX_TAG_BYTES / MAX_TAGS - 2);
-    let service = (0..MAX_TAGS)
-        .fold(service, |service, i| service.with_tag(format!("{i:02}"), &value).unwrap());
-    assert_eq!(name_key(service.name()).len(), bruit_state::Key::MAX);
-    assert_eq!(
-        encode_one(&service, Format::Basic, u64::MAX).len(),
-        bruit_state::Config::default().value
-    );
-}
-
-#[test]
 fn malformed_values_are_rejected() {
-    let too_large = format!("1 80 passing\tk={}", "v".repeat(MAX_TAG_BYTES));
+    let too_large = format!("1 80 passing\tk={}", "v".repeat(compact::MAX_BYTES));
     let headers = ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
     for rest in headers.into_iter().chain([
         "1 80 passing\tk",
@@ -148,7 +128,7 @@ fn attributes_are_stable() {
     let service = service.with_verbatim_address("DB.").unwrap().with_status(Status::Warning);
     let service = service.drained("new disk", "reboot");
     assert_eq!(
-        encode_one(&service, Format::Extended, 1),
+        encode_one(&service, 1),
         "service/2 00000001 80 drained\tweb\tweb\tdb\t1\ta=1\tb=\t\t\tw\tdnew disk\tnreboot\tv0\
          \to101\taDB."
     );
@@ -159,7 +139,7 @@ fn attributes_are_stable() {
 fn multipart_format_is_stable_and_ignores_later_fields() {
     let service = Service::verbatim("a/b", "é", 0).unwrap().with_tag_list(["x=", ""]).unwrap();
     let service = service.with_meta("k", "v").unwrap().with_status(Status::Warning);
-    let value = encode_one(&service, Format::Extended, 1);
+    let value = encode_one(&service, 1);
     assert_eq!(value, "service/3 00000001 0 passing\tw\t\t=3:a/b2:é0:1:11:11:22:x=0:1:11:k1:v");
     assert_eq!(decode_one(&id_key("é"), &format!("{value}5:later")), Some(service));
     assert_eq!(decode_one(&id_key("é"), &value.replace("2:é", "1:é")), None);
@@ -169,13 +149,12 @@ fn multipart_format_is_stable_and_ignores_later_fields() {
 }
 
 #[test]
-fn tags_that_a_map_would_alter_are_hidden_from_earlier_releases() {
+fn tags_that_a_map_would_alter_take_format_3() {
     let many: Vec<String> = (0..=MAX_TAGS).map(|i| format!("{i:02}")).collect();
     let many = many.iter().map(String::as_str).collect();
     for tags in [vec!["a="], vec!["a=1", "a=2"], vec![""], vec!["=a"], vec!["a\t\tb\n"], many] {
         let service = web().with_tag_list(tags.clone()).unwrap();
         assert_eq!(service.tag_list(), tags);
-        assert!(!service.is_expressible(), "{tags:?}");
         assert_round_trip(&service, MARKER_3);
     }
 }
@@ -207,9 +186,7 @@ fn any_description_within_the_limit_survives() {
 
 #[test]
 fn a_missing_or_outdated_part_is_detected() {
-    let version = |letter: &str| {
-        encode(&web().with_tag_list([letter.repeat(2000)]).unwrap(), Format::Extended, 1)
-    };
+    let version = |letter: &str| encode(&web().with_tag_list([letter.repeat(2000)]).unwrap(), 1);
     for index in 0..3 {
         let mut entries = version("a");
         entries[index] = version("b").remove(index);

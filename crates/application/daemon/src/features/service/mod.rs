@@ -48,9 +48,9 @@ use super::{
 use crate::api::Rule;
 use crate::settings::Location;
 use axum::routing::{delete, get, post, put};
+use bruit::Membership;
 use bruit::service::{ServiceError, check_capacity};
 use bruit::text::name_some;
-use bruit::{Full, Membership};
 use bruit_api::health::HealthCheck;
 use running::Source;
 use settings::ServiceSettings;
@@ -182,10 +182,6 @@ impl Feature for ServiceFeature {
     /// instances with their true status.
     async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
         let registry = &agent.state.registry;
-        if registry.services.catalog().is_ok_and(|catalog| !catalog.is_empty()) {
-            let old = agent.node.handle().inspect(Full::members_missing_instances).await?;
-            health.report(HealthCheck::Compatible, (!old.is_empty()).then(|| describe_old(&old)));
-        }
         if registry.table().instances.is_empty() {
             return Ok(());
         }
@@ -243,14 +239,6 @@ fn describe_unconfirmed(members: &[String]) -> String {
     }
     format!(
         "{problem} {} yet; if this lasts, check that UDP reaches them",
-        name_some(members, MAX_NAMED_MEMBERS)
-    )
-}
-
-fn describe_old(members: &[String]) -> String {
-    format!(
-        "some members are too old to list all instances: {}; they omit those that they \
-         cannot represent, such as one with large tags or without a port; upgrade them",
         name_some(members, MAX_NAMED_MEMBERS)
     )
 }
