@@ -2,9 +2,9 @@
 //! are directories.
 
 use crate::debian::run;
-use crate::house::repository::root;
 use crate::machine::Machine;
 use crate::metrics_listener::request;
+use crate::repository::root;
 use crate::wait::until;
 use std::path::Path;
 use std::process::Command;

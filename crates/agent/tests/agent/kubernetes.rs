@@ -1,10 +1,10 @@
 //! Tests of the StatefulSet in `contrib/kubernetes`. Pods are simulated by processes, and the
 //! cluster's DNS by a mock.
 
-use crate::house::repository::root;
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::metrics_listener::request;
 use crate::name_server::{NameServer, SERVICE};
+use crate::repository::root;
 use crate::wait::Deadline;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -3,9 +3,9 @@
 mod library;
 
 use crate::debian::{require, run};
-use crate::house::repository::{assert_none, root};
 use crate::machine::Machine;
 use crate::metrics_listener::request;
+use crate::repository::{assert_none, root};
 use crate::share;
 use crate::wait::poll;
 use serde_json::{Value, json};

@@ -18,6 +18,7 @@
 mod pasted;
 
 use crate::debian::require;
+use crate::repository::root;
 use crate::share::low_priority;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -36,10 +37,6 @@ const PROGRAMS: [(&str, &str); 5] = [
 const LOOPBACK: &str = "127.0.0.1";
 /// If this environment variable is set, the actual output of commands is written into the pages.
 const UPDATE: &str = "UPDATE_PAGES";
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 /// Returns the code blocks with this info string, each with its first line number.
 pub(crate) fn blocks<'t>(page: &'t str, info: &str) -> Vec<(usize, &'t str)> {

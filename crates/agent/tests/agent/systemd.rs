@@ -1,8 +1,8 @@
 //! systemd integration: `sd_notify` messages and the unit file.
 
 use crate::debian::require;
-use crate::house::repository::root;
 use crate::machine::{Agent, Machine, assert_exit};
+use crate::repository::root;
 use crate::wait::TIMEOUT;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;

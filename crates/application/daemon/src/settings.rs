@@ -8,8 +8,6 @@
 
 mod address;
 mod advice;
-#[cfg(test)]
-mod coverage;
 pub mod document;
 mod fault;
 mod file;

@@ -2,8 +2,8 @@
 
 use super::{alerts, is_exported, panel_queries, read, selectors};
 use crate::debian::{require, run};
-use crate::house::repository::{assert_none, root};
 use crate::machine::Machine;
+use crate::repository::{assert_none, root};
 use bruit::ring::{OnCrash, RingStatus};
 use bruit::service::{Service, Status};
 use bruit::testkit::{KeyRotation, Network, simulate};

@@ -1,14 +1,14 @@
 //! Lints over the repository's files: size limits, forbidden constructs and the layout of crates
 //! and tests.
 
-use super::repository::{TextFile, assert_none, files_with};
+use bruit_lints::{TextFile, assert_none, files_with};
 
 /// The maximum length of a source file, chosen so that it can be read in one sitting.
 const MAX_LINES: usize = 600;
 
 /// The folder names of the crates that may perform I/O. All others receive the time and an RNG from
 /// their caller and return their effects.
-pub(crate) const IO_CRATES: [&str; 11] = [
+pub(crate) const IO_CRATES: [&str; 12] = [
     "bruit",
     "api-types",
     "tls-client",
@@ -20,10 +20,11 @@ pub(crate) const IO_CRATES: [&str; 11] = [
     "commands",
     "agent",
     "blackbox",
+    "lints",
 ];
 
 /// This file, which is exempt from [`find_anywhere`] because it contains the forbidden strings.
-const THIS_FILE: &str = "crates/agent/tests/agent/house/tidy.rs";
+const THIS_FILE: &str = "crates/lints/tests/lints/tidy.rs";
 
 /// Files in sans-I/O crates that are exempt from the ban on I/O and threads.
 const EXEMPT_FILES: [&str; 2] = [

@@ -1,6 +1,6 @@
 //! Checks that no layer of the library imports from one above it.
 
-use super::repository::{assert_none, files_with};
+use bruit_lints::{assert_none, files_with};
 
 const SOURCES: &str = "crates/bruit/src/";
 /// The top-level modules of the library, from the bottom up.
@@ -56,7 +56,7 @@ fn library_layers_import_only_downwards() {
 /// none.
 #[test]
 fn daemon_features_are_private_to_their_registry() {
-    let registry = include_str!("../../../../application/daemon/src/features.rs");
+    let registry = include_str!("../../../application/daemon/src/features.rs");
     let is_shared =
         |line: &&str| line.starts_with("pub") && (line.contains(" mod ") || line.contains(" use "));
     assert_eq!(

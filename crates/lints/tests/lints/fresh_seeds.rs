@@ -1,7 +1,7 @@
 //! The rule by which `.ci/fresh-seeds` judges a draw, tested with prepared reports.
 
-use super::repository::root;
 use crate::debian::require;
+use bruit_lints::root;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Compares the dependency tables in ARCHITECTURE.md with `cargo metadata`.
 
-use super::repository::{assert_none, folder_name, root, table};
+use bruit_lints::{assert_none, folder_name, root, table};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,40 +1,44 @@
-//! Helpers that read the repository's files and parse their Markdown.
+//! Reads the repository's files and parses their Markdown, for the lints in `tests/lints`.
+//!
+//! `cargo test -p bruit-lints` runs them without compiling the product.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// Returns the root directory of the repository.
-pub(crate) fn root() -> PathBuf {
+pub fn root() -> PathBuf {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in crates/");
     crates.parent().expect("crates/ is in the repository").to_path_buf()
 }
 
-/// A text file of the repository. `path` is relative to the root and uses forward slashes.
-pub(crate) struct TextFile {
-    pub(crate) path: String,
-    pub(crate) text: String,
+/// A text file of the repository.
+pub struct TextFile {
+    /// The path from the root, with forward slashes.
+    pub path: String,
+    /// The contents.
+    pub text: String,
 }
 
 impl TextFile {
-    /// Returns the [short name](short_name) of the crate that contains the file.
-    pub(crate) fn krate(&self) -> Option<&'static str> {
+    /// Returns the name of the package that contains the file, without `bruit-`.
+    pub fn krate(&self) -> Option<&'static str> {
         Some(&self.owner()?.name)
     }
 
     /// Returns the [folder name](folder_name) of the crate that contains the file.
-    pub(crate) fn crate_folder_name(&self) -> Option<&'static str> {
+    pub fn crate_folder_name(&self) -> Option<&'static str> {
         Some(folder_name(Path::new(&self.owner()?.folder)))
     }
 
     /// Returns the file's path from the folder of its crate.
-    pub(crate) fn path_in_crate(&self) -> Option<&str> {
+    pub fn path_in_crate(&self) -> Option<&str> {
         self.path.strip_prefix(&self.owner()?.folder)
     }
 
     /// Returns whether the file is in a crate's `src/`, as opposed to its tests, examples and
     /// benches.
-    pub(crate) fn is_source(&self) -> bool {
+    pub fn is_source(&self) -> bool {
         self.path.contains("/src/")
     }
 
@@ -71,7 +75,7 @@ static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
 });
 
 /// Returns the last component of a crate's folder, by which ARCHITECTURE.md refers to the crate.
-pub(crate) fn folder_name(folder: &Path) -> &str {
+pub fn folder_name(folder: &Path) -> &str {
     folder.file_name().and_then(|name| name.to_str()).expect("a folder with a name")
 }
 
@@ -82,7 +86,7 @@ fn short_name(package: &str) -> &str {
 
 /// Returns every file with one of these extensions, sorted by path. Skips build output and hidden
 /// directories.
-pub(crate) fn files_with(extensions: &[&str]) -> Vec<TextFile> {
+pub fn files_with(extensions: &[&str]) -> Vec<TextFile> {
     let root = root();
     let mut found = Vec::new();
     let mut folders = vec![root.clone()];
@@ -112,13 +116,13 @@ pub(crate) fn files_with(extensions: &[&str]) -> Vec<TextFile> {
 }
 
 /// Asserts that `violations` is empty, and otherwise lists them one per line.
-pub(crate) fn assert_none(rule: &str, violations: &[String]) {
+pub fn assert_none(rule: &str, violations: &[String]) {
     assert!(violations.is_empty(), "{rule}:\n  {}", violations.join("\n  "));
 }
 
 /// Returns the cells of each row of every Markdown table in `text` whose header begins with
 /// `header`.
-pub(crate) fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
+pub fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
     let mut rows = Vec::new();
     let mut inside = false;
     for line in text.lines() {
@@ -137,6 +141,6 @@ pub(crate) fn table<'t>(text: &'t str, header: &[&str]) -> Vec<Vec<&'t str>> {
 }
 
 /// Returns the parts of `text` that are between backticks.
-pub(crate) fn quoted(text: &str) -> impl Iterator<Item = &str> {
+pub fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }

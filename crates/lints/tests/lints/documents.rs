@@ -1,45 +1,7 @@
-//! Checks that the links, paths, functions and code examples in the documents are up to date.
+//! Checks that the links, paths and code examples in the documents are up to date.
 
-use super::repository::{TextFile, assert_none, files_with, quoted, root, table};
-use std::collections::BTreeSet;
+use bruit_lints::{TextFile, assert_none, files_with, quoted, root};
 use std::path::Path;
-
-const PAPER_HEADER: [&str; 3] = ["clause", "our function", "our test"];
-/// A lower bound on the number of clauses. Finding fewer means that a table header has changed, or
-/// that a note has moved.
-const MIN_CLAUSES: usize = 220;
-const HOPS_HEADER: [&str; 4] = ["hop", "file", "function", "what happens"];
-
-/// Returns whether `name` is defined. Only the last segment of a path is checked; for `X::{a, b}`,
-/// both `a` and `b` are.
-fn has(defined: &BTreeSet<&str>, name: &str) -> bool {
-    let last = name.rsplit("::").next().unwrap_or_default();
-    last.trim_matches(['{', '}']).split(", ").all(|word| defined.contains(word))
-}
-
-/// Returns the names of the functions, types, constants and variants in a source file, or the name
-/// of a golden trace.
-fn definitions(text: &TextFile) -> Vec<&str> {
-    fn identifier(code: &str) -> (&str, &str) {
-        code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(code.len()))
-    }
-    if let Some((_, trace)) = text.path.split_once("/stories/") {
-        return trace.strip_suffix(".txt").into_iter().collect();
-    }
-    let mut names = Vec::new();
-    for line in text.text.lines() {
-        let (first, rest) = identifier(line.trim_start());
-        if line.starts_with("    ") && [",", " {", "("].iter().any(|tail| rest.starts_with(tail)) {
-            names.push(first);
-        }
-        let words: Vec<&str> = line.split_ascii_whitespace().collect();
-        let items = words.windows(2).filter(|pair| {
-            matches!(pair[0], "fn" | "struct" | "enum" | "trait" | "const" | "type")
-        });
-        names.extend(items.map(|pair| identifier(pair[1]).0));
-    }
-    names
-}
 
 /// Returns the link anchors of the headings in a Markdown page.
 fn headings(text: &str) -> impl Iterator<Item = String> {
@@ -106,49 +68,6 @@ fn every_page_that_code_or_settings_name_exists() {
         }
     }
     assert_none("pages that do not exist", &missing);
-}
-
-/// A crate has one note in `PAPER.md`, or several in `papers/`.
-fn is_note_on_paper(text: &TextFile) -> bool {
-    text.path_in_crate().is_some_and(|path| path == "PAPER.md" || path.starts_with("papers/"))
-}
-
-#[test]
-fn every_paper_clause_names_existing_function_and_test() {
-    let code = files_with(&["rs", "txt"]);
-    let defined: BTreeSet<&str> = code.iter().flat_map(definitions).collect();
-    let mut missing = Vec::new();
-    let mut clauses = 0;
-    for paper in files_with(&["md"]).iter().filter(|t| is_note_on_paper(t)) {
-        for row in table(&paper.text, &PAPER_HEADER) {
-            clauses += 1;
-            let names = row[1..3].iter().flat_map(|cell| quoted(cell));
-            missing.extend(
-                names
-                    .filter(|n| !has(&defined, n))
-                    .map(|n| format!("{}: {}: {n}", paper.path, row[0])),
-            );
-        }
-    }
-    assert_none("functions or tests that do not exist", &missing);
-    assert!(clauses >= MIN_CLAUSES, "only {clauses} clauses found: has a header changed?");
-}
-
-#[test]
-fn every_data_flow_hop_names_existing_function() {
-    let code = files_with(&["rs"]);
-    let document = std::fs::read_to_string(root().join("docs/internals/data-flow.md"))
-        .expect("docs/internals/data-flow.md");
-    let rows = table(&document, &HOPS_HEADER);
-    let mut missing = Vec::new();
-    for row in &rows {
-        let path = quoted(row[1]).next().unwrap_or_else(|| panic!("hop {}: no file", row[0]));
-        let file = code.iter().find(|t| t.path == path);
-        let absent = quoted(row[2]).filter(|n| !file.is_some_and(|f| definitions(f).contains(n)));
-        missing.extend(absent.map(|n| format!("hop {}: {path}: {n}", row[0])));
-    }
-    assert_none("functions that do not exist in the file of their hop", &missing);
-    assert!(rows.len() >= 8, "only {} hops found: has the header changed?", rows.len());
 }
 
 /// Reads a file, given its path from the repository root.

@@ -1,8 +1,8 @@
 //! Checks that every published crate contains the licence files.
 
 use super::imports::metadata;
-use super::repository::root;
 use crate::debian::run;
+use bruit_lints::root;
 use std::path::Path;
 use std::process::Command;
 

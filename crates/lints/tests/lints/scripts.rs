@@ -1,8 +1,7 @@
 //! Lints the repository's shell scripts.
 
-use super::repository::root;
 use crate::debian::require;
-use crate::machine::assert_exit;
+use bruit_lints::root;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -38,5 +37,10 @@ fn shell_scripts_pass_shellcheck() {
     assert!(scripts.contains(&root().join(".ci/run")), "{scripts:?}");
     let mut shellcheck = Command::new("shellcheck");
     shellcheck.arg("--external-sources").args(scripts).current_dir(root());
-    assert_exit(&shellcheck.output().expect("shellcheck runs"), 0);
+    let out = shellcheck.output().expect("shellcheck runs");
+    assert!(
+        out.status.success(),
+        "{}",
+        String::from_utf8_lossy(&[out.stdout, out.stderr].concat())
+    );
 }
