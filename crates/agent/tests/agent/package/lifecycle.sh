@@ -29,7 +29,7 @@ getent group bruit-handlers
 [[ $(stat -c '%a %U %G' /etc/bruit/bruit.toml) == "640 root bruit" ]]
 for file in /lib/systemd/system/bruit{,-handle@}.service /usr/share/man/man1/bruit{,-agent,-kv-put}.1.gz \
     /usr/share/{bash-completion/completions/bruit,zsh/vendor-completions/_bruit,fish/vendor_completions.d/bruit.fish} \
-    /usr/share/doc/bruit/{copyright,{deploy,compatibility,SECURITY,CHANGELOG,reference/health}.md,examples/alerts.yml,examples/dashboard.json}; do
+    /usr/share/doc/bruit/{copyright,{deploy,SECURITY,CHANGELOG,reference/health}.md,examples/alerts.yml,examples/dashboard.json}; do
     test -s "$file"
 done
 zgrep -q '^==== tokio ' /usr/share/doc/bruit/third-party-licences.gz
@@ -76,48 +76,11 @@ echo 'bootstrap = "manual"' >>/etc/bruit/bruit.toml
 package --install /tmp/bruit.deb
 [[ $(requests) == "try-restart bruit.service" ]]
 
-# after VERSION: configures the package as dpkg does after that version, or after none.
-after() { DPKG_MAINTSCRIPT_PACKAGE=bruit DPKG_MAINTSCRIPT_NAME=postinst /tmp/dpkg/info/bruit.postinst configure "$1"; }
+# It keeps the drop-in with which the package of 0.7.0 can have left handlers on the control socket.
 drop_in=/etc/systemd/system/bruit-handle@.service.d/00-control-socket.conf
-assert_closed_after() {
-    report=$(after "$1")
-    [[ $report != *handlers* && ! -e $drop_in ]]
-}
-
-# Nothing is granted without handlers, after 0.3.0, or to the operator's own copy of the unit.
-assert_closed_after 0.2.0
-mkdir /etc/bruit/handlers
-assert_closed_after 0.3.0
-cp /lib/systemd/system/bruit-handle@.service /etc/systemd/system/
-assert_closed_after 0.2.0
-rm /etc/systemd/system/bruit-handle@.service
-
-# Handlers from 0.2.0 keep their rights, except for obtaining the key.
-report=$(after 0.2.0)
-[[ $report == *"handlers keep their rights"* ]]
-as_old_handler() {
-    local files=(/lib/systemd/system/bruit-handle@.service "$drop_in") groups variables
-    groups=$(sed -n 's/^SupplementaryGroups=//p' "${files[@]}" | paste -sd,)
-    mapfile -t variables < <(sed -n 's/^Environment=//p' "${files[@]}")
-    setpriv --reuid 61000 --regid 61000 --groups "$groups" env "${variables[@]}" "$@"
-}
-as_old_handler sh -ec 'bruit kv put colour red; bruit tags --set role=db; bruit event deploy; bruit reload'
-[[ $(as_old_handler bruit keys rotate --out /tmp/handler.key 2>&1) == *"may not obtain a key"* ]]
-if as_old_handler test -r /etc/bruit/cluster.key; then exit 1; fi
-
-# Later upgrades keep the drop-in as it is, and do not undo the advised revocation.
-echo '# edited' >>"$drop_in"
-after 0.2.0
-report=$(after 0.4.0)
-grep -x '# edited' "$drop_in"
-sh -ec "${report##*bruit: }"
-assert_closed_after 0.4.0
-
-# A new installation removes a drop-in that was left behind.
-after 0.2.0
-assert_closed_after ''
-after 0.2.0
-requests
+echo '[Service]' | install -D /dev/stdin "$drop_in"
+package --install /tmp/bruit.deb
+[[ $(requests) == "try-restart bruit.service" && -s $drop_in ]]
 
 # Removal stops the services, and keeps the settings and the drop-in.
 package --remove bruit
