@@ -20,7 +20,7 @@ together() {
     for job in "${jobs[@]}"; do wait "$job"; done
 }
 
-# Sets `bind`, `join`, `metrics` and, if the release has it, `bootstrap` in the shipped settings.
+# Sets `bind`, `join`, `metrics` and, if the release requires it, `bootstrap` in the shipped settings.
 configure() {
     local seeds
     seeds=$(printf '"192.0.2.%s:7946", ' "${machines[@]#m}")

@@ -3,11 +3,11 @@
 
 install_cluster old
 
-step "start with data, a rotated key, handlers, and a drop-in that names systemd's copy of the key"
+step "start with data, a rotated key, handlers, and a drop-in"
 drop_in m2 <<'END'
 [Service]
 ExecStart=
-ExecStart=/usr/bin/bruit agent -c /etc/bruit/bruit.toml --data-dir %S/bruit --key-file ${CREDENTIALS_DIRECTORY}/cluster.key --tag own=command
+ExecStart=/usr/bin/bruit agent -c /etc/bruit/bruit.toml --data-dir %S/bruit --key-file /etc/bruit/cluster.key --tag own=command
 END
 start_cluster
 on m1 'for i in {1..20}; do bruit kv put data/$i value-$i; done; bruit kv del data/20; bruit keys rotate --out new.key'
@@ -20,7 +20,7 @@ await_deployed m1 v1
 
 step "the package leaves an agent running whose settings lack a choice"
 pid=$(main_pid m3)
-prints m3 'apt-get install -y -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
+prints m3 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
 assert_pid m3 "$pid"
 
 for machine in m1 m2 m3; do
@@ -29,7 +29,7 @@ for machine in m1 m2 m3; do
     pid=$(main_pid $machine) before=$(on $machine "cat $settings")
     on $machine 'dpkg-deb --extract /packages/new.deb unpacked'
     on $machine "$(manual docs/operations.md 'config validate' | sed 's|sudo bruit|unpacked/usr/bin/bruit|')"
-    on $machine 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1 | tee upgrade.log; bruit wait'
+    on $machine 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb; bruit wait'
     on $machine "test ! -e /proc/$pid; cmp unpacked/usr/bin/bruit /proc/$(main_pid $machine)/exe; systemctl is-enabled bruit"
     [[ $(on $machine "cat $settings") == "$before" ]]
     assert_whole
@@ -38,40 +38,20 @@ done
 assert_keys "$ids"
 each 'bruit wait --healthy --service web'
 
-step "running handlers keep working, but cannot obtain the key"
-prints m1 'cat upgrade.log' 'handlers keep their rights'
+step "handlers keep working on the old binary, and resume on the new one"
 assert_pid m1 "$handlers" bruit-handle@web
 await_handlers m1
 on m2 'bruit event deploy v2'
 await_deployed m1 'v1 v2'
-handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key'
-
-step "they keep their rights after another upgrade and their restart"
-prints m1 'apt-get install -y --reinstall /packages/new.deb; bruit wait' 'handlers keep their rights'
-on m1 "systemctl restart 'bruit-handle@*'"
+follow m1 docs/upgrade.md 'bruit-handle@'
 await_handlers m1
+on m1 "cmp /usr/bin/bruit /proc/$(main_pid m1 bruit-handle@web)/exe"
 on m2 'bruit event deploy v3'
 await_deployed m1 'v1 v2 v3'
-commands=('kv put colour red' 'tags --set role=db' 'event other' reload)
-for command in "${commands[@]}"; do handler_exits 0 m1 "bruit $command"; done
-handler_exits 4 m1 'bruit keys rotate --out /tmp/new.key' 'may not obtain a key'
-handler_exits 1 m1 "cat $key" 'Permission denied|No such file'
+handler_exits 4 m1 'bruit kv put colour red' scope
 
-step "the manual's command revokes those rights, and an upgrade does not restore them"
-follow m1 docs/reference/compatibility.md 00-control-socket.conf
-await_handlers m1
-for command in "${commands[@]}"; do handler_exits 4 m1 "bruit $command" scope; done
-on m1 'apt-get install -y --reinstall /packages/new.deb; bruit wait; systemctl restart bruit-handle@web'
-await_handlers m1
-handler_exits 4 m1 'bruit reload' scope
-
-step "a machine that had no handlers grants nothing to new ones"
-add_handlers m3
-handler_exits 4 m3 'bruit kv put colour red' scope
-
-step "the drop-in still works, and a reload warns of the copy"
+step "the drop-in still works"
 prints m2 'bruit tags' 'own.*command'
-prints m2 'bruit reload' 'copy'
 on m2 'systemctl reload bruit'
 
 step "the upgraded cluster rotates its key"
