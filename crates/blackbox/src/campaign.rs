@@ -2,7 +2,7 @@
 
 use crate::options::Options;
 use crate::report::Report;
-use crate::{EXIT_INTERNAL, EXIT_UNAVAILABLE, EXIT_VIOLATION, plan, purge, round, sandbox};
+use crate::{EXIT_INTERNAL, EXIT_UNAVAILABLE, EXIT_VIOLATION, plan, round, sandbox};
 use anyhow::{Context, Result, ensure};
 use std::collections::BTreeMap;
 use std::process::{Child, ChildStdin, ExitCode};
@@ -23,15 +23,7 @@ struct Running {
 pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let mut options = options.clone();
     let mut missing = sandbox::missing_requirements(&options)?;
-    let mut episodes = plan::usable_episodes(&options.selection);
-    if episodes.contains(&plan::PURGE) && !purge::is_supported(&options.bruit) {
-        episodes.retain(|name| *name != plan::PURGE);
-        if episodes.is_empty() {
-            missing.push("a binary that has `bruit kv purge`".into());
-        } else {
-            println!("skipped: {} episodes: the binary lacks `bruit kv purge`", plan::PURGE);
-        }
-    }
+    let episodes = plan::usable_episodes(&options.selection);
     if missing.is_empty()
         && (episodes.contains(&plan::POWER_CUT) || episodes.contains(&plan::PURGE))
     {

@@ -233,12 +233,6 @@ impl Plan {
         }
         self.layout.on_ext4 = NodeSet::EMPTY;
     }
-
-    /// Adapts the plan to a binary that cannot purge. The other episodes stay as they are.
-    pub(crate) fn remove_purges(&mut self) {
-        self.episodes.retain(|episode| episode.name != PURGE);
-        self.layout.fake_clocks = self.layout.skewed;
-    }
 }
 
 impl Episode {
@@ -316,20 +310,6 @@ mod tests {
             plans.flat_map(|plan| plan.episodes).flat_map(|episode| episode.steps).collect();
         for variant in PurgeVariant::ALL {
             assert!(steps.contains(&Step::PreparePurge(variant)), "{variant:?}");
-        }
-    }
-
-    #[test]
-    fn a_plan_without_purges_still_has_a_backup_for_its_restore() {
-        for mut plan in (0..500).map(plan) {
-            plan.remove_purges();
-            let faults: Vec<Fault> = plan.episodes.iter().flat_map(Episode::faults).collect();
-            assert!(!faults.contains(&Fault::AdvanceClocks));
-            for (index, fault) in faults.iter().enumerate() {
-                if let Fault::Restore(node) = *fault {
-                    assert!(faults[..index].contains(&Fault::Backup(node)));
-                }
-            }
         }
     }
 

@@ -3,12 +3,11 @@
 use crate::cluster::Cluster;
 use crate::history::purge::{Event, Purge};
 use crate::node::Node;
-use crate::process::{self, DEADLINE, command, poll};
+use crate::process::{DEADLINE, poll};
 use crate::workload::{Context, parse_entry};
 use crate::{check, client, history};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -22,11 +21,6 @@ const AGE: Duration = Duration::from_secs(3600);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// It is short, so that a kill can hit the removal of the tombstones.
 const STAGE_INTERVAL: Duration = Duration::from_millis(2);
-
-/// Whether a binary has `bruit kv purge`.
-pub(crate) fn is_supported(bruit: &Path) -> bool {
-    process::run(command(bruit).args(["kv", "purge", "--help"]), "").is_ok()
-}
 
 /// Adds tombstones on all nodes. Their keys are outside the prefix of the `kv` workload.
 pub(crate) fn prepare(cx: &Context) {

@@ -9,7 +9,6 @@ use crate::faults::{Interrupt, Nemesis};
 use crate::history::Recorder;
 use crate::options::Options;
 use crate::plan::Plan;
-use crate::purge;
 use crate::report::Report;
 use crate::workload::{self, Context, Load, Workload};
 use anyhow::{Context as _, Result};
@@ -30,9 +29,6 @@ pub(crate) fn run(options: &Options) -> Result<Report> {
     let mut plan = Plan::generate(&mut rng, &options.selection);
     if options.skip_power_cuts {
         plan.remove_power_cuts();
-    }
-    if !purge::is_supported(&options.bruit) {
-        plan.remove_purges();
     }
     let previous = options.selection.upgrade_from.as_deref();
     let binaries = Arc::new(Binaries::new(&options.bruit, previous));

@@ -89,8 +89,6 @@ fn parse_endpoint(endpoint: &Value) -> Option<(Node, Endpoint)> {
         .iter()
         .filter_map(pair)
         .filter(|(key, _)| !key.contains('/'))
-        // Its owner hides this key, but peers before 0.6.0 list it.
-        .filter(|(key, _)| key != "bruit.process")
         .collect();
     let generation = endpoint["generation"].as_u64()?;
     let version = endpoint["version"].as_u64()?;
