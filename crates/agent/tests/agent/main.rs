@@ -81,6 +81,7 @@ mod snapshots;
 mod stalls;
 mod state;
 mod storage;
+mod stored_data;
 mod streams;
 mod swarm;
 mod sweep;
