@@ -3,7 +3,7 @@
 use super::trial::{self, VALUE};
 use anyhow::{Result, ensure};
 use bruit::Node;
-use bruit::kv::{Config, Stage, WatchEvent, Write};
+use bruit::kv::{Config, WatchEvent, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -75,7 +75,7 @@ impl trial::Cluster for Cluster {
 
     async fn has_all(&self, node: usize) -> Result<bool> {
         let status = self.nodes[node].kv().status().await?;
-        let is_durable = status.stage == Stage::Whole && status.unsaved == 0;
+        let is_durable = status.state.is_readable() && status.unsaved == 0;
         Ok(is_durable && status.sum == self.nodes[0].kv().status().await?.sum)
     }
 

@@ -56,7 +56,7 @@ use bruit_proto::{Context, PeerId};
 pub use bruit_stacks::kv::{
     Ack, Awaiting, Config, Counters, Cursor, Degradation, Durability, Expected, LossCause,
     LostWrite, MAX_CHANGES, MAX_KEY, MAX_VALUE, MAX_WRITE, MergeEffect, PURGE_WRITER,
-    PurgeError as PurgeRefusal, PurgeOptions, PurgeStage, PurgeStatus, Refused, Stage, SyncState,
+    PurgeError as PurgeRefusal, PurgeOptions, PurgeStage, PurgeStatus, Refused, SyncState,
     SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
@@ -186,8 +186,8 @@ impl Entry {
 /// The status of the local replica, returned by [`Database::status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The replica's bootstrap progress.
-    pub stage: Stage,
+    /// How complete the replica's copy is.
+    pub state: SyncState,
     /// The random id of the database, or zero if the replica does not have one yet.
     pub id: u64,
     /// The number of keys that have a value.
@@ -236,7 +236,7 @@ impl Status {
         let table = kv.table();
         let (unsaved, failing) = kv.unsaved();
         Status {
-            stage: kv.stage(),
+            state: kv.state(),
             id: kv.id(),
             keys: table.len(),
             deleted: table.tombstones(),

@@ -116,7 +116,7 @@ where
         let ends = upto == if fetching.wrapped { fetching.since } else { Position::EDGE };
         // Each batch of items is followed by its own progress report, so the final one covers no
         // new items.
-        if !ends && sum != 0 && sum != received {
+        if !ends && sum != received {
             // Items were dropped. Resume from the last verified position on another stream.
             fetching.made_progress = false;
             return self.on_transfer_interrupted(cx, stream);

@@ -12,7 +12,7 @@
 //! * A stream keeps other peers waiting only if it [counts](Transfers). One with a stuck peer
 //!   delays only the further streams of that peer.
 //!
-//! An offer is an ordinary list of versions, so earlier releases answer it.
+//! An offer is an ordinary list of versions.
 
 use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};

@@ -173,8 +173,7 @@ pub enum Message<K, Item> {
         /// The position in key hash order before which all requested items have been sent.
         upto: Position,
         /// At the end of the requested range, the checksum of everything that the donor holds.
-        /// Before it, the checksum of all items sent on this stream so far; older releases send
-        /// zero.
+        /// Before it, the checksum of all items sent on this stream so far.
         sum: u64,
     },
     /// Ends the sender's turn on a stream. `false` means that it sent nothing in this turn and will

@@ -168,7 +168,7 @@ where
             return;
         };
         match message {
-            // Earlier releases send items without an offer.
+            // Items may arrive without an offer.
             Message::Items(_) | Message::Piece { .. } => session.awaits_items = true,
             Message::Cells { .. } => session.is_comparing = true,
             Message::Want(_) => session.on_request(),

@@ -109,19 +109,6 @@ impl Evidence<'_> {
         })
     }
 
-    /// Returns `true` if `peer` must not get a copy. After a purge of its own, release 0.4.0 would
-    /// answer it with a tombstone for every old key that it lacks.
-    pub(crate) fn would_undo_writes(&self, peer: PeerId) -> bool {
-        self.peers.get(&peer).is_some_and(|known| {
-            let theirs = &known.progress.generation;
-            known.stance().is_none()
-                && known.origin.id == self.database
-                && theirs.horizon() < self.generation.horizon()
-                && !self.generation.descends_from(theirs)
-                && self.is_protected(theirs.horizon())
-        })
-    }
-
     /// Returns `true` if this replica, or a live one of its generation, is protected. A new member
     /// of a running cluster depends on the latter.
     fn is_protected(&self, horizon: Hlc) -> bool {
@@ -136,7 +123,7 @@ impl Evidence<'_> {
     fn companions(&self) -> impl Iterator<Item = &Stance> {
         let is_companion =
             |known: &&PeerGeneration| self.is_readable && known.source() == self.source();
-        self.peers.values().filter(is_companion).filter_map(PeerGeneration::stance)
+        self.peers.values().filter(is_companion).map(|known| &known.progress.stance)
     }
 
     fn source(&self) -> Source {
@@ -171,7 +158,7 @@ mod tests {
         let mut stored = NONE;
         let mut current = NONE;
         let mut other = peer(&unpurged);
-        let stance = other.progress.stance.as_mut().unwrap();
+        let stance = &mut other.progress.stance;
         let revived = Refusal { held: None, ..refusal_of(&target()) };
         for fact in facts.split_whitespace() {
             match fact {

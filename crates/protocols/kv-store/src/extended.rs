@@ -16,12 +16,6 @@ use crate::row::Lifetime;
 use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, Reader, Wall, Wire, put_varint};
 
-/// No release with a lower wire revision knows these messages.
-pub(crate) const REVISION: u8 = 5;
-/// The wire revision that answers [`ExtendedMessage::LifetimeRequest`].
-pub(crate) const LIFETIME_REVISION: u8 = 6;
-/// The wire revision that adds [`ExtendedMessage::Probe`] and its reply.
-pub(crate) const PROBE_REVISION: u8 = 7;
 /// The number of tombstones that a report can list, in half a packet.
 pub(crate) const MAX_KEPT: usize = 64;
 
@@ -89,8 +83,7 @@ pub(crate) struct GenerationProgress {
     pub(crate) is_readable: bool,
     /// Whether its copy of a later generation is stalled.
     pub(crate) is_stalled: bool,
-    /// `None` from release 0.4.0.
-    pub(crate) stance: Option<Stance>,
+    pub(crate) stance: Stance,
 }
 
 /// Which generations a replica does not follow.
@@ -124,7 +117,7 @@ pub(crate) struct Report {
     /// The checksums of its values up to the survey's horizon.
     pub(crate) checksums: RangeChecksums,
     /// The positions of the old tombstones that its generation still needs. `None` if there are
-    /// more than [`MAX_KEPT`], and from release 0.4.0.
+    /// more than [`MAX_KEPT`].
     pub(crate) kept: Option<Vec<u64>>,
 }
 
@@ -177,13 +170,12 @@ impl ExtendedMessage {
                 out.push(progress.is_settled.into());
                 out.push(progress.is_readable.into());
                 out.push(progress.is_stalled.into());
-                if let Some(stance) = progress.stance {
-                    out.extend_from_slice(&stance.protected_until.0.to_be_bytes());
-                    out.push(stance.is_divided.into());
-                    out.push(stance.refusals.len() as u8);
-                    for refusal in stance.refusals {
-                        refusal.encode(&mut out);
-                    }
+                let stance = progress.stance;
+                out.extend_from_slice(&stance.protected_until.0.to_be_bytes());
+                out.push(stance.is_divided.into());
+                out.push(stance.refusals.len() as u8);
+                for refusal in stance.refusals {
+                    refusal.encode(&mut out);
                 }
             }
             ExtendedMessage::Donation(source) => {
@@ -244,7 +236,7 @@ impl ExtendedMessage {
                     is_settled: take_bool(input)?,
                     is_readable: take_bool(input)?,
                     is_stalled: take_bool(input)?,
-                    stance: Stance::decode(input).ok(),
+                    stance: Stance::decode(input)?,
                 },
             },
             DONATION => ExtendedMessage::Donation(Source::decode(input)?),

@@ -85,6 +85,6 @@ pub use replicas::Outlook;
 pub use row::{MAX_KEY, MAX_VALUE, Row};
 pub use saver::{DAMAGE_KEY, GENERATION_KEY};
 pub use shared::{LastWrite, SHARED_PREFIX};
-pub use sync::{Awaiting, Degradation, Stage, SyncState, SyncStatus};
+pub use sync::{Awaiting, Degradation, SyncState, SyncStatus};
 pub use table::{LossCause, LostWrite, Table};
 pub use version::{ParseVersionError, Version};

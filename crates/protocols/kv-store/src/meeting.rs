@@ -131,7 +131,6 @@ impl Meeting<'_> {
         } else if !mine.is_young() && !theirs.is_young() {
             None
         } else if priority(mine) > priority(theirs) {
-            // All releases use this order.
             Some(false)
         } else if mine.filled && mine.age > theirs.age && protects_established() {
             // Only the side that would lose compares the ages, so latency cannot make both wait.

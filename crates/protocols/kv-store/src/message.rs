@@ -5,8 +5,6 @@ use crate::origin::Origin;
 use bruit_antientropy as antientropy;
 use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
-/// The wire revision of peers that accept updates on streams, and handshakes on demand.
-pub(crate) const REVISION: u8 = 2;
 /// The maximum number of items or versions in one message. A default-sized packet holds 40 of the
 /// shortest.
 pub(crate) const MAX_ITEMS: usize = 1000;

@@ -20,8 +20,8 @@ pub(crate) fn new_id(rng: &mut Rng) -> u64 {
 }
 
 /// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged
-/// automatically. Earlier releases pass it on like any id. An id and its mark cannot be told apart,
-/// so the list can only be searched for a known id.
+/// automatically. An id and its mark cannot be told apart, so the list can
+/// only be searched for a known id.
 fn automatic_mark(id: u64) -> u64 {
     id ^ KV_AUTOMATIC_MERGE_BIT
 }

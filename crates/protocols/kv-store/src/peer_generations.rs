@@ -1,6 +1,6 @@
 //! What the peers have reported of their generations.
 
-use crate::extended::{GenerationProgress, Stance};
+use crate::extended::GenerationProgress;
 use crate::generation::{Refusal, Source};
 use crate::meeting::Join;
 use crate::origin::Origin;
@@ -30,23 +30,20 @@ impl PeerGeneration {
         self.progress.is_settled && (self.origin.whole || is_merging)
     }
 
-    pub(crate) fn stance(&self) -> Option<&Stance> {
-        self.progress.stance.as_ref()
-    }
-
     pub(crate) fn refusals(&self) -> &[Refusal] {
-        self.stance().map_or(&[], |stance| &stance.refusals)
+        &self.progress.stance.refusals
     }
 
     /// Returns `true` if the peer has diverged from some live replica.
     pub(crate) fn is_divided(&self) -> bool {
-        self.stance().is_some_and(|stance| stance.is_divided)
+        self.progress.stance.is_divided
     }
 }
 
 #[cfg(test)]
 pub(crate) mod fixtures {
     use super::*;
+    use crate::extended::Stance;
     use crate::generation::Generation;
     use crate::key_hash::KeyHash;
     use bruit_data_structures::Hlc;
@@ -80,7 +77,7 @@ pub(crate) mod fixtures {
                 is_settled: true,
                 is_readable: true,
                 is_stalled: false,
-                stance: Some(stance),
+                stance,
             },
             join: None,
         }

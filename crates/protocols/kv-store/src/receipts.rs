@@ -1,8 +1,8 @@
 //! Updates that a child in the broadcast tree confirms, so that its parent repeats a lost one
 //! within a few round trips.
 //!
-//! Peers of wire revision 3 send an update as up to [`MAX_PIECES`] datagrams. Each is a piece of
-//! the encoded update, whose bytes start with a [`Header`]. The child replies to a complete update
+//! A parent sends an update as up to [`MAX_PIECES`] datagrams. Each is a piece of the
+//! encoded update, whose bytes start with a [`Header`]. The child replies to a complete update
 //! with a *receipt*: a copy of that header. [`codec`] encodes both.
 
 use crate::codec::{self, Header, Piece};
@@ -11,8 +11,6 @@ use crate::message::Message;
 use bruit_proto::{Duration, PeerId, Peers, Reader, Time, Wire};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The wire revision that adds receipts.
-pub(crate) const REVISION: u8 = 3;
 /// The maximum number of pieces. All must arrive in one attempt, which at 5 % loss succeeds four
 /// times out of five.
 pub(crate) const MAX_PIECES: usize = 4;

@@ -131,7 +131,7 @@ mod tests {
 
     fn handshake(event: &str) -> PeerGeneration {
         let mut report = peer(&generation(0));
-        let stance = report.progress.stance.as_mut().unwrap();
+        let stance = &mut report.progress.stance;
         stance.is_divided = event.ends_with('!');
         match event.trim_end_matches('!') {
             "lagging" => {}

@@ -88,18 +88,6 @@ pub struct SyncStatus {
     pub last_comparison: Option<Duration>,
 }
 
-/// A coarser view of [`SyncState`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    /// [`SyncState::Discovering`].
-    Looking,
-    /// [`SyncState::Bootstrapping`] or [`SyncState::Degraded`], with the progress of the transfer
-    /// in thousandths.
-    Filling(u16),
-    /// [`SyncState::CatchingUp`] or [`SyncState::Synced`]: the replica is readable.
-    Whole,
-}
-
 /// A fact that can change the sync state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {

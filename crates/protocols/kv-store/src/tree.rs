@@ -9,8 +9,6 @@ use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{PeerId, Peers, Sorted};
 use std::collections::BTreeMap;
 
-/// The wire revision that adds zones. Earlier releases would relay to all of them.
-const REVISION: u8 = 6;
 /// The maximum number of zones, since the writer has a stream to each.
 const MAX_ZONES: usize = 32;
 
@@ -28,8 +26,7 @@ pub(crate) struct Tree<'a> {
 impl Tree<'_> {
     /// Returns the root for a large local write.
     pub(crate) fn root_for_bulk(&self) -> PeerId {
-        let has_zones = (1..MAX_ZONES).contains(&self.gateways().len())
-            && self.replicas.iter().all(|peer| self.members.supports(*peer, REVISION));
+        let has_zones = (1..MAX_ZONES).contains(&self.gateways().len());
         if has_zones { KV_ZONED_ROOT } else { self.me }
     }
 

@@ -2,8 +2,7 @@
 //!
 //! A handshake that stays unanswered is repeated on a stream. If the peer answers there, the stream
 //! is a *tunnel*: both sides send all their datagrams for each other on it, until a handshake
-//! succeeds by datagram again. Earlier releases answer by datagram only, so they never receive
-//! anything but the handshake and [`END`].
+//! succeeds by datagram again.
 
 use crate::codec::END;
 use crate::kv::Kv;

@@ -6,7 +6,7 @@
 
 use super::Composite;
 use super::endpoint_state::StoreStatus;
-use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX, Stage};
+use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX};
 use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
 
 /// How long some member must lack the store before shared keys are also published in endpoint
@@ -95,7 +95,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             without.clear();
         }
         let settled =
-            kv.stage() == Stage::Whole && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
+            kv.state().is_readable() && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
         let status = StoreStatus { without, full: kv.table().bytes() >= kv.max(), settled };
         self.call_state(cx, |state, cx| state.set_store_status(cx, status));
     }

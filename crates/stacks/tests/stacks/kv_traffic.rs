@@ -24,8 +24,6 @@ enum Kind {
     Agent,
     /// An agent that creates a database as soon as it starts, because it has no seeds.
     Seedless,
-    /// Runs the store without endpoint state, so it neither announces nor sees wire revisions.
-    Revision1,
 }
 
 struct Cluster {
@@ -53,7 +51,7 @@ fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
 }
 
 fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Full {
-    let full = if kind == Kind::Revision1 { process.full() } else { process.stateful() };
+    let full = process.stateful();
     let alone = if kind == Kind::Seedless { Duration::ZERO } else { kv::Config::default().alone };
     let watcher = move |event| {
         acknowledged.fetch_add(
@@ -218,18 +216,14 @@ fn many_large_writes_share_a_bounded_number_of_streams() {
 }
 
 #[test]
-fn large_values_bypass_failed_nodes_and_reach_nodes_of_revision_1() {
-    let mut cluster =
-        Cluster::new(40, 5, |i| if (30..34).contains(&i) { Kind::Revision1 } else { Kind::Agent });
+fn large_values_bypass_failed_nodes() {
+    let mut cluster = Cluster::new(40, 5, |_| Kind::Agent);
     world::start_all(&mut cluster.world, 0..40, 0);
     cluster.until(0..40, 30 * SECOND, |kv| kv.state() == SyncState::Synced);
     cluster.world.run(20 * SECOND);
     (34..40).for_each(|i| cluster.world.kill(i));
     cluster.put(1, "new", 50_000, 1);
-    cluster.until(0..30, 50 * MS, has("new"));
-    cluster.until(0..34, 200 * MS, has("new"));
-    cluster.put(30, "old", 50_000, 1);
-    cluster.until(0..34, 5 * SECOND, has("old"));
+    cluster.until(0..34, 50 * MS, has("new"));
 }
 
 #[test]

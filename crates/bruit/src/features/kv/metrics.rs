@@ -1,6 +1,6 @@
 //! Metrics for the key-value store.
 
-use super::{Stage, Status, Tombstones, Verdicts};
+use super::{Status, Tombstones, Verdicts};
 use crate::node::Node;
 use crate::node::metrics::Exposition;
 use crate::types::error::Stopped;
@@ -19,18 +19,19 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     page.check("whole", verdicts.whole);
     page.check("space", verdicts.space);
     page.check("united", verdicts.united);
-    let Status { stage, keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
+    let Status { keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
     page.gauge(
         "kv_whole",
         "1 if this replica has a complete copy of the database.",
-        u8::from(stage == Stage::Whole),
+        u8::from(sync.state.is_readable()),
     );
     let states =
         STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
     page.family("kv_sync_state", "gauge", "1 for the current sync state of this replica.", states);
-    let progress = sync.progress.map_or(f64::from(u8::from(stage == Stage::Whole)), |permille| {
-        f64::from(permille) / 1000.0
-    });
+    let progress =
+        sync.progress.map_or(f64::from(u8::from(sync.state.is_readable())), |permille| {
+            f64::from(permille) / 1000.0
+        });
     page.gauge(
         "kv_transfer_progress_ratio",
         "Progress of the running transfer; 1 if the copy is complete.",

@@ -109,8 +109,6 @@ pub struct Tombstones {
     /// The members with a part of this database that was purged without this one, or the other way
     /// round. Both parts keep serving until you [merge](Database::merge) them, or empty one.
     pub diverged_peers: Vec<PeerId>,
-    /// Always empty, because all databases can be merged.
-    pub unmergeable_peers: Vec<PeerId>,
 }
 
 impl Tombstones {
@@ -125,7 +123,6 @@ impl Tombstones {
             following: kv.is_following(),
             outdated_peers: kv.outdated_peers().collect(),
             diverged_peers: kv.diverged_peers().collect(),
-            unmergeable_peers: Vec::new(),
         }
     }
 }

@@ -9,7 +9,6 @@
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
 use crate::message::Message;
-use crate::receipts::REVISION;
 use crate::replicas::choose;
 use crate::table::Table;
 use bruit_data_structures::{Segment, Set};
@@ -76,13 +75,8 @@ pub(super) struct PendingWrite {
     answered: BTreeMap<PeerId, BTreeSet<usize>>,
     /// Whether requests have been sent.
     has_asked: bool,
-    /// Whether the write exceeds a few packets. The tree does not carry that reliably to peers that
-    /// send no receipts.
-    is_bulk: bool,
     /// When the write was made, or a request was last answered.
     active_at: Time,
-    /// The peers to stream the write to as soon as a stream is free.
-    stream_to: Vec<PeerId>,
     deadline: Time,
     retry_at: Time,
     /// When to test the paths, unless that is done.
@@ -106,17 +100,11 @@ impl PendingWrite {
             requests,
             answered: BTreeMap::new(),
             has_asked: false,
-            is_bulk: false,
             active_at: now,
-            stream_to: Vec::new(),
             deadline: now + ack.within,
             retry_at: now,
             test_at: Some(now + PATH_TEST_DELAY),
         }
-    }
-
-    pub(super) fn with_bulk(self, is_bulk: bool) -> PendingWrite {
-        PendingWrite { is_bulk, ..self }
     }
 
     fn is_done(&self) -> bool {
@@ -160,6 +148,14 @@ impl PendingWrite {
             peers.extend(choose(cx.rng, replicas, count, skip));
         }
         peers
+    }
+
+    /// Schedules the next requests.
+    fn on_requests_sent(&mut self, cx: Cx<'_, '_>, peers: &[PeerId]) {
+        let round_trip = peers.iter().map(|peer| cx.peers.round_trip(*peer)).min();
+        let backoff = (cx.now.since(self.active_at) / 4).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
+        self.retry_at = cx.now + backoff.max(round_trip.unwrap_or_default());
+        self.has_asked |= !peers.is_empty();
     }
 
     /// Returns the ids and versions of the requests that `peer` has not answered, or only the first
@@ -326,7 +322,6 @@ impl Kv {
             if write.missing_acks() > 0 && now >= write.retry_at {
                 self.send_requests(cx, write);
             }
-            self.stream_to_old_peers(cx, write);
         }
         self.acks.writes = writes;
     }
@@ -346,7 +341,7 @@ impl Kv {
                 self.send_to_replica(cx, *peer, Message::Have(id, versions));
             }
         }
-        self.on_requests_sent(cx, write, peers);
+        write.on_requests_sent(cx, &peers);
     }
 
     /// On a replica: keeps a `Have` request, which may have overtaken its data, until it can be
@@ -407,36 +402,5 @@ impl Kv {
         let has_enough = children.len() > write.missing_acks() as usize;
         let others = if has_enough { &children } else { self.replicas() };
         write.choose_peers(cx, [&self.preferred_disks(self.replicas()), others])
-    }
-
-    /// Schedules the next requests. After the first ones of a bulk write, notes the `peers` that
-    /// need it on a stream.
-    fn on_requests_sent(
-        &mut self,
-        cx: Cx<'_, '_>,
-        write: &mut PendingWrite,
-        mut peers: Vec<PeerId>,
-    ) {
-        let round_trip = peers.iter().map(|peer| cx.peers.round_trip(*peer)).min();
-        let backoff = (cx.now.since(write.active_at) / 4).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
-        write.retry_at = cx.now + backoff.max(round_trip.unwrap_or_default());
-        if peers.is_empty() || std::mem::replace(&mut write.has_asked, true) {
-            return;
-        }
-        peers.retain(|peer| write.is_bulk && !cx.peers.supports(*peer, REVISION));
-        if !peers.is_empty() {
-            self.dissemination.early_sync.postpone(cx.now);
-        }
-        write.stream_to = peers;
-    }
-
-    /// Streams a bulk write to the peers that send no receipts, as soon as a stream is free.
-    fn stream_to_old_peers(&mut self, cx: Cx<'_, '_>, write: &mut PendingWrite) {
-        let versions = || write.requests.iter().flatten().copied();
-        write.stream_to.retain(|peer| {
-            self.replicas.is_presumed(*peer)
-                || (self.replicas.is_active(*peer)
-                    && !self.in_repair(cx, |repair, cx| repair.push(cx, *peer, versions())))
-        });
     }
 }

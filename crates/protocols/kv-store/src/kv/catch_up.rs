@@ -5,7 +5,7 @@ use super::{Cx, Kv};
 use crate::catch_up::{Evidence, Freshness};
 use crate::compare::{self, PROBE_INTERVAL, Ranges};
 use crate::copier::{Action, Copier};
-use crate::extended::{ExtendedMessage, PROBE_REVISION};
+use crate::extended::ExtendedMessage;
 use crate::replicas::Replicas;
 use crate::sync::{Input, SyncState};
 use bruit_data_structures::Transfers;
@@ -65,12 +65,7 @@ impl Kv {
             let round_trips = self.catch_up.witnesses().iter().map(|it| cx.peers.round_trip(*it));
             let round_trip = round_trips.max().unwrap_or_default();
             for peer in self.catch_up.begin_round(&evidence, round_trip, cx.rng) {
-                let probe = if cx.peers.supports(peer, PROBE_REVISION) {
-                    ExtendedMessage::Probe.into_message()
-                } else {
-                    compare::probe(self.repair.ledger())
-                };
-                self.tunnels.send(cx, peer, probe);
+                self.tunnels.send(cx, peer, ExtendedMessage::Probe.into_message());
             }
             let donors = self.catch_up.fallback_donors(&evidence);
             if let Some(donor) = Copier::fall_back(&donors, cx.rng)
@@ -94,7 +89,7 @@ impl Kv {
         self.carry_out(cx, actions);
     }
 
-    /// Answers the probe of a replica that understands whether this one is synced.
+    /// Answers a probe, and reports whether this replica is synced.
     pub(super) fn answer_probe(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         let freshness = match self.state() {
             SyncState::Synced => Freshness::Synced,

@@ -6,7 +6,7 @@ use crate::codec::{self, Header, Piece};
 use crate::item::Item;
 use crate::message::{Message, UPDATE_OVERHEAD};
 use crate::push::Push;
-use crate::receipts::{Arrival, MAX_PIECES, REVISION, Retry, Sent, pieces};
+use crate::receipts::{Arrival, MAX_PIECES, Retry, Sent, pieces};
 use bruit_data_structures::{Segment, Set};
 use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
@@ -25,14 +25,14 @@ impl Kv {
     }
 
     /// Returns `true` if `child` confirms datagrams.
-    pub(super) fn sends_receipts(&self, cx: Cx<'_, '_>, child: PeerId) -> bool {
-        cx.peers.supports(child, REVISION) && !self.tunnels.has_stream_to(child)
+    pub(super) fn sends_receipts(&self, child: PeerId) -> bool {
+        !self.tunnels.has_stream_to(child)
     }
 
     /// Returns `true` if an update of this size may be sent in datagrams. A zoned one is part of a
     /// large write.
-    fn can_confirm(&self, cx: Cx<'_, '_>, child: PeerId, root: PeerId, size: usize) -> bool {
-        self.sends_receipts(cx, child)
+    fn can_confirm(&self, child: PeerId, root: PeerId, size: usize) -> bool {
+        self.sends_receipts(child)
             && root != KV_ZONED_ROOT
             && size <= MAX_PIECES * self.max_update_size()
             && self.dissemination.unconfirmed.has_room(child, size)
@@ -42,7 +42,7 @@ impl Kv {
     /// above all under packet loss. Returns `false` if it needs a stream.
     pub(super) fn send_in_pieces(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) -> bool {
         let Some(item) = self.table().get(push.version) else { return true };
-        let is_possible = self.can_confirm(cx, child, push.root, item.size() + UPDATE_OVERHEAD)
+        let is_possible = self.can_confirm(child, push.root, item.size() + UPDATE_OVERHEAD)
             && self.contacts.deferred_count(child) < MAX_DEFERRED;
         if is_possible {
             self.counters.told += 1;
@@ -63,10 +63,10 @@ impl Kv {
         let sent = Sent { child: peer, root: *root, last: *last, versions, size };
         if items.is_empty() {
             self.tunnels.send(cx, peer, message);
-        } else if self.can_confirm(cx, peer, sent.root, size) {
+        } else if self.can_confirm(peer, sent.root, size) {
             let id = self.dissemination.unconfirmed.add(cx.now, sent, cx.peers);
             self.transmit(cx, peer, id, &message);
-        } else if size <= self.config.repair.packet && !self.sends_receipts(cx, peer) {
+        } else if size <= self.config.repair.packet && !self.sends_receipts(peer) {
             self.tunnels.send(cx, peer, message);
         } else {
             self.stream_update(cx, peer, &message);

@@ -1,7 +1,7 @@
 //! Chooses the peers that a node exchanges handshakes with: its *contacts*.
 //!
-//! In a small cluster, and with peers of wire revision 1, every pair has a handshake. In a large
-//! cluster that would dominate the cost of a start, so a node contacts only:
+//! In a small cluster, every pair has a handshake. In a large cluster that would dominate the cost
+//! of a start, so a node contacts only:
 //!
 //! * Its two neighbours on the ring of ids. If the members have different databases, so does some
 //!   pair of neighbours.
@@ -17,7 +17,7 @@
 use super::{Cx, Kv};
 use crate::compare;
 use crate::deferred::{Deferred, Pending};
-use crate::message::{Message, REVISION};
+use crate::message::Message;
 use crate::push::Push;
 use crate::replicas::{Role, WITNESSES};
 use crate::sync::SyncState;
@@ -92,10 +92,9 @@ fn lowest_peers(cx: Cx<'_, '_>) -> Vec<PeerId> {
 }
 
 impl Kv {
-    /// Returns `true` if a handshake with `peer` takes place only when it is needed.
-    pub(super) fn is_optional(&self, cx: Cx<'_, '_>, peer: PeerId) -> bool {
+    /// Returns `true` if handshakes take place only when they are needed.
+    pub(super) fn is_large_cluster(&self, cx: Cx<'_, '_>) -> bool {
         self.replicas.outlook().members.max(cx.peers.len()) > SMALL_CLUSTER
-            && cx.peers.supports(peer, REVISION)
     }
 
     /// Returns the peers before and after this node on the ring of ids.
@@ -114,7 +113,7 @@ impl Kv {
             .map_or(Duration::ZERO, |(first, _)| now.since(first.max(self.sync.since())))
     }
 
-    /// Removes the optional peers with which an inconclusive handshake need not be repeated.
+    /// Removes the peers with which an inconclusive handshake need not be repeated.
     pub(super) fn retain_wanted(&self, cx: Cx<'_, '_>, peers: &mut Vec<PeerId>) {
         let is_sweeping = !self.state().is_readable() && self.time_in_state(cx.now) >= SWEEP_DELAY;
         // New nodes that wait for the coordinators have nothing to learn from each other.
@@ -123,13 +122,13 @@ impl Kv {
             self.contacts.contains(peer)
                 && !(skips_new && self.replicas.role(peer) == Some(Role::New))
         };
-        peers.retain(|peer| is_sweeping || is_wanted(*peer) || !self.is_optional(cx, *peer));
+        peers.retain(|peer| is_sweeping || is_wanted(*peer) || !self.is_large_cluster(cx));
     }
 
     pub(super) fn on_peer_up(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.discovery.reset_backoff();
         self.copier.on_peer_up(&self.evidence(cx), peer);
-        if self.is_optional(cx, peer) {
+        if self.is_large_cluster(cx) {
             self.replicas.presume(peer);
             self.contacts.schedule_review(cx.now);
         } else {
@@ -154,9 +153,7 @@ impl Kv {
     /// contacts. A replica's new state emerges with the next message. Any other role could lead to
     /// a wrong decision, such as that no member has data.
     pub(super) fn on_peer_changed(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        if cx.peers.supports(peer, REVISION)
-            && self.replicas.role(peer).is_some_and(|role| !matches!(role, Role::Replica { .. }))
-        {
+        if self.replicas.role(peer).is_some_and(|role| !matches!(role, Role::Replica { .. })) {
             self.replicas.forget_role(peer);
             self.request_handshake(cx.now, peer);
         }

@@ -71,8 +71,8 @@ pub(super) struct Discovery {
 /// The reason for sending this node's origin to its contacts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Announcement {
-    /// A new node has settled on an empty database. Optional peers need not reply: each has offered
-    /// that database already, or announces its own choice.
+    /// A new node has settled on an empty database. In a large cluster the contacts need not
+    /// reply: each has offered that database already, or announces its own choice.
     FirstDatabase,
     /// Any other change.
     Change,
@@ -242,8 +242,8 @@ impl Kv {
     }
 
     /// Returns the origin for a handshake. A node that waits for a failed member's data reports
-    /// that data exists, because a newcomer of an earlier release does not learn of that member and
-    /// would create a database.
+    /// that data exists, because a new node may not have learned of that member and would
+    /// create a database.
     ///
     /// A withheld database is offered as complete only to its own replicas, so that no other gives
     /// way to it.
@@ -330,7 +330,6 @@ impl Kv {
                 Role::Empty { database: theirs.id }
             }
             Claim::Database if is_new => Role::Unsettled,
-            Claim::Database if self.divergence(cx.now).would_undo_writes(peer) => Role::Outdated,
             Claim::Database => self.meet(cx, peer, theirs),
         };
         self.set_role(cx, peer, role);
@@ -426,9 +425,9 @@ impl Kv {
                     self.dissemination.early_sync.request_with(peer);
                 }
                 if readable && !was_readable {
-                    // Few nodes contact an optional peer when it appears, but its neighbours always
-                    // do.
-                    let is_neighbour = self.is_optional(cx, peer)
+                    // In a large cluster, few nodes contact a peer when it appears, but its
+                    // neighbours always do.
+                    let is_neighbour = self.is_large_cluster(cx)
                         && self.neighbours(cx).any(|neighbour| neighbour == peer);
                     let replicas = if is_neighbour { 1 } else { self.replicas().len() };
                     self.expiry.on_replica(cx.rng, peer, replicas);
@@ -490,7 +489,7 @@ impl Kv {
         let Some(announcement) = self.discovery.announcement.take() else { return };
         for i in 0..cx.peers.len() {
             let peer = cx.peers.get(i);
-            if !self.is_optional(cx, peer) {
+            if !self.is_large_cluster(cx) {
                 self.send_handshake(cx, peer);
             } else if self.contacts.contains(peer) {
                 let origin = self.advertised_origin(cx.now, peer);

@@ -5,10 +5,10 @@ use crate::catch_up::Freshness;
 use crate::codec::{self, Channel, END, Incoming};
 use crate::compare::{self, Ranges, Repair};
 use crate::copier::Allowance;
-use crate::extended::{self, ExtendedMessage, GenerationProgress, PROBE_REVISION};
+use crate::extended::{self, ExtendedMessage, GenerationProgress};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::message::{Message, REVISION};
+use crate::message::Message;
 use crate::origin;
 use crate::replicas::Role;
 use crate::sync::SyncState;
@@ -82,9 +82,7 @@ impl Kv {
         let peer = from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer));
         self.table_mut().set_sender(peer);
         let replica = peer.filter(|peer| self.replicas.is_active(*peer));
-        let unknown = peer.filter(|peer| {
-            self.replicas.role(*peer).is_none() && cx.peers.supports(*peer, REVISION)
-        });
+        let unknown = peer.filter(|peer| self.replicas.role(*peer).is_none());
         match (message, peer, replica) {
             (Message::Meet(origin, is_request), ..) => {
                 self.dispatch_handshake(cx, from, Handshake { origin, is_request, progress: None })
@@ -227,16 +225,15 @@ impl Kv {
         }
         let readable = peer.filter(|peer| self.replicas.is_readable(*peer));
         if let Some(ranges) = compare::matching_ranges(self.table(), &message) {
-            // An earlier release does not say whether it is synced.
+            // A replica that is not synced answers with `Checksums` instead.
             if let Some(peer) = readable {
                 self.on_probe_reply(cx, peer, ranges, Freshness::Synced);
             }
             return;
         }
-        // A node that has just started may not know this one's revision yet.
         if compare::is_probe(&message)
             && self.state() != SyncState::Synced
-            && let Some(peer) = peer.filter(|peer| cx.peers.supports(*peer, PROBE_REVISION))
+            && let Some(peer) = peer
         {
             self.answer_probe(cx, peer);
             return;

@@ -7,7 +7,6 @@ use crate::compare;
 use crate::divergence::{Evidence, Review};
 use crate::generation::{MAX_REFUSALS, Refusal, Source};
 use crate::key_hash::KeyHash;
-use crate::peer_generations::PeerGeneration;
 use crate::protection::{self, Candidate};
 use crate::sides::{self, Sides};
 use crate::sync::SyncState;
@@ -84,7 +83,7 @@ impl Kv {
         let mut protection = std::mem::take(&mut self.protection);
         let settled = self.replicas.readable().filter(|peer| self.shares_generation(*peer));
         let candidates = settled.map(|peer| {
-            let stance = self.generations.get(&peer).and_then(PeerGeneration::stance);
+            let stance = self.generations.get(&peer).map(|known| &known.progress.stance);
             Candidate { peer, protected_until: stance.map_or(Wall(0), |it| it.protected_until) }
         });
         let evidence = protection::Evidence {

@@ -32,14 +32,6 @@ impl EarlySync {
         self.skipped.insert(peer);
     }
 
-    /// Gives entries that were just pushed by stream time to arrive, so that a comparison does not
-    /// send them again.
-    pub(super) fn postpone(&mut self, now: Time) {
-        if self.not_before <= now {
-            self.not_before = now + MIN_SYNC_INTERVAL;
-        }
-    }
-
     /// Returns when the comparisons may start, if any are requested.
     fn due(&self) -> Option<Time> {
         (self.with_any || !self.skipped.is_empty()).then_some(self.not_before)
@@ -99,10 +91,7 @@ mod tests {
         assert_eq!(sync.due(), None);
 
         sync.request_with_any();
-        sync.postpone(at(120));
-        assert_eq!(sync.due(), Some(at(150)), "a running interval is not extended");
-        sync.postpone(at(150));
-        assert_eq!(sync.due(), Some(at(200)));
-        assert!(sync.take(at(200)).includes(PeerId(2)));
+        assert_eq!(sync.due(), Some(at(150)));
+        assert!(sync.take(at(150)).includes(PeerId(2)));
     }
 }

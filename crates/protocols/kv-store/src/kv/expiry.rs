@@ -6,8 +6,7 @@
 //! deadlines, so anti-entropy cannot find the resulting errors.
 //!
 //! An *audit* asks peers how much time remains for a sample of the entries with a TTL. It fetches a
-//! whole entry only if the local value is gone, or from an earlier release. If any time differs, it
-//! checks all entries:
+//! whole entry only if the local value is gone. If any time differs, it checks all entries:
 //!
 //! * After a restart or a long pause the local deadlines are *unverified*. The node takes its
 //!   peers' deadlines and does not answer audits itself. If all replicas have restarted, one of
@@ -26,10 +25,10 @@
 //! [unconfirmed](crate::unconfirmed) until an answer arrives promptly.
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, LIFETIME_REVISION, LifetimeAnswer};
+use crate::extended::{ExtendedMessage, LifetimeAnswer};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
-use crate::message::{Message, REVISION};
+use crate::message::Message;
 use bruit_antientropy as antientropy;
 use bruit_data_structures::{Hlc, Set};
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall, Wire};
@@ -449,13 +448,7 @@ impl Kv {
             // The writer's deadline includes no delay.
             let preferred = audit.peer.or((pending.attempts == 0).then_some(pending.version.by));
             let peer = preferred.filter(|peer| self.replicas.is_readable(*peer)).unwrap_or(any);
-            // After a restart, a peer's handshake can precede the announcement of its revision.
-            // Waiting a round for that is cheaper than fetching a large value.
-            let awaits_revision = pending.attempts == 0
-                && !audit.answered
-                && pending.size >= self.config.repair.packet
-                && !cx.peers.supports(peer, REVISION);
-            self.send_audit_request(cx, peer, pending, may_fetch && !awaits_revision);
+            self.send_audit_request(cx, peer, pending, may_fetch);
         }
     }
 
@@ -468,9 +461,7 @@ impl Kv {
     ) {
         let version = pending.version;
         pending.is_fetch = false;
-        if self.table().auditable_row(version.key).is_some()
-            && cx.peers.supports(peer, LIFETIME_REVISION)
-        {
+        if self.table().auditable_row(version.key).is_some() {
             let request = ExtendedMessage::LifetimeRequest { version, id: pending.id() };
             self.tunnels.send(cx, peer, request.into_message());
         } else if may_fetch {

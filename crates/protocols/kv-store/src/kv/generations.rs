@@ -4,7 +4,7 @@
 //! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, GenerationProgress, REVISION, Stance};
+use crate::extended::{ExtendedMessage, GenerationProgress, Stance};
 use crate::generation::{Generation, Source};
 use crate::message::Message;
 use crate::origin::Origin;
@@ -66,7 +66,7 @@ impl Kv {
         if is_alone_in_generation { self.replicas.readable().collect() } else { Vec::new() }
     }
 
-    /// Builds a handshake. Earlier releases ignore that of a purged database.
+    /// Builds a handshake. It reports the generation once either side has been purged.
     pub(super) fn handshake(
         &self,
         cx: &Context<'_, Kv>,
@@ -77,7 +77,7 @@ impl Kv {
         let needs_generation = self.generation().is_purged()
             || self.generations.contains_key(&peer)
             || self.is_following()
-            || (!self.saver.refusals().is_empty() && cx.peers.supports(peer, REVISION));
+            || !self.saver.refusals().is_empty();
         if !needs_generation {
             return Message::Meet(origin, is_request);
         }
@@ -86,11 +86,11 @@ impl Kv {
             is_settled: self.is_settled(),
             is_readable: self.state().is_readable(),
             is_stalled: self.progress.is_copy_stalled(),
-            stance: Some(Stance {
+            stance: Stance {
                 protected_until: self.protection.until(cx.now, self.saver.compared_at()),
                 refusals: self.saver.refusals().to_vec(),
                 is_divided: self.diverged_peers().next().is_some(),
-            }),
+            },
         };
         ExtendedMessage::Handshake { origin, is_request, progress }.into_message()
     }

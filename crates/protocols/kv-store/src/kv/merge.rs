@@ -61,9 +61,8 @@ impl Kv {
         }
     }
 
-    /// Notes a peer that has just switched to this database from a younger one. If it runs an
-    /// earlier release, its entries overwrite the established ones, which are then recorded as
-    /// lost.
+    /// Notes a peer that has just switched to this database from a younger one. It adds the keys
+    /// that its donor lacked, and a local value that one of them overwrites is recorded as lost.
     pub(super) fn detect_newcomer(&mut self, peer: PeerId, mine: &Origin, theirs: &Origin) {
         let is_newcomer = match self.replicas.role(peer) {
             Some(Role::Unsettled) => self.table().is_newcomer(peer),

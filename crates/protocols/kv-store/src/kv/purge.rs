@@ -3,7 +3,7 @@
 use super::purger::{Action, Evidence, Plan, Purger, ROUND_INTERVAL};
 use super::{Cx, Kv};
 use crate::compare::RangeChecksums;
-use crate::extended::{ExtendedMessage, MAX_KEPT, REVISION, Report};
+use crate::extended::{ExtendedMessage, MAX_KEPT, Report};
 use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
@@ -199,9 +199,6 @@ impl Kv {
                 !known.progress.is_settled || known.progress.generation.rank() < generation.rank()
             })
         };
-        let is_too_old = |peer: &PeerId| {
-            !cx.peers.supports(*peer, REVISION) || role(peer) == Some(Role::Outdated)
-        };
         let is_sweeping = self.is_following() && self.table().target_generation() == generation;
         let outlook = self.replicas.outlook();
         Evidence {
@@ -209,7 +206,7 @@ impl Kv {
             swept: is_sweeping.then(|| self.follower.swept_permille()),
             knows_members: !outlook.unknown_members && !outlook.joining,
             behind: replicas.clone().filter(is_behind).collect(),
-            too_old: replicas.clone().filter(is_too_old).collect(),
+            too_old: self.outdated_peers().collect(),
             replicas: replicas.collect(),
         }
     }

@@ -1,12 +1,9 @@
 //! Sends large updates, and bursts of small ones, down the broadcast tree on
 //! [streams](crate::push).
-//!
-//! Peers of wire revision 1 accept no such streams. They are skipped in the tree, and get large
-//! entries from an [early run](super::early_sync) of anti-entropy.
 
 use super::{Cx, Kv};
 use crate::codec::ItemPiece;
-use crate::message::{Message, REVISION};
+use crate::message::Message;
 use crate::push::Push;
 use crate::reassembly::Progress;
 use crate::receipts::WINDOW_BYTES;
@@ -37,20 +34,17 @@ impl Kv {
 
     /// Returns `true` if all of a burst to `child` must take a stream. Datagrams would fill a slow
     /// link's queue before the stream for the rest is open.
-    pub(super) fn needs_stream(&self, cx: Cx<'_, '_>, child: PeerId, burst: &Burst) -> bool {
-        burst.0[&child] > WINDOW_BYTES && self.sends_receipts(cx, child)
+    pub(super) fn needs_stream(&self, child: PeerId, burst: &Burst) -> bool {
+        burst.0[&child] > WINDOW_BYTES && self.sends_receipts(child)
     }
 
     /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
     /// relay it.
     pub(super) fn push_large(&mut self, cx: Cx<'_, '_>, holder: PeerId, push: Push) {
-        let mut children = self.tree(cx.peers, push.root).children(push.segment, holder);
-        while let Some((child, segment)) = children.pop() {
+        let children = self.tree(cx.peers, push.root).children(push.segment, holder);
+        for (child, segment) in children.into_iter().rev() {
             let push = Push { segment, ..push };
-            if !cx.peers.supports(child, REVISION) {
-                self.dissemination.early_sync.request_with(child);
-                children.extend(self.tree(cx.peers, push.root).children(segment, child));
-            } else if !self.send_in_pieces(cx, child, push) {
+            if !self.send_in_pieces(cx, child, push) {
                 self.push_on_stream(cx, child, push);
             }
         }

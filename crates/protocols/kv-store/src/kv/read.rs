@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::refused::Refused;
 use crate::replicas::{Outlook, Role};
 use crate::row::Row;
-use crate::sync::{Awaiting, Stage, SyncState, SyncStatus};
+use crate::sync::{Awaiting, SyncState, SyncStatus};
 use crate::table::Table;
 use bruit_antientropy as antientropy;
 use bruit_proto::{PeerId, Time, mutant};
@@ -50,17 +50,6 @@ impl Kv {
     /// Returns the sync state, which describes how complete the local copy is.
     pub fn state(&self) -> SyncState {
         self.sync.state()
-    }
-
-    /// Returns a coarser view of [`state`](Kv::state).
-    pub fn stage(&self) -> Stage {
-        match self.state() {
-            SyncState::Discovering => Stage::Looking,
-            SyncState::Bootstrapping | SyncState::Degraded(_) => {
-                Stage::Filling(self.copier.permille())
-            }
-            SyncState::CatchingUp | SyncState::Synced => Stage::Whole,
-        }
     }
 
     /// Returns `true` if the node should receive traffic: it is readable, has its cluster's

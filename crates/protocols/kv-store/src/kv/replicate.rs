@@ -54,8 +54,7 @@ impl Kv {
             let stored = self.store_value_or_tombstone(&mut write, mutation);
             // The writer is the root of the tree, so its subtree has all replicas. `write.root` is
             // its id, or else the marker `KV_ZONED_ROOT` that selects the extension for zones.
-            let is_large = self.publish(cx, write.root, Segment::ALL, stored);
-            write.is_bulk |= is_large; // Extension: large writes may need streams.
+            self.publish(cx, write.root, Segment::ALL, stored);
         }
         // Extension: the client's answer waits until enough replicas have acknowledged a copy.
         let id = self.await_acks(cx.now, write, ack);
@@ -68,26 +67,23 @@ impl Kv {
 // The replicas form a ring in the order of their ids, which starts at the writer, `root`. A subtree
 // is a segment of that ring. Each node splits its segment among its children, which do the same.
 impl Kv {
-    /// Queues a stored version for the replicas in this node's `subtree`. Returns `true` if the
-    /// update exceeds a packet.
+    /// Queues a stored version for the replicas in this node's `subtree`.
     pub(super) fn publish(
         &mut self,
         cx: Cx<'_, '_>,
         root: PeerId,
         subtree: Segment,
         version: KeyVersion,
-    ) -> bool {
+    ) {
         // If a later write has replaced this version, only that write is sent.
-        let Some(item) = self.table().get(version) else { return false };
-        let is_large = !self.fits_in_packet(&item);
-        if is_large {
+        let Some(item) = self.table().get(version) else { return };
+        if !self.fits_in_packet(&item) {
             // Extension: a large update takes the same tree, in pieces or on streams.
             self.push_large(cx, self.me, Push { root, segment: subtree, version });
         } else {
             // The outbox batches updates for `send_to_children`. If full, it drops the oldest.
             self.counters.dropped += self.dissemination.outbox.add(root, subtree, item);
         }
-        is_large
     }
 
     /// Sends the queued updates once the outbox has finished collecting a batch.
@@ -123,7 +119,7 @@ impl Kv {
         let updates = self.dissemination.outbox.take(cx.now, max_size, children_of);
         let burst = Burst::of(&updates);
         for (child, update) in updates {
-            if self.needs_stream(cx, child, &burst) {
+            if self.needs_stream(child, &burst) {
                 // Extension: many updates at once take a stream.
                 self.stream_update(cx, child, &update);
             } else {

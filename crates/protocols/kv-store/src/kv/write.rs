@@ -66,8 +66,6 @@ pub(super) struct LocalWrite {
     version: Version,
     /// The root of the tree that carries the write.
     pub(super) root: PeerId,
-    /// Whether the write exceeds a few packets, or one of its items exceeds one.
-    pub(super) is_bulk: bool,
     /// Whether the timestamp may be wrong, because the wall clock may not have been set.
     is_undated: bool,
     /// The versions that have been stored, and the log position that covers them all.
@@ -145,7 +143,7 @@ impl Kv {
             mutations.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
         let is_bulk = size > MAX_SMALL_WRITE;
         let root = if is_bulk { self.tree(cx.peers, self.me).root_for_bulk() } else { self.me };
-        LocalWrite { version, root, is_bulk, is_undated, stored: Vec::new(), position: 0 }
+        LocalWrite { version, root, is_undated, stored: Vec::new(), position: 0 }
     }
 
     /// Applies one mutation of a write to the table.
@@ -169,7 +167,7 @@ impl Kv {
 
     /// Registers an applied write as waiting for the disk and for acknowledgements. Returns its id.
     pub(super) fn await_acks(&mut self, now: Time, write: LocalWrite, ack: Option<Ack>) -> u32 {
-        let LocalWrite { stored, position, is_bulk, .. } = write;
+        let LocalWrite { stored, position, .. } = write;
         self.table_mut().unsaved.tie(stored.iter().map(|version| version.key));
         self.counters.written += stored.len() as u64;
         self.saver.set_unreplicated_writes(true);
@@ -179,7 +177,7 @@ impl Kv {
             .collect();
         let id = self.acks.take_ids(requests.len());
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
-        self.acks.add(PendingWrite::new(id, position, requests, now, ack).with_bulk(is_bulk));
+        self.acks.add(PendingWrite::new(id, position, requests, now, ack));
         id
     }
 

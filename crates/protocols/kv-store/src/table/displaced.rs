@@ -78,8 +78,8 @@ pub(super) struct Displaced {
     merged_at: Option<Hlc>,
     /// The rows that must be written together with the entry of their key.
     dirty: BTreeSet<RowId>,
-    /// The writers that have come from a younger database, and when. Earlier releases do not hold
-    /// their entries back.
+    /// The writers that have come from a younger database, and when. Their entries can
+    /// overwrite a value that their donor lacked.
     newcomers: BTreeMap<PeerId, Hlc>,
 }
 

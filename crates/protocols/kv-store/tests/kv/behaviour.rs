@@ -4,17 +4,20 @@ use crate::common::{Cluster, del, millis, only_if, put};
 use bruit_data_structures::Version as KeyVersion;
 use bruit_kv::{
     Ack, Change, Config, Durability, Event, Expected, KeyHash, Kv, Message, Mutation, Refused,
-    Stage, Version,
+    Version,
 };
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol, Restored};
 
 #[test]
 fn write_reaches_all_nodes_within_milliseconds() {
     let mut cluster = Cluster::new(40, 1, 0);
-    cluster.put(3, "bucket/photos", "n_val=3");
-    cluster.h.run(millis(10));
-    for i in 1..=40 {
-        assert_eq!(cluster.get(i, "bucket/photos").as_deref(), Some("n_val=3"), "at {i}");
+    // The first write of a tree waits for a handshake at each hop, which triples its latency.
+    for (value, within_ms) in [("n_val=2", 30), ("n_val=3", 10)] {
+        cluster.put(3, "bucket/photos", value);
+        cluster.h.run(millis(within_ms));
+        for i in 1..=40 {
+            assert_eq!(cluster.get(i, "bucket/photos").as_deref(), Some(value), "at {i}");
+        }
     }
 }
 
@@ -318,7 +321,7 @@ fn independent_databases_merge_only_on_request() {
     cluster.h.turn(1, |kv, cx| kv.merge(cx));
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert!((1..=4).all(|i| cluster.get(i, "a").is_some() && cluster.get(i, "b").is_some()));
-    assert_eq!(cluster.h.site(1).stage(), Stage::Whole);
+    assert!(cluster.h.site(1).state().is_readable());
 }
 
 #[test]

@@ -172,10 +172,9 @@ fn an_operators_merge_keeps_the_last_write() {
     }
 }
 
-/// An earlier release switches to the established database with all its entries, as if their log
-/// had always belonged to it.
+/// The newcomer brings all its entries, as if its donor had lacked their keys.
 #[test]
-fn values_that_an_earlier_release_overwrites_are_recorded() {
+fn values_that_a_newcomer_overwrites_are_recorded() {
     let mut cluster = partitioned(5, 10_000);
     cluster.h.kill(2);
     cluster.h.kill(4);

@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, del, millis, put};
 use bruit_antientropy as antientropy;
-use bruit_kv::{Awaiting, Config, Degradation, Event, Kv, Outlook, Refused, Stage, SyncState};
+use bruit_kv::{Awaiting, Config, Degradation, Event, Kv, Outlook, Refused, SyncState};
 use bruit_proto::{Change, PeerId, Protocol, Restored};
 use std::sync::Arc;
 
@@ -31,8 +31,12 @@ fn interrupt_bootstrap(cluster: &mut Cluster) {
 #[track_caller]
 fn assert_filling(cluster: &Cluster, i: u32) {
     let site = cluster.h.site(i);
-    let stage = site.stage();
-    assert!(matches!(stage, Stage::Filling(_)), "{i}: {stage:?} with {} rows", site.table().len());
+    let state = site.state();
+    assert!(
+        matches!(state, SyncState::Bootstrapping | SyncState::Degraded(_)),
+        "{i}: {state:?} with {} rows",
+        site.table().len()
+    );
 }
 
 /// Sites 2 and 3 are new, and site 2 is still bootstrapping when its donor fails.
@@ -63,7 +67,7 @@ fn stale_empty_replica_cannot_complete_a_bootstrap() {
     interrupt_bootstrap(&mut cluster);
     cluster.restart(3);
     cluster.h.run(millis(10_000));
-    assert_eq!(cluster.h.site(3).stage(), Stage::Whole);
+    assert!(cluster.h.site(3).state().is_readable());
     assert_filling(&cluster, 2);
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
@@ -149,7 +153,7 @@ fn nodes_that_lost_their_donor_can_bootstrap_a_third() {
         assert!(
             cluster.until_converged(millis(20_000)).is_some(),
             "new: {are_new}, {:?}",
-            cluster.h.site(4).stage()
+            cluster.h.site(4).state()
         );
     }
 }
@@ -167,11 +171,12 @@ fn log_is_not_marked_complete_before_all_data_is_on_disk() {
     assert!(cluster.h.run_until(millis(5000), |h| h.disk(2).len() > 95).is_some());
     cluster.restart(2);
     assert!(cluster.h.site(2).table().len() < 100);
-    assert_eq!(cluster.h.site(2).stage(), Stage::Filling(0));
+    assert_filling(&cluster, 2);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(1000));
     cluster.restart(2);
-    assert_eq!((cluster.h.site(2).stage(), cluster.h.site(2).table().len()), (Stage::Whole, 100));
+    assert!(cluster.h.site(2).state().is_readable());
+    assert_eq!(cluster.h.site(2).table().len(), 100);
 }
 
 #[test]

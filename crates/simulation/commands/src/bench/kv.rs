@@ -7,7 +7,7 @@ use crate::cli::{Format, KvBenchOptions};
 use crate::output::progress;
 use anyhow::{Context, Result, ensure};
 use bruit::Node;
-use bruit::kv::{Config, Stage, WatchEvent, Write};
+use bruit::kv::{Config, WatchEvent, Write};
 use bruit_daemon::process::resident;
 use bruit_lab::bench::Spread;
 use serde::Serialize;
@@ -203,10 +203,10 @@ async fn bootstrap(dir: &Path, a: &Node, entries: u64) -> Result<(f64, Spread)> 
         let sent_at = Instant::now();
         let status = node.kv().status().await?;
         waits.push(sent_at.elapsed().as_secs_f64() * 1e3);
-        if let Stage::Filling(permille) = status.stage {
+        if let Some(permille) = node.kv().sync_status().await?.progress {
             bar.set_position(permille.into());
         }
-        if status.stage == Stage::Whole && status.unsaved == 0 {
+        if status.state.is_readable() && status.unsaved == 0 {
             break;
         }
         ensure!(

@@ -16,7 +16,7 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use axum::routing;
-use bruit::kv::Stage;
+use bruit::kv::SyncState;
 use bruit_api::kv::{self as api, ReplicaStatus};
 use bruit_dashboard::Names;
 use bruit_http::{JsonResult, Routes};
@@ -50,10 +50,10 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
         names.sort_unstable();
         names
     };
-    let stage = match status.stage {
-        Stage::Looking => api::Stage::Discovering,
-        Stage::Filling(_) => api::Stage::Incomplete,
-        Stage::Whole => api::Stage::Readable,
+    let stage = match status.state {
+        SyncState::Discovering => api::Stage::Discovering,
+        state if state.is_readable() => api::Stage::Readable,
+        _ => api::Stage::Incomplete,
     };
     let sync = agent.node.kv().sync_status().await?;
     let reason = super::health::sync_problem(&agent.node).await?;

@@ -107,16 +107,15 @@ impl Kv {
         None
     }
 
-    /// Adopts an empty database. The optional peers that have offered it become replicas without
-    /// another handshake.
+    /// Adopts an empty database. In a large cluster, the peers that have offered it become replicas
+    /// without another handshake.
     fn accept_offer(&mut self, cx: Cx<'_, '_>, offer: Origin) {
         let offered = Role::Empty { database: offer.id };
         let role = replica(&offer);
-        let witnesses: Vec<PeerId> = self
-            .replicas
-            .having(|role| role == offered)
-            .filter(|peer| self.is_optional(cx, *peer))
-            .collect();
+        let mut witnesses: Vec<PeerId> = Vec::new();
+        if self.is_large_cluster(cx) {
+            witnesses.extend(self.replicas.having(|role| role == offered));
+        }
         self.set_origin(cx.now, offer);
         for peer in witnesses {
             self.set_role(cx, peer, role);

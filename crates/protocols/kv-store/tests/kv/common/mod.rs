@@ -2,7 +2,7 @@
 
 use bruit_kv::{Accepted, Ack, Config, Event, Expected, Kv, Mutation, Refused, Version};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Duration, PeerId, Restored};
+use bruit_proto::{Change, Duration, PeerId, Protocol, Restored};
 use std::sync::Arc;
 
 pub(crate) fn millis(n: u64) -> Duration {
@@ -38,7 +38,20 @@ impl Cluster {
             Kv::new(id, Arc::clone(&config), Restored::default()).unwrap()
         })
         .without_trace_hash();
-        Cluster { h, n, config }
+        let mut cluster = Cluster { h, n, config };
+        for i in 1..=n {
+            cluster.introduce_peers(i);
+        }
+        cluster
+    }
+
+    /// Reports each peer of a site that has just started, as membership does in an agent.
+    fn introduce_peers(&mut self, i: u32) {
+        self.h.turn(i, |kv, cx| {
+            for at in 0..cx.peers.len() {
+                kv.on_peer(cx, cx.peers.get(at), Change::Up);
+            }
+        });
     }
 
     /// Runs until all live nodes are readable, hold the same data and are replicas of each other.
@@ -48,7 +61,7 @@ impl Cluster {
             let up = || (1..=n).filter(|i| h.is_up(*i)).map(|i| h.site(i));
             let first = up().next().map(|kv| (kv.id(), kv.table().checksum()));
             up().all(|kv| {
-                kv.stage() == bruit_kv::Stage::Whole
+                kv.state().is_readable()
                     && Some((kv.id(), kv.table().checksum())) == first
                     && kv.replicas().len() + 1 >= up().count()
             })
@@ -78,6 +91,7 @@ impl Cluster {
         self.h.kill(i);
         let kv = Kv::new(PeerId(i.into()), Arc::clone(&self.config), restored).unwrap();
         self.h.restart(i, kv);
+        self.introduce_peers(i);
     }
 
     /// Makes a write that waits for `nodes` acknowledgements, and returns its outcome.

@@ -119,8 +119,6 @@ fn an_emptied_side_takes_the_data_of_the_other() {
 /// waits.
 fn between_sides(disk: impl Fn(&Disk) -> Disk, day: u32) -> Cluster {
     let (running, outsider) = cluster_and_outsider();
-    // An unpurged replica would not report its division to the harness's peers of revision 1.
-    let running = purged(&changed(&running, &[put("x", "")], 2), "x", 3);
     let mut cluster = boot(&[&running, &running, &outsider, &running], day);
     cluster.h.run(MINUTE);
     cluster.restart_with(4, Restored::new(disk(cluster.h.disk(4))));

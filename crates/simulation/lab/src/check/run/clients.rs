@@ -7,7 +7,7 @@ use crate::check::kv_model::KvModel;
 use crate::check::violation::{Invariant, Violation};
 use crate::check::watch::Watcher;
 use crate::cluster::{id, restore_replica};
-use bruit_kv::{Ack, Event, Expected, Kv, Mutation, Row, Stage, SyncState};
+use bruit_kv::{Ack, Event, Expected, Kv, Mutation, Row, SyncState};
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
@@ -173,10 +173,10 @@ impl Run<'_> {
         let others =
             (0..self.case.nodes).filter(up).filter_map(|other| self.world.protocol(other).kv());
         let others: Vec<_> =
-            others.filter(|other| other.stage() == Stage::Whole).map(Kv::table).collect();
+            others.filter(|other| other.state().is_readable()).map(Kv::table).collect();
         self.clients.model.on_replica_start(node, &others);
         self.clients.accepted.remove(&node);
-        if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.stage() == Stage::Whole) {
+        if let Some(kv) = self.world.protocol(node).kv().filter(|kv| kv.state().is_readable()) {
             self.clients.model.on_synced_without_bootstrap(kv);
         }
     }
@@ -329,7 +329,7 @@ impl Run<'_> {
         let Some((first, reference)) = replicas.first() else { return Ok(()) };
         let model = &self.clients.model;
         for (node, kv) in &replicas {
-            let message = if kv.stage() != Stage::Whole || !kv.is_ready() {
+            let message = if !kv.state().is_readable() || !kv.is_ready() {
                 format!("is {} and not ready", kv.state())
             } else if kv.id() != reference.id() {
                 format!("has a different database than node {first}")

@@ -40,10 +40,7 @@ struct Unsynced {
 pub(super) fn has_state(case: &Case) -> bool {
     let has_duplicate_names =
         case.script.iter().any(|entry| matches!(entry.act, Act::Claim { .. }));
-    // Without endpoint state the store takes its peers for wire revision 1, whose code paths a
-    // quarter of its cases cover.
-    let is_revision_1 = case.kv && bruit_proto::mix(case.seed).is_multiple_of(4);
-    case.ring.is_some() || !(case.partial || has_duplicate_names || is_revision_1)
+    case.ring.is_some() || !(case.partial || has_duplicate_names)
 }
 
 impl Run<'_> {

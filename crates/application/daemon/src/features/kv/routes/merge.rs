@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::CallError;
-use bruit::kv::{Awaiting, MergeEffect, Stage, Status};
+use bruit::kv::{Awaiting, MergeEffect, Status};
 use bruit::text::name_some;
 use bruit_api::kv::{MergePreview, MergeQuery, Merged};
 use bruit_dashboard::Names;
@@ -30,11 +30,11 @@ async fn plan(agent: &Agent, force: bool) -> Result<Plan, Problem> {
     if let Some(error) = CallError::of_merge(effect) {
         return Ok(Plan::Refuse(ProblemCode::MergeRefused, error.to_string()));
     }
-    let Status { apart, stage, with, .. } = agent.node.kv().status().await?;
+    let Status { apart, state, with, .. } = agent.node.kv().status().await?;
     let awaiting = agent.node.kv().sync_status().await?.awaiting;
     let tombstones = agent.node.kv().tombstones().await?;
     let names = Names::of(&agent.node).await?;
-    if apart.is_empty() && stage == Stage::Whole {
+    if apart.is_empty() && state.is_readable() {
         let why = "no member has an independently created database to merge with: join the other \
                    cluster first";
         return Ok(Plan::Refuse(ProblemCode::NothingToMerge, why.into()));
@@ -49,7 +49,7 @@ async fn plan(agent: &Agent, force: bool) -> Result<Plan, Problem> {
         return Ok(Plan::Refuse(ProblemCode::NeedsForce, why));
     }
     let mut merged = Merged { purged: tombstones.generation != 0, ..Merged::default() };
-    if stage == Stage::Whole {
+    if state.is_readable() {
         merged.with = apart.iter().map(|peer| names.name(*peer)).collect();
         merged.diverged = tombstones.diverged_peers.iter().map(|peer| names.name(*peer)).collect();
     }
