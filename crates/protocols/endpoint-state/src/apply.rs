@@ -65,7 +65,6 @@ impl<S: Spread> State<S> {
         if self.local_digest(node) != before {
             self.stalls.close(before);
         }
-        self.update_revision(cx, node);
         self.update_retirement(cx.now, node);
         // A pruned member may refute its removal before membership on this node has seen it leave.
         let has_returned =

@@ -54,8 +54,7 @@ pub(crate) struct Session {
 
 impl<S: Spread> State<S> {
     /// Reconciles the state of all nodes with `peer` over a stream, in both directions. Does
-    /// nothing while an earlier call is in progress. The caller must know that `peer` supports
-    /// this: earlier releases reject the stream.
+    /// nothing while an earlier call is in progress.
     pub fn catch_up(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if !self.is_running() || self.session.is_some() {
             return;

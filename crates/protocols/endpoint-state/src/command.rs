@@ -69,8 +69,7 @@ impl<S: Spread> State<S> {
     }
 
     /// Sets a key like [`set`](State::set), for a value that a protocol writes. It may have
-    /// [`Value::MAX`] bytes, which every release accepts, whatever the limit on the application's
-    /// values.
+    /// [`Value::MAX`] bytes, whatever the limit on the application's values.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).
@@ -113,8 +112,7 @@ impl<S: Spread> State<S> {
     /// The value travels along a spanning tree, in one copy per node and in batches with other
     /// nodes' values. That takes a fraction of the traffic, but tens of milliseconds longer. A node
     /// takes part in the tree from its first call. The value is pushed like any other while
-    /// heartbeats are enabled, or while some member has endpoint state but does not
-    /// [support](bruit_proto::Peers::supports) wire revision 2.
+    /// heartbeats are enabled, or while the node has no place in the tree.
     ///
     /// # Errors
     /// Fails in the same cases as [`set`](State::set).

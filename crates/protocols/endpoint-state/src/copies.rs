@@ -1,6 +1,6 @@
 //! Finds out how much of the local node's state given peers hold, and sends them the rest.
 //!
-//! Every release responds to a [`Request::CopyCheck`] with a SYN that has its digest of this node,
+//! A peer responds to a [`Request::CopyCheck`] with a SYN that has its digest of this node,
 //! and the usual exchange follows.
 
 use crate::digest::Digest;

@@ -58,7 +58,6 @@ impl<S: Spread> State<S> {
     pub(crate) fn update_retirement(&mut self, now: Time, node: PeerId) {
         let Some(entry) = self.table.get(node) else { return };
         let is_retired = self.may_retire(entry, now)
-            && !self.is_mixed()
             && (entry.last_seen.age(now) >= REPLICATED_FOR
                 || Rank::of(node, entry) < self.expiry.lowest_replicated);
         self.table.set_retired(node, is_retired);
@@ -66,9 +65,6 @@ impl<S: Spread> State<S> {
 
     /// Retires the nodes that are due. Returns the time until the next one may be.
     pub(crate) fn retire_departed(&mut self, now: Time) -> Option<Duration> {
-        if self.is_mixed() {
-            return None;
-        }
         let mut candidates = Vec::new();
         let mut recent = Vec::new();
         let mut deadlines = Vec::new();

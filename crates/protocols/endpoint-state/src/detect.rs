@@ -201,7 +201,6 @@ impl<S: Spread> State<S> {
         }
         cx.notify(Event::Alive(node));
         self.update_retirement(cx.now, node);
-        self.update_revision(cx, node);
     }
 
     /// Marks a node as dead, and emits [`Event::Dead`] if it was alive.
@@ -212,7 +211,6 @@ impl<S: Spread> State<S> {
         if std::mem::replace(&mut entry.alive, false) {
             entry.last_seen = LastSeen::from(cx.now);
             cx.notify(Event::Dead(node));
-            self.update_revision(cx, node);
         }
     }
 }

@@ -2,10 +2,7 @@
 //!
 //! With heartbeats, a round's SYN lists only the nodes that may still be running. Dormant nodes are
 //! covered by one checksum that precedes the SYN, and are listed only if the checksums differ.
-//! Agents of version 0.1.0 ignore that checksum and send the state of every unlisted node, so they
-//! receive complete lists.
 
-use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::liveness::Liveness;
 use crate::message::{Message, Syn};
@@ -13,7 +10,7 @@ use crate::spread::Spread;
 use crate::state::State;
 use crate::table::{Entry, checksum_of};
 use crate::wire::SUM_MASK;
-use bruit_proto::{Context, Origin, PeerId, Time};
+use bruit_proto::{Context, Origin, Time};
 
 /// How the dormant nodes that a SYN omits compare with the local ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,27 +40,10 @@ impl<S: Spread> State<S> {
         move |entry| liveness.is_gone(entry, now, quarantine)
     }
 
-    /// Returns a predicate for the nodes that the SYNs of a round to `peer` omit.
-    pub(crate) fn omission_filter<'a>(
-        &self,
-        now: Time,
-        peer: PeerId,
-    ) -> impl Fn(&Entry) -> bool + use<'a, S>
-    where
-        S: 'a,
-    {
-        let may_omit = self.table.get(peer).is_none_or(|entry| !entry.needs_all_digests);
-        let is_dormant = self.dormant_filter(now);
-        move |entry| may_omit && is_dormant(entry)
-    }
-
     /// Handles a peer's checksum of the nodes that its next SYN omits. It is sent only with
     /// heartbeats.
     pub(crate) fn on_omitted_checksum(&mut self, from: Origin, sum: u64) {
         self.omitted_checksum = from.peer.map(|peer| (peer, sum));
-        if let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer)) {
-            entry.needs_all_digests = false;
-        }
     }
 
     /// Compares the checksum that preceded a SYN with that of the dormant nodes that it omits.
@@ -92,32 +72,6 @@ impl<S: Spread> State<S> {
         if omitted == Omitted::Different {
             self.counters.differing += 1;
             self.reconcile_range(cx, from, syn.from, syn.to);
-        }
-    }
-
-    /// Detects a peer that ignores checksums: it sends the state of a dormant node that is
-    /// identical to the local copy.
-    pub(crate) fn detect_legacy_peer(
-        &mut self,
-        cx: &Context<'_, Self>,
-        from: Origin,
-        deltas: &[Delta],
-    ) {
-        let is_dormant = self.dormant_filter(cx.now);
-        let known = |delta: &Delta| {
-            let entry = self.table.get(delta.node);
-            delta.age > 0
-                && entry.is_some_and(|entry| {
-                    is_dormant(entry)
-                        && !entry.is_retired()
-                        && entry.endpoint.digest(delta.node) == delta.digest()
-                })
-        };
-        if self.config.beats()
-            && deltas.iter().any(known)
-            && let Some(entry) = from.peer.and_then(|peer| self.table.get_mut(peer))
-        {
-            entry.needs_all_digests = true;
         }
     }
 }

@@ -42,7 +42,7 @@ impl<S: Spread> State<S> {
     /// Starts the exchange of a gossip round, which covers all node ids.
     pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
         // Extension: nodes that have left or have long been dead need not be listed.
-        let omit = self.omission_filter(cx.now, to);
+        let omit = self.dormant_filter(cx.now);
         self.send_syns(cx, Destination::Peer(to), MIN_ID, MAX_ID, omit);
     }
 
@@ -167,13 +167,11 @@ impl<S: Spread> State<S> {
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
         // Extension: records which version of this node's own state the peer holds.
         let is_copy_new = self.note_copy(from, &ack.wants);
-        // Extension: recognises a peer that runs bruit 0.1.0.
-        self.detect_legacy_peer(cx, from, &ack.deltas);
 
         let mut to_send = self.requested(&ack.wants);
         let peer_has_more = self.apply_reply(cx, from, &ack.deltas, ack.more);
 
-        self.batch_requested(cx, from, &mut to_send); // Extension: diverts a bulk transfer.
+        self.batch_if_linked(cx, from.peer, &mut to_send); // Extension: diverts a bulk transfer.
         let (deltas, more) = self.deltas(cx, &[], &to_send);
         self.tracer.finish(from.peer, ack, &deltas); // Extension: records the exchange for display.
         if !deltas.is_empty() || self.sends_empty_replies() {

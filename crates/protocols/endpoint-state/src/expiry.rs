@@ -44,7 +44,7 @@ impl<S: Spread> State<S> {
 
     /// Schedules a sweep for the time when a node that departs now may be retired.
     pub(crate) fn sweep_later(&mut self, cx: &mut Context<'_, Self>) {
-        self.sweep_within(cx, if self.is_mixed() { SWEEP_INTERVAL } else { self.grace() });
+        self.sweep_within(cx, self.grace());
     }
 
     /// Schedules a sweep, unless an earlier one is scheduled or rounds perform it.

@@ -23,8 +23,6 @@ const MAX_WINDOW: usize = 32;
 const MIN_WINDOW: usize = 4;
 /// A reply that takes longer than this has waited in a queue, or come a long way.
 const SLOW_REPLY: Duration = Duration::from_millis(100);
-/// A wire revision whose releases all exchange state on streams.
-const STREAMS_REVISION: u8 = 5;
 /// A request is repeated after this time and two round trips.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 /// The number of unanswered requests after which a node's state is left to the exchange.
@@ -173,14 +171,8 @@ impl<S: Spread> State<S> {
             if fetches.round_trip > SLOW_REPLY
                 && (delta.is_truncated() || fetches.len() > MIN_WINDOW)
             {
-                self.fetch_on_stream(cx, source);
+                self.catch_up(cx, source);
             }
-        }
-    }
-
-    fn fetch_on_stream(&mut self, cx: &mut Context<'_, Self>, source: PeerId) {
-        if cx.peers.supports(source, STREAMS_REVISION) {
-            self.catch_up(cx, source);
         }
     }
 
@@ -210,14 +202,9 @@ impl<S: Spread> State<S> {
     /// them, this does nothing, because any ping of a live member starts a complete repair.
     pub fn request_state_of(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() && self.config.beats() {
-            self.request_own_state(cx, peer);
+            self.counters.syns += 1;
+            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
         }
-    }
-
-    /// Sends a SYN whose range holds only `peer`, which every release answers with its own state.
-    pub(crate) fn request_own_state(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.counters.syns += 1;
-        cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
     }
 
     /// Repeats the requests that have timed out.
@@ -232,7 +219,7 @@ impl<S: Spread> State<S> {
                 self.request(cx, Request { above, attempts: request.attempts + 1, ..request });
             } else {
                 self.fetches.waiting.retain(|_, offer| offer.source != request.offer.source);
-                self.fetch_on_stream(cx, request.offer.source);
+                self.catch_up(cx, request.offer.source);
             }
         }
         self.send_requests(cx);

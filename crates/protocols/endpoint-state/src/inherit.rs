@@ -7,8 +7,8 @@ use crate::value::{Key, Value};
 use bruit_proto::{Context, PeerId, Sorted};
 
 /// The number of successors that take over in turn. The first acts at half of the expiry time, and
-/// each further one a sixteenth of the expiry time later. Several are needed because agents of
-/// version 0.1.0 take over nothing.
+/// each further one a sixteenth of the expiry time later. Several are needed because a successor
+/// may run no endpoint state, or have no room for the values.
 const MAX_SUCCESSORS: u32 = 8;
 
 impl<S: Spread> State<S> {

@@ -6,7 +6,7 @@
 //!
 //! A list replaces the previous one of its bucket. Unlike tombstones, lists therefore need no
 //! garbage collection, and still correct a copy of any age. They travel as values with reserved
-//! names, so that every release relays them in version order.
+//! names, so that they are relayed in version order.
 
 use crate::value::{Key, Value};
 use bruit_proto::PeerId;

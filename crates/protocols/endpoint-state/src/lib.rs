@@ -37,7 +37,7 @@
 //!   return. Copies of tombstones and dead nodes carry their age, so all nodes drop them at about
 //!   the same time and reject late copies.
 //! * **Removing a key** publishes a short list of the keys that remain in its hash bucket, so keys
-//!   need no tombstones. Beside older members it starts a generation with all other keys instead.
+//!   need no tombstones.
 //! * **Departed nodes** are replicated for a limited time and in limited numbers. Afterwards they
 //!   cause no traffic, and joiners do not learn of them.
 //! * **Clocks are never compared.** A new generation is higher than the last known one, and a node

@@ -13,8 +13,7 @@ pub(crate) const GENERATION_KEY: &[u8] = b"generation";
 /// The first byte of the row key of a shared value. The length-prefixed namespace and name follow.
 /// The row holds an 8-byte timestamp, followed by the value or by `TOMBSTONE`.
 const SHARED_PREFIX: u8 = b's';
-/// The marker of a removed key. It is invalid UTF-8, so agents of version 0.1.0 skip the row as
-/// unreadable.
+/// The marker of a removed key. It is invalid UTF-8, so it is no value.
 const TOMBSTONE: &[u8] = &[0xff];
 /// The delay before a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -34,14 +34,9 @@ impl Process {
 }
 
 impl Endpoint {
-    /// Returns the key of the marker and the process that it names, if the state has one.
-    pub(crate) fn process_marker(&self) -> Option<(&Key, Process)> {
-        let mut hidden = self.hidden().iter();
-        hidden.find_map(|(key, value)| Some((key, Process::decode(key, &value.value)?)))
-    }
-
+    /// Returns the process that the marker names, if the state has one.
     pub(crate) fn process(&self) -> Option<Process> {
-        self.process_marker().map(|(_, process)| process)
+        self.hidden().iter().find_map(|(key, value)| Process::decode(key, &value.value))
     }
 
     /// Returns whether one of this endpoint's own values is known not to come from the process

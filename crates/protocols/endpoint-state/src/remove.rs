@@ -2,10 +2,10 @@
 //!
 //! A node removes a key by publishing a [key list](crate::key_list).
 //!
-//! In a [mixed cluster](crate::revision) it starts a new generation instead, which contains all its
-//! other keys. Its version counter continues, which shows peers that the process has not restarted.
-//! They [carry the old values over](crate::carried) until the new generation is complete, and then
-//! report the missing keys as removed.
+//! If the list would exceed a value, the node starts a new generation instead, which contains all
+//! its other keys. Its version counter continues, which shows peers that the process has not
+//! restarted. They [carry the old values over](crate::carried) until the new generation is
+//! complete, and then report the missing keys as removed.
 
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
@@ -198,15 +198,10 @@ impl<S: Spread> State<S> {
         if removed.is_empty() || !self.is_running() {
             return;
         }
-        if self.is_mixed() {
-            return self.advance_generation(cx);
-        }
         let above = self.own().max_version();
         for bucket in removed.iter().map(key_list::bucket).collect::<BTreeSet<_>>() {
             let version = self.versions.issue();
-            // Before 0.6.0, a peer takes the process marker for an ordinary key.
-            let marker = self.own().process_marker().map(|(key, _)| key);
-            let remaining = self.own().values().map(|(key, _)| key).chain(marker);
+            let remaining = self.own().values().map(|(key, _)| key);
             let Some((key, list)) = key_list::encode(bucket, remaining, version) else {
                 return self.advance_generation(cx);
             };
@@ -217,7 +212,7 @@ impl<S: Spread> State<S> {
     }
 
     /// Starts the next generation, which replaces every copy of this node's state.
-    pub(crate) fn advance_generation(&mut self, cx: &mut Context<'_, Self>) {
+    fn advance_generation(&mut self, cx: &mut Context<'_, Self>) {
         let current = self.own().heart_beat.generation;
         self.switch_generation(cx, HeartBeat::next_generation(Some(current), None, 0));
         self.pacer.record_change(cx.now);

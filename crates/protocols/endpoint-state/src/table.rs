@@ -26,9 +26,8 @@ pub(crate) struct Table {
     pub(crate) store_cache: StoreCache,
     interner: Interner,
     checksum: u64,
-    /// The numbers of entries that are retired, and that belong to older peers.
+    /// The number of entries that are retired.
     retired: usize,
-    older: usize,
     max: usize,
     pub(crate) full: u64,
 }
@@ -42,7 +41,6 @@ impl Table {
             interner: Interner::default(),
             checksum: 0,
             retired: 0,
-            older: 0,
             max,
             full: 0,
         }
@@ -107,22 +105,10 @@ impl Table {
         self.retired
     }
 
-    pub(crate) fn set_older(&mut self, node: PeerId, is_older: bool) {
-        if let Some(entry) = self.entries.get_mut(node) {
-            self.older = self.older + usize::from(is_older) - usize::from(entry.is_older);
-            entry.is_older = is_older;
-        }
-    }
-
-    pub(crate) fn has_older_peer(&self) -> bool {
-        self.older > 0
-    }
-
     pub(crate) fn remove(&mut self, node: PeerId) -> Option<Entry> {
         let entry = self.entries.remove(node)?;
         self.checksum = self.checksum.wrapping_sub(hash(node, &entry));
         self.retired -= usize::from(entry.is_retired);
-        self.older -= usize::from(entry.is_older);
         self.update_visible_keys(&entry.endpoint);
         Some(entry)
     }
@@ -132,15 +118,13 @@ impl Table {
         self.checksum
     }
 
-    /// Recomputes the checksum and the counts from the entries.
+    /// Recomputes the checksum and the count from the entries.
     pub(crate) fn check_invariants(&self) {
         let checksum =
             self.iter().map(|(node, entry)| hash(node, entry)).fold(0, u64::wrapping_add);
         assert_eq!(self.checksum, checksum, "the checksum is that of the endpoints");
         let retired = self.iter().filter(|(_, entry)| entry.is_retired).count();
         assert_eq!(self.retired, retired, "the retired endpoints are counted");
-        let older = self.iter().filter(|(_, entry)| entry.is_older).count();
-        assert_eq!(self.older, older, "the older peers are counted");
         for (_, entry) in self.iter() {
             entry.endpoint.check_invariants();
         }

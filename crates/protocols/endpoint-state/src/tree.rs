@@ -6,23 +6,20 @@
 //! except for pushed updates, which reach every node anyway. A link lasts until one of its nodes
 //! fails, leaves or restarts. The exchange repairs whatever the tree misses.
 //!
-//! The tree is used only while every member that has endpoint state supports it. Otherwise a node
-//! pushes its state like any other change. [`TreeMessage`] lists the messages.
+//! A node that finds no parent pushes its state like any other change. [`TreeMessage`] lists the
+//! messages.
 
 mod batch;
 mod repeat;
 
 use crate::delta::Delta;
 use crate::disguised::TreeMessage;
-use crate::message::{Ack2, Message};
 use crate::spread::Spread;
 use crate::state::{State, Timer};
 use batch::Link;
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Rng, Time};
 use std::collections::BTreeMap;
 
-/// The wire revision that adds the tree.
-const REVISION: u8 = 2;
 /// The number of children of a node if all nodes join at once.
 const FAN_OUT: usize = 8;
 /// The maximum number of links. In a cluster that grows one node at a time, the root gets about 8
@@ -120,8 +117,7 @@ impl<S: Spread> State<S> {
     pub(crate) fn publish_on_tree(&mut self, cx: &mut Context<'_, Self>, above: u64) -> bool {
         let is_attached =
             self.tree.parent.is_some() || (self.rank_by_id() == 0 && !self.tree.links.is_empty());
-        let is_usable =
-            self.tree.is_withholding || (is_attached && self.legacy_member(cx).is_none());
+        let is_usable = self.tree.is_withholding || is_attached;
         if is_usable {
             self.forward(cx, self.me, above, None);
         }
@@ -190,64 +186,44 @@ impl<S: Spread> State<S> {
         self.detection.partners().partition_point(|peer| *peer < self.me)
     }
 
-    /// Returns a live member that has endpoint state but does not take part in the tree.
-    fn legacy_member(&self, cx: &Context<'_, Self>) -> Option<PeerId> {
-        let known = self
-            .table
-            .iter()
-            .filter(|(node, entry)| *node != self.me && entry.alive && !entry.endpoint.is_blank());
-        known
-            .map(|(node, _)| node)
-            .find(|node| !cx.peers.supports(*node, REVISION) && !self.is_stateless(*node))
-    }
-
     /// Sends the next request to link, or falls back to pushing the local node's state.
     fn attach(&mut self, cx: &mut Context<'_, Self>) {
         if self.detection.partners().is_empty() {
             return;
         }
-        let is_mixed = self.legacy_member(cx).is_some();
         let is_large = self.detection.partners().len() > SMALL_CLUSTER;
         let fast_attempts = if is_large { MAX_FAST_ATTEMPTS_IF_LARGE } else { MAX_FAST_ATTEMPTS };
         let is_late = self.tree.attempts >= fast_attempts;
-        if self.tree.is_withholding && (is_mixed || is_late) {
+        if self.tree.is_withholding && is_late {
             self.disseminate(cx, self.me, 0, None);
         }
-        let Some(peer) = self.candidate(cx, is_late) else { return };
-        if is_mixed {
-            return;
-        }
-        if peer < self.me {
-            cx.send(peer, TreeMessage::LinkRequest.encode());
-        }
-        if !cx.peers.supports(peer, REVISION) {
-            // Its state shows whether it supports the tree.
-            self.request_own_state(cx, peer);
+        let parent = self.choose_parent(cx.rng, is_late);
+        match parent {
+            Some(parent) => cx.send(parent, TreeMessage::LinkRequest.encode()),
+            // The root waits for its first child for as long as another node would for a parent.
+            None if self.tree.is_withholding => {}
+            None => return,
         }
         self.tree.attempts += 1;
         let interval = if is_late { self.config.every } else { retry_interval(self.tree.attempts) };
-        self.tree.attach_at = Some(cx.now + interval.max(cx.peers.round_trip(peer)));
+        let round_trip = parent.map_or(Duration::ZERO, |parent| cx.peers.round_trip(parent));
+        self.tree.attach_at = Some(cx.now + interval.max(round_trip));
     }
 
-    /// Selects the peer to contact: a parent or, for a root that is waiting for its first child,
-    /// any peer.
-    fn candidate(&self, cx: &mut Context<'_, Self>, is_late: bool) -> Option<PeerId> {
-        let live = self.detection.partners();
+    /// Selects the peer that the next request goes to.
+    fn choose_parent(&self, rng: &mut Rng, is_late: bool) -> Option<PeerId> {
         let rank = self.rank_by_id();
-        let lower = &live[..rank];
+        let lower = &self.detection.partners()[..rank];
+        if rank == 0 || self.tree.attempts >= MAX_ATTEMPTS {
+            return None;
+        }
         if is_late {
             // Members without endpoint state never respond.
-            let supporters: Vec<PeerId> =
-                lower.iter().copied().filter(|peer| cx.peers.supports(*peer, REVISION)).collect();
-            let peer = pick(cx.rng, &supporters);
-            return if self.tree.attempts < MAX_ATTEMPTS { peer } else { None };
-        }
-        if lower.is_empty() {
-            let peer = pick(cx.rng, live);
-            return if self.tree.is_withholding { peer } else { None };
+            let has_state = |peer: &PeerId| self.endpoint(*peer).is_some_and(|it| !it.is_blank());
+            return pick(rng, &Vec::from_iter(lower.iter().copied().filter(has_state)));
         }
         if self.tree.attempts >= PREFERRED_ATTEMPTS {
-            return pick(cx.rng, lower);
+            return pick(rng, lower);
         }
         let preferred = &lower[(rank - 1) / FAN_OUT..];
         preferred
@@ -293,14 +269,9 @@ impl<S: Spread> State<S> {
         self.on_batch(cx, from, deltas);
     }
 
-    /// Accepts a child. In a cluster that cannot use the tree, responds with the state of a member
-    /// that shows why.
+    /// Accepts a child, if there is room for it.
     fn on_link_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, child: PeerId) {
-        if let Some(legacy) = self.legacy_member(cx) {
-            let (deltas, _) = self.deltas(cx, &[], &[(legacy, 0)]);
-            self.counters.ack2s += 1;
-            cx.reply(from.path, Message::Ack2(Ack2 { deltas, more: false }));
-        } else if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
+        if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
             self.tree.links.entry(child).or_default();
             self.tree.is_withholding &= self.rank_by_id() > 0;
             cx.reply(from.path, TreeMessage::LinkAccepted.encode());
@@ -327,7 +298,6 @@ impl<S: Spread> State<S> {
             self.tree.former_parent = Some(peer);
             self.tree.attempts = 0;
         }
-        // The peer may also have been the last member that kept the cluster from using the tree.
         self.attach_soon(cx);
     }
 }

@@ -20,9 +20,6 @@ const WINDOW: Duration = Duration::from_secs(12);
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 enum Level {
     Membership,
-    /// Endpoint state without announcements. To its peers, such a node looks like an agent of an
-    /// earlier release.
-    Legacy,
     /// Endpoint state with the announcements of the wire revision and of aggregation.
     State,
     /// The node records its join.
@@ -34,7 +31,6 @@ enum Level {
 fn node(process: &Process, level: Level) -> Full {
     match level {
         Level::Membership => process.full(),
-        Level::Legacy => process.stateful(),
         Level::Agent => {
             let mut config = lifecycle::Config::default();
             config.has_seeds = process.index != 0;
@@ -107,7 +103,7 @@ impl Cluster {
                 .and_then(|state| state.endpoint(id(of)))
                 .map(|it| it.digest(id(of)))
         };
-        self.running(Level::Legacy)
+        self.running(Level::State)
             .all(|i| self.running(Level::State).all(|of| endpoint(i, of) == endpoint(of, of)))
     }
 
@@ -251,20 +247,18 @@ fn lost_batches_are_repaired() {
 }
 
 #[test]
-fn announcements_are_pushed_to_members_outside_the_tree() {
-    for others in [Level::Legacy, Level::Membership] {
-        for n in 2..10 {
-            let mut levels: Vec<Level> =
-                (0..n).map(|i| if i % 3 == 0 { others } else { Level::History }).collect();
-            levels.push(Level::History);
-            let mut cluster = Cluster::new(levels, n.into(), Links::default());
-            cluster.join(0..n);
-            let cost = cluster.join(n..n + 1);
-            assert!(
-                cost.announced < Duration::from_millis(600) && cost.recorded < WINDOW,
-                "{n} nodes, {others:?}: {cost:?}"
-            );
-        }
+fn announcements_and_history_bypass_members_without_state() {
+    for n in 2..10 {
+        let mut levels: Vec<Level> =
+            (0..n).map(|i| if i % 3 == 0 { Level::Membership } else { Level::History }).collect();
+        levels.push(Level::History);
+        let mut cluster = Cluster::new(levels, n.into(), Links::default());
+        cluster.join(0..n);
+        let cost = cluster.join(n..n + 1);
+        assert!(
+            cost.announced < Duration::from_millis(600) && cost.recorded < Duration::from_secs(1),
+            "{n} nodes: {cost:?}"
+        );
     }
 }
 

@@ -5,7 +5,7 @@ use crate::cluster::SECOND;
 use crate::cluster::world;
 use crate::effort;
 use crate::state_world::{generation, hosts, remove, set, start, state};
-use bruit_proto::{Duration, Rng};
+use bruit_proto::{Duration, PeerId, Rng};
 use bruit_sim::{Links, World, id};
 use bruit_stacks::state::{Endpoint, Event};
 use bruit_stacks::{Full, FullEvent};
@@ -16,9 +16,10 @@ const OWNER: u32 = 0;
 const LAST: u32 = NODES - 1;
 const STEPS: u32 = 40;
 
-/// When a member of an earlier release is present.
+/// When the owner names its new keys so that they share a bucket. The bucket's key list then
+/// overflows, and a removal starts a generation.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Older {
+enum Collisions {
     Never,
     Always,
     Later,
@@ -31,6 +32,7 @@ struct Scenario {
     keys: Vec<String>,
     removed: BTreeSet<String>,
     writes: u32,
+    has_collisions: bool,
     /// What each node knows of the owner's keys from events alone.
     watched: BTreeMap<(u32, String), String>,
 }
@@ -42,11 +44,17 @@ impl Scenario {
         set(&mut self.world, OWNER, key, &format!("{:width$}", self.writes));
     }
 
+    fn key(&self, number: u32) -> String {
+        let mut names = (0..).map(|suffix| format!("key-{number}-{suffix}"));
+        names.find(|name| !self.has_collisions || PeerId::named(name).0.is_multiple_of(32)).unwrap()
+    }
+
     /// Adds a new key or, sometimes, one that was removed before.
     fn add(&mut self) {
-        let earlier = format!("key-{}", self.rng.below(self.writes + 1));
+        let number = self.rng.below(self.writes + 1);
+        let earlier = self.key(number);
         let is_reused = self.removed.contains(&earlier) && !self.keys.contains(&earlier);
-        let key = if is_reused { earlier } else { format!("key-{}", self.writes) };
+        let key = if is_reused { earlier } else { self.key(self.writes) };
         self.write(&key);
         self.keys.push(key);
     }
@@ -117,9 +125,9 @@ impl Scenario {
     }
 }
 
-fn run(seed: u64, older: Older) -> Result<(), String> {
-    let mut world = hosts(NODES, seed, (older != Older::Never).then_some(LAST));
-    start(&mut world, 0..if older == Older::Always { NODES } else { LAST });
+fn run(seed: u64, collisions: Collisions) -> Result<(), String> {
+    let mut world = hosts(NODES, seed);
+    start(&mut world, 0..LAST);
     let first_generation = generation(&world, OWNER);
     let mut scenario = Scenario {
         world,
@@ -127,10 +135,12 @@ fn run(seed: u64, older: Older) -> Result<(), String> {
         keys: Vec::new(),
         removed: BTreeSet::new(),
         writes: 0,
+        has_collisions: collisions == Collisions::Always,
         watched: BTreeMap::new(),
     };
     // With its two announcements, the larger node is full.
-    for _ in 0..[254, 20][seed as usize % 2] {
+    let smaller = if collisions == Collisions::Never { 20 } else { 70 };
+    for _ in 0..[254, smaller][seed as usize % 2] {
         scenario.add();
     }
     scenario.run(5 * SECOND)?;
@@ -142,7 +152,8 @@ fn run(seed: u64, older: Older) -> Result<(), String> {
         ..Links::default()
     });
     for step in 0..STEPS {
-        if step == STEPS / 2 && older != Older::Always {
+        if step == STEPS / 2 {
+            scenario.has_collisions = collisions != Collisions::Never;
             scenario.world.heal();
             world::start(&mut scenario.world, LAST);
             scenario.run(3 * SECOND)?;
@@ -152,20 +163,21 @@ fn run(seed: u64, older: Older) -> Result<(), String> {
     scenario.world.heal();
     scenario.world.set_links(Links::default());
     scenario.run(60 * SECOND)?;
-    if older == Older::Never && generation(&scenario.world, OWNER) != first_generation {
-        return Err("the owner has started a generation".into());
+    let is_same_generation = generation(&scenario.world, OWNER) == first_generation;
+    if is_same_generation != (collisions == Collisions::Never) {
+        return Err("the owner must start a generation exactly if a key list overflows".into());
     }
     scenario.check_copies()
 }
 
 /// `CHURN_SEEDS=FIRST..END` selects other seeds.
 #[expect(clippy::disallowed_methods, reason = "the variable only selects the seeds")]
-fn check(older: Older) {
+fn check(collisions: Collisions) {
     let seeds =
         std::env::var("CHURN_SEEDS").unwrap_or_else(|_| effort::sample_or("0..1", "0..4").into());
     let (first, end) = seeds.split_once("..").expect("a range");
     for seed in first.parse().unwrap()..end.parse().unwrap() {
-        if let Err(why) = run(seed, older) {
+        if let Err(why) = run(seed, collisions) {
             panic!(
                 "{why}; replay with `CHURN_SEEDS={seed}..{} cargo test -p bruit-stacks \
                  --all-features state_churn`",
@@ -177,32 +189,15 @@ fn check(older: Older) {
 
 #[test]
 fn only_real_removals_are_reported() {
-    check(Older::Never);
+    check(Collisions::Never);
 }
 
 #[test]
-fn only_real_removals_are_reported_beside_an_older_member() {
-    check(Older::Always);
+fn only_real_removals_are_reported_by_new_generations() {
+    check(Collisions::Always);
 }
 
 #[test]
-fn only_real_removals_are_reported_when_an_older_member_joins() {
-    check(Older::Later);
-}
-
-#[test]
-fn older_member_that_returns_is_sent_a_generation() {
-    let mut world = hosts(NODES, 1, Some(LAST));
-    start(&mut world, 0..NODES);
-    set(&mut world, OWNER, "load", "1");
-    world.run(SECOND);
-    world.partition(&[LAST]);
-    world.run(60 * SECOND);
-    let before = generation(&world, OWNER);
-    remove(&mut world, OWNER, "load");
-    assert_eq!(generation(&world, OWNER), before);
-    world.heal();
-    world.run(60 * SECOND);
-    assert_eq!(generation(&world, OWNER), before + 1);
-    assert_eq!(state(&world, LAST).get(id(OWNER), "load"), None);
+fn only_real_removals_are_reported_when_a_key_list_begins_to_overflow() {
+    check(Collisions::Later);
 }

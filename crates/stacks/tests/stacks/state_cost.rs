@@ -34,7 +34,7 @@ fn cost(world: &mut World<Full>, change: impl FnOnce(&mut World<Full>)) -> u64 {
 #[test]
 fn removal_costs_about_as_much_as_an_addition() {
     for others in [50, 240] {
-        let mut world = hosts(8, 1, None);
+        let mut world = hosts(8, 1);
         start(&mut world, 0..8);
         cost(&mut world, |world| fill(world, 0, 8..8 + others));
         let added: u64 = (0..8).map(|k| cost(&mut world, |world| fill(world, 0, k..k + 1))).sum();
@@ -48,7 +48,7 @@ fn removal_costs_about_as_much_as_an_addition() {
 #[test]
 fn joiner_receives_a_large_state_once() {
     let n = 48;
-    let mut world = hosts(n + 3, 1, None);
+    let mut world = hosts(n + 3, 1);
     for i in 0..n {
         world::start(&mut world, i);
         fill(&mut world, i, 0..50);
@@ -85,7 +85,7 @@ fn pass_through(world: &mut World<Full>, nodes: Range<u32>) {
 #[test]
 fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
     let last = effort::sample_or(150, 1_020);
-    let mut world = hosts(last + 2, 1, None);
+    let mut world = hosts(last + 2, 1);
     start(&mut world, 0..4);
     world.command(3, |full, cx| {
         full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "2").unwrap())
@@ -110,7 +110,7 @@ fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
 
 #[test]
 fn nodes_that_saw_a_departure_at_different_times_agree() {
-    let mut world = hosts(6, 1, None);
+    let mut world = hosts(6, 1);
     start(&mut world, 0..6);
     world.partition(&[4, 5]);
     world.run(4_000 * SECOND);
@@ -125,7 +125,7 @@ fn nodes_that_saw_a_departure_at_different_times_agree() {
 
 #[test]
 fn node_that_rejected_a_shared_value_agrees_on_its_departed_writer() {
-    let mut world = hosts(4, 1, None);
+    let mut world = hosts(4, 1);
     start(&mut world, 0..4);
     let schemas =
         [(Key::shared("bucket", "w"), Schema::F64 { min: 0.0, max: 9.0, max_change_per_s: None })]
@@ -141,22 +141,8 @@ fn node_that_rejected_a_shared_value_agrees_on_its_departed_writer() {
 }
 
 #[test]
-fn nothing_is_retired_beside_an_older_member() {
-    let mut world = hosts(6, 1, Some(1));
-    start(&mut world, 0..4);
-    world.kill(3);
-    world.run(4_000 * SECOND);
-    start(&mut world, [4]);
-    assert!(agree(&world) && state(&world, 4).endpoint(id(3)).is_some());
-    world.kill(1);
-    world.run(60 * SECOND);
-    start(&mut world, [5]);
-    assert!(agree(&world) && state(&world, 5).endpoint(id(3)).is_none());
-}
-
-#[test]
 fn node_without_a_copy_prunes_a_retired_node() {
-    let mut world = hosts(5, 1, None);
+    let mut world = hosts(5, 1);
     start(&mut world, 0..3);
     pass_through(&mut world, 3..4);
     world.run(4_000 * SECOND);

@@ -7,13 +7,9 @@ use bruit_sim::{World, id};
 use bruit_stacks::Full;
 use bruit_stacks::state::State;
 
-/// Returns `n` hosts without processes. The host `older` announces no wire revision, so its peers
-/// treat it like an earlier release.
-pub(crate) fn hosts(n: u32, seed: u64, older: Option<u32>) -> World<Full> {
+/// Returns `n` hosts without processes.
+pub(crate) fn hosts(n: u32, seed: u64) -> World<Full> {
     Hosts::encrypted(n, seed).build(move |process| {
-        if older == Some(process.index) {
-            return process.stateful();
-        }
         process.agent(Default::default(), |parts| {
             parts.services = None;
             parts.kv = None;

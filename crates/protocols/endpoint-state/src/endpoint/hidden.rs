@@ -46,10 +46,6 @@ impl Endpoint {
         self.hidden().iter().filter_map(|(key, value)| KeyList::decode(key, value))
     }
 
-    pub(crate) fn has_key_lists(&self) -> bool {
-        self.key_lists().next().is_some()
-    }
-
     /// Returns whether `key` is known to have been removed after `value` was written.
     pub(crate) fn is_removed(&self, key: &Key, value: &Value) -> bool {
         !is_metadata(key, value) && self.key_lists().any(|list| list.removes(key, value))

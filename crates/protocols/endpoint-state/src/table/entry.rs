@@ -16,11 +16,6 @@ pub(crate) struct Entry {
     pub(crate) phi_disagrees: bool,
     /// Whether membership reported a graceful leave.
     pub(crate) left: bool,
-    /// Whether the node ignores the checksum of omitted digests, as agents of version 0.1.0 do, and
-    /// so must be sent all digests.
-    pub(crate) needs_all_digests: bool,
-    /// Whether the node is alive and announces an [older revision](crate::revision).
-    pub(super) is_older: bool,
     /// Whether a peer still replicates the node for a shared value that this copy has rejected.
     pub(crate) is_needed_elsewhere: bool,
     pub(super) is_retired: bool,
@@ -36,15 +31,9 @@ impl Entry {
             arrivals: None,
             phi_disagrees: false,
             left: false,
-            needs_all_digests: false,
-            is_older: false,
             is_needed_elsewhere: false,
             is_retired: false,
         }
-    }
-
-    pub(crate) fn is_older(&self) -> bool {
-        self.is_older
     }
 
     /// Returns whether the node has [departed](crate::departed) and is no longer replicated.

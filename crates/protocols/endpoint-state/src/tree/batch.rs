@@ -4,7 +4,6 @@ use crate::delta::Delta;
 use crate::disguised::TreeMessage;
 use crate::spread::Spread;
 use crate::state::State;
-use crate::table::Entry;
 use crate::wire::delta_size;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 use std::collections::BTreeMap;
@@ -105,19 +104,6 @@ impl<S: Spread> State<S> {
                 link.enqueue(node, above);
             }
             self.flush_soon(cx);
-        }
-    }
-
-    /// Like [`batch_if_linked`](State::batch_if_linked), for the deltas that an ACK requests.
-    pub(crate) fn batch_requested(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        to_send: &mut Vec<(PeerId, u64)>,
-    ) {
-        // An older peer requests all offers at once, and batches would only offer them again.
-        if !from.peer.and_then(|peer| self.table.get(peer)).is_some_and(Entry::is_older) {
-            self.batch_if_linked(cx, from.peer, to_send);
         }
     }
 
