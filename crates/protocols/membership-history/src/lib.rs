@@ -9,8 +9,7 @@
 //!     success ──> EntryLog ──> Event::Stored: acknowledge the request
 //!     failure ──> Event::Lost: the entry is discarded
 //!
-//!   a stored entry ──datagram──> the root of a spanning tree ──batches──> all nodes that support
-//!                                                                         wire revision 2
+//!   a stored entry ──datagram──> the root of a spanning tree ──batches──> all nodes
 //!
 //!   Message::Digest, piggybacked each second to one random peer:
 //!     match      nothing to do
@@ -37,9 +36,8 @@
 //! * **Cost.** While histories match, each node piggybacks three bytes per second. Among 10,000
 //!   entries, finding the newest takes 281 bytes in two turns, and finding any other takes 1.2 KB
 //!   in six (see this crate's `PAPER.md`).
-//! * **Why not `bruit-antientropy`.** These messages are part of wire format 1, which agents of all
-//!   versions support. Also, usually only the newest entries differ, and the first turn lists
-//!   sixteen of them.
+//! * **Why not `bruit-antientropy`.** Usually only the newest entries differ, and the first turn
+//!   lists sixteen of them.
 //!
 //! This crate does not authenticate entries, and relies on encryption to exclude non-members. A
 //! faulty member can add entries, and can displace old ones by adding 10,000 new ones, but cannot

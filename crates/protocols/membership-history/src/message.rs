@@ -8,8 +8,8 @@ pub enum Message {
     /// A 16-bit digest of the sender's history, sent in a datagram to one peer each second. It is
     /// salted with the sender and the receiver, so a collision affects only one pair of nodes.
     Digest(u16),
-    /// An entry that the receiver lacks, sent in a sync session. From wire revision 2, also a new
-    /// entry pushed in a datagram.
+    /// An entry that the receiver lacks, sent in a sync session, or a new entry pushed in a
+    /// datagram.
     Entry(Arc<Entry>),
     /// The last message of the sender's turn in a sync session. The receiver responds next.
     Turn(Turn),

@@ -1,22 +1,20 @@
 //! Pushes new entries by datagram, so that they reach all nodes without a sync session each.
 //!
-//! The members that support wire revision 2 form a [`SpanningTree`] in which ids ascend from the
-//! root. The origin of an entry sends it to the root, which gathers entries briefly and sends them
-//! down the tree, many per packet. An entry from a higher id is therefore on its way up, and one
-//! from a lower id on its way down, so no entry circulates even if member lists differ. Sync
-//! sessions repair losses, and serve the other members.
+//! The members form a [`SpanningTree`] in which ids ascend from the root. The origin of an entry
+//! sends it to the root, which gathers entries briefly and sends them down the tree, many per
+//! packet. An entry from a higher id is therefore on its way up, and one from a lower id on its way
+//! down, so no entry circulates even if member lists differ. Sync sessions reach the nodes that the
+//! tree misses, which under partial membership are most.
 
 use crate::config::Config;
 use crate::entry::{Entry, EntryId};
 use crate::history::{History, Timer};
 use crate::message::Message;
 use bruit_data_structures::SpanningTree;
-use bruit_proto::{Context, Duration, Origin, PeerId, Peers, Time};
+use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The wire revision that allows an entry in a datagram.
-const REVISION: u8 = 2;
 const FAN_OUT: u32 = 8;
 /// The root sends its entries once none has arrived for this long. By then the nodes of a burst of
 /// joins agree on the tree.
@@ -106,9 +104,8 @@ impl History {
     /// it. The root and the peer of a session may both have just failed.
     pub(crate) fn send_copies(&self, cx: &mut Context<'_, Self>, id: EntryId) {
         let Some(entry) = self.log.get(&id) else { return };
-        let members = cx.peers;
         let mut peers = Vec::new();
-        cx.pick(FAN_OUT, &|peer| !members.supports(peer, REVISION), &mut peers);
+        cx.pick(FAN_OUT, &|_| false, &mut peers);
         for peer in peers {
             cx.send(peer, Message::Entry(Arc::clone(entry)));
         }
@@ -167,7 +164,7 @@ impl History {
     fn send_up(&mut self, cx: &mut Context<'_, Self>, id: EntryId) -> bool {
         let Some(entry) = self.log.get(&id) else { return false };
         let push = &mut self.push;
-        let lowest = Supporters(cx.peers).next(PeerId::NONE);
+        let lowest = cx.peers.next(PeerId::NONE);
         if lowest.is_some() {
             push.settled_at = cx.now + GATHER_IDLE_TIME + PROPAGATION_TIME;
         }
@@ -189,7 +186,7 @@ impl History {
     /// Sends the next burst of gathered entries down the tree, or to the root if the local node is
     /// no longer the root.
     fn send_gathered(&mut self, cx: &mut Context<'_, Self>) {
-        let is_root = Supporters(cx.peers).next(PeerId::NONE).is_none_or(|lowest| lowest > self.me);
+        let is_root = cx.peers.next(PeerId::NONE).is_none_or(|lowest| lowest > self.me);
         let mut bytes = 0;
         while bytes < MAX_BURST_BYTES
             && let Some(id) = self.push.gathered.pop_first()
@@ -208,12 +205,11 @@ impl History {
         let Some(entry) = self.log.get(&id) else { return };
         let now = cx.now;
         let me = self.me;
-        let peers = Supporters(cx.peers);
         self.push.children.take_if(|(computed_at, _)| *computed_at != now);
         let (_, children) = self.push.children.get_or_insert_with(|| {
             (
                 now,
-                SpanningTree { peers: &peers, me, root: PeerId::NONE, fan_out: FAN_OUT }
+                SpanningTree { peers: cx.peers, me, root: PeerId::NONE, fan_out: FAN_OUT }
                     .edges()
                     .children,
             )
@@ -224,38 +220,5 @@ impl History {
         if id.origin != me || !children.is_empty() {
             self.push.settled_at = self.push.settled_at.max(now + PROPAGATION_TIME);
         }
-    }
-}
-
-/// The peers that accept entries in datagrams.
-struct Supporters<'a>(&'a dyn Peers);
-
-impl Supporters<'_> {
-    fn iter(&self) -> impl Iterator<Item = PeerId> {
-        (0..self.0.len()).map(|i| self.0.get(i)).filter(|peer| self.0.supports(*peer, REVISION))
-    }
-
-    /// Walks around the ring from `start` by `step`, and returns the first supporter.
-    fn first(&self, start: PeerId, step: impl Fn(PeerId) -> Option<PeerId>) -> Option<PeerId> {
-        let ring = std::iter::successors(step(start), |peer| step(*peer));
-        ring.take(self.0.len() as usize).find(|peer| self.0.supports(*peer, REVISION))
-    }
-}
-
-impl Peers for Supporters<'_> {
-    fn len(&self) -> u32 {
-        self.iter().count() as u32
-    }
-    fn get(&self, i: u32) -> PeerId {
-        self.iter().nth(i as usize).expect("the index is below the number of peers")
-    }
-    fn contains(&self, peer: PeerId) -> bool {
-        self.0.contains(peer) && self.0.supports(peer, REVISION)
-    }
-    fn next(&self, peer: PeerId) -> Option<PeerId> {
-        self.first(peer, |peer| self.0.next(peer))
-    }
-    fn previous(&self, peer: PeerId) -> Option<PeerId> {
-        self.first(peer, |peer| self.0.previous(peer))
     }
 }
