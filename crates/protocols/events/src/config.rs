@@ -1,3 +1,4 @@
+use crate::rate::MaxRate;
 use crate::user_event::UserEvent;
 use std::fmt;
 use std::time::Duration;
@@ -17,11 +18,14 @@ pub struct Config {
     ///
     /// An event that is evicted before it reaches a node is lost to that node, so the window limits
     /// the sustainable event rate. See [`Events::throttle_delay`](crate::Events::throttle_delay).
-    /// For a larger window, use [`Events::with_max_rate`](crate::Events::with_max_rate).
+    /// For a larger window, set [`max_rate`](Config::max_rate).
     pub window: usize,
     /// Maximum total encoded size of the stored events, in bytes. Defaults to 1 MiB, or 4,096
     /// events of 256 bytes. Each event takes about 200 more bytes in memory.
     pub window_bytes: usize,
+    /// The event rate for which the window is sized, in place of [`window`](Config::window).
+    /// [`window_bytes`](Config::window_bytes) is raised if it is too small for that.
+    pub max_rate: Option<MaxRate>,
     /// Whether a joining node delivers the events that were sent before it joined and that its
     /// peers still store.
     pub replay: bool,
@@ -84,8 +88,8 @@ impl fmt::Display for BadConfig {
 impl std::error::Error for BadConfig {}
 
 impl Config {
-    /// Upper limit of [`window`](Config::window). Every release accepts the fingerprints of this
-    /// many events in one list.
+    /// Upper limit of [`window`](Config::window). Every node accepts the fingerprints of this many
+    /// events in one list.
     pub const MAX_WINDOW: usize = 4_096;
     /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the
     /// maximum size.
@@ -115,6 +119,7 @@ impl Default for Config {
             payload: 512,
             window: Config::MAX_WINDOW,
             window_bytes: 1 << 20,
+            max_rate: None,
             replay: false,
             quiet: Duration::from_millis(150),
             deadline: Duration::from_secs(5),

@@ -26,7 +26,6 @@ use crate::neighbour_check::NeighbourCheck;
 use crate::order::SERIAL_ALIGNMENT;
 use crate::persistence::Persistence;
 use crate::progress::Progress;
-use crate::rate::MaxRate;
 use crate::retransmission::Missing;
 use crate::session::{self, RepairSessions};
 use crate::spread::{Spread, SpreadMode};
@@ -148,8 +147,12 @@ impl<S: Spread> Events<S> {
     ///
     /// # Panics
     /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
-    pub fn with(me: PeerId, session: u64, config: Config, spread: S) -> Self {
+    pub fn with(me: PeerId, session: u64, mut config: Config, spread: S) -> Self {
         config.check().expect("the configuration must be valid");
+        if let Some(rate) = config.max_rate {
+            config.window = rate.window();
+            config.window_bytes = config.window_bytes.max(rate.window_bytes());
+        }
         Events {
             me,
             name: Arc::default(),
@@ -183,22 +186,6 @@ impl<S: Spread> Events<S> {
             persistence: None,
             config,
         }
-    }
-
-    /// Sizes the window for `rate`, in place of [`Config::window`]. [`Config::window_bytes`] is
-    /// raised if it is too small.
-    ///
-    /// # Panics
-    /// Panics if an event has been stored already. Call this before the node starts.
-    #[must_use]
-    pub fn with_max_rate(mut self, rate: MaxRate) -> Self {
-        assert!(self.counters.news == 0, "the rate must be set before the node starts");
-        self.config.window = rate.window();
-        self.config.window_bytes = self.config.window_bytes.max(rate.window_bytes());
-        let restored_losses = std::mem::take(&mut self.store.losses);
-        self.store = Store::new(self.config.window, self.config.window_bytes);
-        self.store.losses = restored_losses;
-        self
     }
 
     /// Sets the local node's name, which event filters are matched against.

@@ -45,7 +45,7 @@
 //!   checks repair gaps with either strategy.
 //! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded
 //!   together, with half as many copies. Events whose serials were skipped are requested by
-//!   datagram. The window limits the sustainable rate, and [`Events::with_max_rate`] enlarges it.
+//!   datagram. The window limits the sustainable rate, and [`Config::max_rate`] enlarges it.
 //! * **Loss.** An event can be repaired as long as some node stores it. [`Events::missed`] counts
 //!   the events that the peers evicted before they reached the local node.
 //! * **Coverage.** The origin can track which nodes have delivered an event. Each node reports for
