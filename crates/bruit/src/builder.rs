@@ -253,16 +253,13 @@ fn has_left(full: &Full, peer: Option<PeerId>) -> bool {
 
 /// Creates the stack to which features are added: membership, events and the history.
 pub(crate) fn base_stack(
-    config: CoreConfig,
+    mut config: CoreConfig,
     max_event_rate: Option<MaxRate>,
     membership: Membership,
     local: &Local,
 ) -> Full {
     let history = config.history();
-    let mut full =
-        Full::full(local.seed, config, history, Arc::clone(&local.record), &local.restored);
-    if let Some(rate) = max_event_rate {
-        full = full.with_max_event_rate(rate);
-    }
+    config.events.max_rate = max_event_rate.or(config.events.max_rate);
+    let full = Full::full(local.seed, config, history, Arc::clone(&local.record), &local.restored);
     full.with_membership(membership, Arc::default())
 }

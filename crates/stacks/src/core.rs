@@ -197,14 +197,6 @@ impl Core {
         self
     }
 
-    /// Sizes the event window for `rate`. Call this before the node starts. See
-    /// [`Events::with_max_rate`].
-    #[must_use]
-    pub fn with_max_event_rate(mut self, rate: events::MaxRate) -> Core {
-        self.events = self.events.with_max_rate(rate);
-        self
-    }
-
     /// Sets how long a paused member stays suspect. See [`Swim::set_pause_tolerance`].
     #[must_use]
     pub fn with_pause_tolerance(mut self, tolerance: std::time::Duration) -> Core {

@@ -83,14 +83,6 @@ impl Full {
         self.in_optional(cx, f)
     }
 
-    /// Sizes the event window for `rate`. Call this before the node starts. See
-    /// [`Core::with_max_event_rate`].
-    #[must_use]
-    pub fn with_max_event_rate(mut self, rate: bruit_events::MaxRate) -> Full {
-        self.core = self.core.with_max_event_rate(rate);
-        self
-    }
-
     /// Sets how long a paused member stays suspect. See [`Core::with_pause_tolerance`].
     #[must_use]
     pub fn with_pause_tolerance(mut self, tolerance: std::time::Duration) -> Full {

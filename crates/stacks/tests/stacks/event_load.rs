@@ -23,12 +23,15 @@ struct Cluster {
     latencies: Vec<Duration>,
 }
 
+fn core(mut process: Process, rate: MaxRate) -> Core {
+    process.config.events.max_rate = Some(rate);
+    process.core()
+}
+
 impl Cluster {
     /// Returns `n` unencrypted nodes without disks.
     fn new(n: u32, rate: MaxRate) -> Cluster {
-        Cluster::of(
-            Hosts::plaintext(n, 1).build(move |process| process.core().with_max_event_rate(rate)),
-        )
+        Cluster::of(Hosts::plaintext(n, 1).build(move |process| core(process, rate)))
     }
 
     fn of(mut world: World<Core>) -> Cluster {
@@ -217,11 +220,8 @@ fn gap_at_the_old_end_of_the_largest_window_is_repaired() {
 #[test]
 fn node_with_a_small_window_catches_up_from_large_ones() {
     let mut cluster = Cluster::of(Hosts::plaintext(3, 1).build(|process| {
-        process.core().with_max_event_rate(if process.index == 2 {
-            MaxRate::DEFAULT
-        } else {
-            rate(20_000)
-        })
+        let rate = if process.index == 2 { MaxRate::DEFAULT } else { rate(20_000) };
+        core(process, rate)
     }));
     cluster.load(3, 1, 100);
     cluster.run(SECOND);
@@ -246,7 +246,8 @@ fn restart_with_any_rate_repeats_no_event_and_catches_up() {
     let shared = Rc::clone(&own_rate);
     let mut cluster = Cluster::of(Hosts::plaintext(3, 1).build(move |process| {
         let rate = if process.index == 2 { shared.get() } else { rate(20_000) };
-        process.core().with_persistence(&process.restored).with_max_event_rate(rate)
+        let restored = process.restored.clone();
+        core(process, rate).with_persistence(&restored)
     }));
     for per_second in effort::sample([20_000, 20_000, 2_000, 20_000]) {
         cluster.load(2, 4, 3_000);
