@@ -52,7 +52,10 @@ fn equal_histories_exchange_only_digests() {
 #[test]
 fn sync_transfers_only_missing_entries() {
     let mut cluster = Cluster::settled(2, 3, 0, 10_000);
+    cluster.partition(1);
     cluster.append_many(1, 2_000);
+    cluster.run(2);
+    cluster.net.heal();
     cluster.until_equal(MINUTE).expect("equal");
     assert_eq!(cluster.sum(|c| c.given), 2_000, "no entry is sent twice");
     cluster.partition(1);
@@ -92,17 +95,21 @@ fn diverged_histories_converge() {
         let mut cluster = Cluster::settled(2, seed as u64, 0, 10_000);
         cluster.append_many(1, 100);
         cluster.until_equal(MINUTE).expect("equal");
+        cluster.run(2);
+        let given_before = cluster.sum(|c| c.given);
         cluster.partition(1);
         cluster.append_many(1, left);
         cluster.append_many(2, right);
+        // The partition outlasts the pushes, so only sessions transfer these entries.
+        cluster.run(2);
         cluster.net.heal();
         cluster
             .until_equal(2 * MINUTE)
             .unwrap_or_else(|| panic!("no convergence with {left} and {right} new entries"));
         assert_eq!(cluster.entries(1).len(), 100 + left + right);
         assert_eq!(
-            cluster.sum(|c| c.given),
-            100 + (left + right) as u64,
+            cluster.sum(|c| c.given) - given_before,
+            (left + right) as u64,
             "{left} and {right}: each entry is sent once"
         );
     }
