@@ -481,7 +481,7 @@ fn error_response(reply: &Reply) -> Failure {
         400 => exit::USAGE,
         401 | 403 => exit::DENIED,
         404 => exit::NOT_FOUND,
-        _ if cause == ProblemCode::NotSafe => exit::PARTIAL,
+        _ if cause == ProblemCode::TooFewAcks => exit::PARTIAL,
         408 | 504 => exit::TIMEOUT,
         409 | 412 => exit::CONFLICT,
         // The agent has already retried until its own timeout.

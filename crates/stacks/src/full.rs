@@ -327,7 +327,7 @@ impl Full {
         };
         let Some(kv) = self.kv() else { return Ok(()) };
         match kv.check_write(&[mutation]) {
-            Err(kv::Refused::NotWhole) if !kv.is_leaving() => Ok(()),
+            Err(kv::Refused::ReplicaUnavailable) if !kv.is_leaving() => Ok(()),
             Err(kv::Refused::Key(_) | kv::Refused::TooLarge(_) | kv::Refused::Unknown(_)) => Ok(()),
             outcome => outcome,
         }

@@ -180,7 +180,7 @@ pub(super) async fn write_state(agent: Option<&str>, request: &Request) -> Resul
 }
 
 fn is_temporary(reply: &Reply) -> bool {
-    reply.has_code(&ProblemCode::NotWhole) || reply.status == 429
+    reply.has_code(&ProblemCode::ReplicaUnavailable) || reply.status == 429
 }
 
 /// Returns the failure for an error response of the key-value store, or `None` for a successful

@@ -144,7 +144,7 @@ impl IntoResponse for Problem {
         let mut response =
             (status, [(header::CONTENT_TYPE, kind)], axum::Json(body)).into_response();
         if status == StatusCode::TOO_MANY_REQUESTS
-            || matches!(code, ProblemCode::NotWhole | ProblemCode::Starting)
+            || matches!(code, ProblemCode::ReplicaUnavailable | ProblemCode::Starting)
         {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
@@ -225,7 +225,9 @@ impl From<CallError> for Problem {
                 kv::Refused::Changed(..) => (StatusCode::PRECONDITION_FAILED, ProblemCode::Changed),
                 kv::Refused::TooLarge(_) => (StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge),
                 kv::Refused::Busy => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::Busy),
-                kv::Refused::NotWhole => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotWhole),
+                kv::Refused::ReplicaUnavailable => {
+                    (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::ReplicaUnavailable)
+                }
                 kv::Refused::Full(_) => (StatusCode::INSUFFICIENT_STORAGE, ProblemCode::Full),
                 kv::Refused::Disk => (StatusCode::INSUFFICIENT_STORAGE, ProblemCode::DiskFailing),
                 _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
@@ -239,9 +241,9 @@ impl From<CallError> for Problem {
             CallError::NoRing => {
                 return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING);
             }
-            CallError::NotSafe { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe),
+            CallError::TooFewAcks { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks),
             CallError::NotHandedOver { .. } | CallError::EventsNotHandedOver { .. } => {
-                (StatusCode::GATEWAY_TIMEOUT, ProblemCode::NotSafe)
+                (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks)
             }
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
             CallError::NotRemoved(state::NotRemoved::Unknown(_)) => {

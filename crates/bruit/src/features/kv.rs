@@ -339,8 +339,9 @@ impl Database<'_> {
     /// Reads a key from the local replica. Returns `None` if the key has no value.
     ///
     /// # Errors
-    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced and may be
-    /// missing the key. Also fails if the store is not enabled or the node has stopped.
+    /// Returns [`CallError::Kv`] with [`Refused::ReplicaUnavailable`] if the replica is not
+    /// synced and may be missing the key. Also fails if the store is not enabled or the node has
+    /// stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -357,8 +358,8 @@ impl Database<'_> {
     /// is empty.
     ///
     /// # Errors
-    /// Returns [`CallError::Kv`] with [`Refused::NotWhole`] if the replica is not synced. Also
-    /// fails if the store is not enabled or the node has stopped.
+    /// Returns [`CallError::Kv`] with [`Refused::ReplicaUnavailable`] if the replica is not
+    /// synced. Also fails if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.

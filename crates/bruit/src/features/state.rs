@@ -116,7 +116,7 @@ impl State<'_> {
     /// # Errors
     /// Fails in the same cases as [`set`](State::set). With the key-value store, it also fails like
     /// a write to the store: with `CallError::Kv` if the store refuses it, and with
-    /// `CallError::NotSafe` if it was applied but could not be written to disk.
+    /// `CallError::TooFewAcks` if it was applied but could not be written to disk.
     ///
     /// # Cancel safety
     /// The key may or may not have been set.

@@ -358,9 +358,9 @@ pub enum CallError {
         "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is \
          unreachable, or the cluster has fewer replicas (a node with a data directory counts only \
          those that have one); it is not rolled back",
-        written.safe.nodes()
+        written.durability.nodes()
     )]
-    NotSafe {
+    TooFewAcks {
         /// The write's version, and the number of nodes that have stored it.
         written: super::write::Written,
         /// The number of acknowledgements that the write required.

@@ -11,14 +11,13 @@ pub struct Written {
     pub version: Version,
     /// The number of nodes that have stored the write, on disk or, if they have no data directory,
     /// in memory.
-    #[cfg_attr(feature = "serde", serde(rename = "durability"))]
-    pub safe: Durability,
+    pub durability: Durability,
 }
 
 impl Written {
-    /// Returns the number of nodes that have stored the write, [`safe`](Written::safe).
+    /// Returns the number of nodes that have stored the write.
     pub fn durability(&self) -> Durability {
-        self.safe
+        self.durability
     }
 }
 

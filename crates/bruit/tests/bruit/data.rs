@@ -438,7 +438,7 @@ async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
     std::fs::remove_file(dir.of("a").join("kv")).unwrap();
     let removal = node.state().remove_in("ns", "k").await;
     assert!(
-        matches!(removal, Err(CallError::NotSafe { .. } | CallError::Kv(Refused::Disk))),
+        matches!(removal, Err(CallError::TooFewAcks { .. } | CallError::Kv(Refused::Disk))),
         "{removal:?}"
     );
     assert!(matches!(
@@ -466,11 +466,11 @@ fn shared_key_is_refused_by_a_store_that_has_handed_over() {
         node.kv().hand_over(TIMEOUT).await.unwrap();
         assert!(matches!(
             node.state().set_in("ns", "k", "2").await,
-            Err(CallError::Kv(Refused::NotWhole))
+            Err(CallError::Kv(Refused::ReplicaUnavailable))
         ));
         assert!(matches!(
             node.state().remove_in("ns", "k").await,
-            Err(CallError::Kv(Refused::NotWhole))
+            Err(CallError::Kv(Refused::ReplicaUnavailable))
         ));
     });
 }

@@ -65,6 +65,12 @@ fn data_types_survive_serialisation() {
 }
 
 #[test]
+fn a_write_result_keeps_its_field_names() {
+    let written = bruit::kv::Written { version: <_>::default(), durability: <_>::default() };
+    assert_eq!(to_value(written).unwrap()["durability"], json!({ "disks": 0, "memories": 0 }));
+}
+
+#[test]
 fn deserialisation_checks_the_limits() {
     assert!(from_value::<Service>(json!({ "name": "web", "port": 80 })).is_ok());
     assert!(from_value::<Service>(json!({ "name": "not a label", "port": 80 })).is_err());

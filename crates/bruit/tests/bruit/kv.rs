@@ -41,7 +41,7 @@ async fn write_replicates_and_outlives_its_writer() {
     let c = start("c", &[&a], None).await;
     let written = a.kv().put("bucket/photos", "n_val=3").await.unwrap();
     assert_eq!(
-        (written.safe.disks, written.safe.memories),
+        (written.durability.disks, written.durability.memories),
         (0, 1),
         "the write is stored in memory only"
     );
@@ -69,7 +69,7 @@ async fn acknowledged_writes_survive_restart() {
         .ttl(Duration::from_secs(3600))
         .put("c", vec![7; 300_000]);
     let written = node.kv().write(write).await.unwrap();
-    assert_eq!((written.safe.disks, written.safe.memories), (1, 0));
+    assert_eq!((written.durability.disks, written.durability.memories), (1, 0));
     node.stop().await;
     let node = start("a", &[], Some(&dir)).await;
     let all = node.kv().list("", None, 10).await.unwrap();
@@ -141,7 +141,7 @@ fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
             join(&b, &a).await;
             let early = b.kv().get("k/7").await;
             assert!(
-                matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::NotWhole))),
+                matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::ReplicaUnavailable))),
                 "{early:?}"
             );
             assert!(b.kv().ready(TIMEOUT).await.unwrap());
@@ -161,7 +161,10 @@ fn a_leave_hands_unreplicated_writes_over() {
         }
         b.kv().hand_over(TIMEOUT).await.unwrap();
         assert_eq!(a.kv().status().await.unwrap().keys, 20);
-        assert!(matches!(b.kv().put("late", "1").await, Err(CallError::Kv(Refused::NotWhole))));
+        assert!(matches!(
+            b.kv().put("late", "1").await,
+            Err(CallError::Kv(Refused::ReplicaUnavailable))
+        ));
     });
 }
 

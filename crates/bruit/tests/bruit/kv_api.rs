@@ -132,9 +132,9 @@ fn delete_if_exists_skips_missing_keys() {
         let node = start("a").await;
         node.kv().put("k", "v").await.unwrap();
         let write = Write::new().delete_if_exists("k").delete_if_exists("missing");
-        assert_eq!(node.kv().write(write.clone()).await.unwrap().safe.nodes(), 1);
+        assert_eq!(node.kv().write(write.clone()).await.unwrap().durability.nodes(), 1);
         assert_eq!(node.kv().get("k").await.unwrap(), None);
-        assert_eq!(node.kv().write(write).await.unwrap().safe.nodes(), 0);
+        assert_eq!(node.kv().write(write).await.unwrap().durability.nodes(), 0);
     });
 }
 
@@ -153,7 +153,7 @@ fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
             .delete_prefix(DeletePrefix::new("a/").wait_for_acks(2, Duration::from_millis(20)))
             .await
             .unwrap_err();
-        assert!(matches!(unconfirmed.source, CallError::NotSafe { wanted: 2, .. }));
+        assert!(matches!(unconfirmed.source, CallError::TooFewAcks { wanted: 2, .. }));
         assert_eq!(unconfirmed.deleted, 1000);
         let rest = node.kv().delete_prefix("a/").await.unwrap();
         assert_eq!((rest.keys, rest.next), (1300, None));

@@ -79,7 +79,7 @@ fn kv_write_survives_a_crash_during_a_partition() {
         .node(0)
         .kv()
         .write(Write::new().put("b", "2").wait_for_acks(2, Duration::from_secs(1)));
-    assert!(matches!(unconfirmed, Err(CallError::NotSafe { wanted: 2, .. })), "{unconfirmed:?}");
+    assert!(matches!(unconfirmed, Err(CallError::TooFewAcks { wanted: 2, .. })), "{unconfirmed:?}");
     cluster.kill(0);
     assert!(matches!(cluster.node(0).kv().put("c", "3"), Err(CallError::Stopped(_))));
     cluster.restart(0);

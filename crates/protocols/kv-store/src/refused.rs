@@ -29,7 +29,7 @@ pub enum Refused {
     Disk,
     /// The replica has no complete copy, or is handing its data over in order to leave. Retry, or
     /// use another node.
-    NotWhole,
+    ReplicaUnavailable,
     /// The condition of a conditional write failed. Holds the key and its current version, or
     /// `None` if it has no value.
     Changed(String, Option<Version>),
@@ -75,7 +75,7 @@ impl fmt::Display for Refused {
             Refused::Disk => f.write_str(
                 "writing to disk failed: check whether the disk is full or a log was deleted",
             ),
-            Refused::NotWhole => f.write_str(
+            Refused::ReplicaUnavailable => f.write_str(
                 "this node's key-value store is not synced, or the node is leaving: retry, or use \
                  another node",
             ),

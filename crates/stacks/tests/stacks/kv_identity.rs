@@ -231,7 +231,7 @@ fn a_rolling_replacement_from_an_image_without_values_keeps_the_database() {
             for old in 0..3 {
                 let new = old + 3;
                 fleet.start_copy(new, BUILDER, old..new);
-                assert_eq!(fleet.kv(new).get("k"), Err(Refused::NotWhole));
+                assert_eq!(fleet.kv(new).get("k"), Err(Refused::ReplicaUnavailable));
                 fleet.wait(new..new + 1);
                 assert_eq!(fleet.get(new, "k"), Some("precious"));
                 assert!(fleet.leave(old..old + 1));

@@ -58,7 +58,7 @@ pub(super) async fn gate(
     let reads_live_view = is_read && !rules.contains(&Rule::ReadsStore);
     let response = next.run(request).await;
     let is_explained = match response.extensions().get::<ProblemCode>() {
-        Some(ProblemCode::NotWhole | ProblemCode::Joining) => {
+        Some(ProblemCode::ReplicaUnavailable | ProblemCode::Joining) => {
             return explain_search(&agent, response).await;
         }
         Some(ProblemCode::NotSynced) => true,

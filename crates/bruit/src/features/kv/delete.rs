@@ -68,7 +68,8 @@ pub struct Deleted {
 #[error("deleting by prefix stopped after {deleted} keys")]
 #[non_exhaustive]
 pub struct DeleteError {
-    /// The number of keys deleted, including a last batch that failed with [`CallError::NotSafe`].
+    /// The number of keys deleted, including a last batch that failed with
+    /// [`CallError::TooFewAcks`].
     pub deleted: usize,
     /// The error that stopped the deletion.
     pub source: CallError,
@@ -135,7 +136,7 @@ impl Database<'_> {
                 write = write.wait_for_acks(nodes, within);
             }
             let outcome = self.write(write).await;
-            if matches!(outcome, Ok(_) | Err(CallError::NotSafe { .. })) {
+            if matches!(outcome, Ok(_) | Err(CallError::TooFewAcks { .. })) {
                 *deleted += count;
             }
             outcome?;

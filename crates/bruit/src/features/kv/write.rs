@@ -278,9 +278,12 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
-    pub(crate) fn result(&self, (safe, done): (Durability, bool)) -> Result<Written, CallError> {
-        let written = Written { version: self.accepted.stamp, safe };
-        if done { Ok(written) } else { Err(CallError::NotSafe { written, wanted: self.wanted }) }
+    pub(crate) fn result(
+        &self,
+        (durability, done): (Durability, bool),
+    ) -> Result<Written, CallError> {
+        let written = Written { version: self.accepted.stamp, durability };
+        if done { Ok(written) } else { Err(CallError::TooFewAcks { written, wanted: self.wanted }) }
     }
 
     async fn wait(mut self) -> Result<Written, CallError> {
@@ -292,7 +295,7 @@ impl PendingWrite {
 impl Written {
     /// The result of a write in which every change was skipped.
     pub(crate) fn skipped() -> Written {
-        Written { version: Version::default(), safe: Durability::default() }
+        Written { version: Version::default(), durability: Durability::default() }
     }
 }
 
@@ -366,7 +369,7 @@ impl Database<'_> {
     ///
     /// # Errors
     /// - [`CallError::Kv`] or [`CallError::InvalidWrite`]: nothing was written.
-    /// - [`CallError::NotSafe`]: the write is applied and keeps replicating, but too few nodes
+    /// - [`CallError::TooFewAcks`]: the write is applied and keeps replicating, but too few nodes
     ///   confirmed it in time.
     /// - [`CallError::NoKv`] or [`CallError::Stopped`]: the store is not enabled, or the node has
     ///   stopped.

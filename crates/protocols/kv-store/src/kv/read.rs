@@ -21,7 +21,7 @@ impl Kv {
     /// Returns the row of a key, or `None` if the key has no value.
     ///
     /// # Errors
-    /// [`Refused::NotWhole`] if the replica is not readable.
+    /// [`Refused::ReplicaUnavailable`] if the replica is not readable.
     pub fn get(&self, key: &str) -> Result<Option<&Row>, Refused> {
         if !(mutant("yielding replica serves during its copy") && self.table().is_holding()) {
             self.check_readable()?;
@@ -29,7 +29,7 @@ impl Kv {
         if mutant("stray replica refuses reads")
             && self.admission_obstacle() == Some(Awaiting::Merge)
         {
-            return Err(Refused::NotWhole);
+            return Err(Refused::ReplicaUnavailable);
         }
         Ok(self.table().row(key))
     }
@@ -42,9 +42,10 @@ impl Kv {
     /// Checks that the replica is [readable](SyncState::is_readable).
     ///
     /// # Errors
-    /// [`Refused::NotWhole`] if it is not: a key that is missing here may exist elsewhere.
+    /// [`Refused::ReplicaUnavailable`] if it is not: a key that is missing here may exist
+    /// elsewhere.
     pub fn check_readable(&self) -> Result<(), Refused> {
-        if self.state().is_readable() { Ok(()) } else { Err(Refused::NotWhole) }
+        if self.state().is_readable() { Ok(()) } else { Err(Refused::ReplicaUnavailable) }
     }
 
     /// Returns the sync state, which describes how complete the local copy is.

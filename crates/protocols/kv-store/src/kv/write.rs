@@ -192,7 +192,7 @@ impl Kv {
     fn check(&self, mutations: &[Mutation]) -> Result<(), Refused> {
         self.check_readable()?;
         if self.is_leaving() {
-            return Err(Refused::NotWhole);
+            return Err(Refused::ReplicaUnavailable);
         }
         if !(1..=MAX_CHANGES).contains(&mutations.len()) {
             return Err(Refused::TooMany(mutations.len()));

@@ -144,8 +144,8 @@ fn new_node_refuses_requests_until_bootstrapped() {
         cluster.h.run(millis(1));
     }
     cluster.restart_with(3, Restored::default());
-    assert_eq!(cluster.h.site(3).get("key/1"), Err(Refused::NotWhole));
-    assert_eq!(cluster.write(3, &[put("x", "")]), Err(Refused::NotWhole));
+    assert_eq!(cluster.h.site(3).get("key/1"), Err(Refused::ReplicaUnavailable));
+    assert_eq!(cluster.write(3, &[put("x", "")]), Err(Refused::ReplicaUnavailable));
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert_eq!(cluster.h.site(3).table().len(), 2000);
 }

@@ -35,7 +35,7 @@ fn a_handover_ends_when_a_peer_has_persisted_everything() {
         cluster.h.heal();
         assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
         assert_eq!(keys_on_disk(&cluster, 2, "1/"), 300);
-        assert_eq!(cluster.write(1, &[put("late", "1")]), Err(Refused::NotWhole));
+        assert_eq!(cluster.write(1, &[put("late", "1")]), Err(Refused::ReplicaUnavailable));
     }
 }
 

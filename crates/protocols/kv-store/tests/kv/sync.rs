@@ -81,7 +81,7 @@ fn operator_can_accept_a_partial_copy() {
     interrupt_bootstrap(&mut cluster);
     cluster.h.declare_down(1);
     cluster.h.run(millis(20_000));
-    assert_eq!(cluster.write(2, &[put("a", "1")]), Err(Refused::NotWhole));
+    assert_eq!(cluster.write(2, &[put("a", "1")]), Err(Refused::ReplicaUnavailable));
     cluster.h.turn(2, |kv, cx| kv.merge(cx));
     cluster.put(2, "a", "1");
 }
@@ -101,7 +101,7 @@ fn an_incomplete_copy_is_never_synced_by_a_timer() {
     );
     cluster.restart(2);
     cluster.h.run(millis(HOUR));
-    assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
+    assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::ReplicaUnavailable));
 }
 
 /// Regression test for simulator seed 13216190.
@@ -208,7 +208,7 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     (2..=3).for_each(|i| cluster.h.kill(i));
     (2..=3).for_each(|i| cluster.restart_with(i, Restored::default()));
     cluster.h.run(millis(HOUR));
-    assert_eq!(cluster.h.site(2).get("a"), Err(Refused::NotWhole));
+    assert_eq!(cluster.h.site(2).get("a"), Err(Refused::ReplicaUnavailable));
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert_eq!(cluster.get(2, "a").as_deref(), Some("1"));
@@ -288,7 +288,7 @@ fn a_damaged_log_degrades_the_replica_until_a_peer_has_repaired_it() {
         (cluster.h.site(2).state(), cluster.h.site(2).table().len()),
         (SyncState::Degraded(Degradation::DamagedLog), 9)
     );
-    assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::NotWhole));
+    assert_eq!(cluster.h.site(2).get("key/0"), Err(Refused::ReplicaUnavailable));
     cluster.restart(1);
     assert!(cluster.until_converged(millis(20_000)).is_some());
     cluster.h.run(millis(100));

@@ -137,7 +137,7 @@ async fn leave(
         }
         return Err(Problem::new(
             StatusCode::GATEWAY_TIMEOUT,
-            ProblemCode::NotSafe,
+            ProblemCode::TooFewAcks,
             sentences.join(". "),
         ));
     }

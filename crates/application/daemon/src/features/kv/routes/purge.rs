@@ -48,7 +48,7 @@ fn problem(error: PurgeError) -> Problem {
             Problem::new(StatusCode::CONFLICT, ProblemCode::PurgeRunning, detail)
         }
         PurgeError::Refused { reason: PurgeRefusal::NotSynced, .. } => {
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotWhole, detail)
+            Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::ReplicaUnavailable, detail)
         }
         _ => Problem::new(StatusCode::CONFLICT, ProblemCode::PurgeRefused, detail),
     }

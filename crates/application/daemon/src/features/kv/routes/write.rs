@@ -58,7 +58,7 @@ async fn submit(agent: &Agent, write: Write, ack: Option<Ack>) -> Result<Written
 
 /// Builds the response to a write of one `key` or of a batch of `changes`.
 fn respond(
-    Written { version, safe }: Written,
+    Written { version, durability }: Written,
     key: Option<String>,
     changes: Option<usize>,
 ) -> Response {
@@ -66,8 +66,8 @@ fn respond(
         key,
         changes,
         version: version.to_string(),
-        disks: safe.disks,
-        memories: safe.memories,
+        disks: durability.disks,
+        memories: durability.memories,
     };
     ([etag(version)], Json(body)).into_response()
 }
