@@ -130,11 +130,8 @@ pub(crate) fn run(command: &Client, agent: Option<String>, format: Output) -> Re
                 let info = socket.request(&request).await?.into_body()?;
                 print_reply(command, Reply { status: 200, value: info["tags"].clone() }, format)
             }
-            Client::Members { name, filter, rtt, .. } => {
+            Client::Members { name, filter, .. } => {
                 let reply = socket.request(&request).await?;
-                if *rtt {
-                    members::require_rtt(&reply)?;
-                }
                 match name {
                     Some(_) => print_reply(command, reply, format),
                     None => members::list(command, filter, reply, agent, format).await,

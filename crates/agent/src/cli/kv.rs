@@ -127,7 +127,7 @@ pub(crate) enum KvCommand {
     ///
     /// A member that returns later drops the old keys that the cluster does not have, and saves
     /// them in its kv-lost.jsonl. Replicas that have kept running together drop nothing, and stay
-    /// apart instead. After a purge, no agent can be downgraded below 0.4.0.
+    /// apart instead.
     ///
     /// Exits 7 and changes nothing if a member is lost, or if another replica runs an older
     /// release, has a wrong clock, is not synced or does not answer.

@@ -69,14 +69,9 @@ impl Followed {
         self.socket().await?.stream(path, after).await
     }
 
-    /// Opens the event stream for a reader that records the events that it has seen, with replays
-    /// if the agent has them.
+    /// Opens the event stream with replays, for a reader that records the events that it has seen.
     pub(super) async fn replay_stream(&self, after: Option<&str>) -> Result<EventStream, Failure> {
-        match self.stream("/v1/stream?replay=true", after).await {
-            // An agent before 0.3.0 refuses the parameter.
-            Err(failure) if failure.code == exit::USAGE => self.stream("/v1/stream", after).await,
-            opened => opened,
-        }
+        self.stream("/v1/stream?replay=true", after).await
     }
 
     /// Returns the agent's description. Fails with [`exit::CONFLICT`] if another agent has taken

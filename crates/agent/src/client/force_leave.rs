@@ -56,7 +56,5 @@ pub(super) async fn run(
 async fn remove_unlisted(agent: Option<&str>, prune: bool) -> Result<Vec<Value>, Failure> {
     let request =
         Request::with_body("POST", "/v1/force-leave/unlisted", &ForceLeaveUnlisted { prune });
-    let reply = find::agent(agent).await?.request(&request).await?;
-    // An agent before 0.4.0 has neither such members nor this route.
-    if reply.status == 404 { Ok(Vec::new()) } else { decode(&reply.into_body()?) }
+    find::agent(agent).await?.request(&request).await?.decode()
 }

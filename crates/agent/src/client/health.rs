@@ -16,7 +16,7 @@ const MAX_NAMED: usize = 8;
 /// The checks that fail whenever the agent has not found its cluster.
 const NEED_CLUSTER: [&str; 4] = ["catalog", "ring", "services", "whole"];
 
-/// Returns the failures of the cluster, or none if the agent is too old or too busy to list them.
+/// Returns the failures of the cluster, or none if the agent is too busy to list them.
 pub(super) async fn overview(agent: Option<&str>) -> Overview {
     let fetch =
         async { find::agent(agent).await?.request(&Request::get("/v1/overview")).await?.decode() };
@@ -38,7 +38,7 @@ pub(super) fn print(health: &Health, overview: &Overview) {
         println!("{}: {}", sanitize(subject(name)), sanitize(&text));
     }
     let total = health.checks.len();
-    let failed = failed_checks(health).count();
+    let failed = health.checks.values().filter(|passes| !**passes).count();
     if health.ok {
         println!("healthy: this agent passes all {total} checks{caveat}");
     } else if is_searching(health) {
@@ -66,12 +66,8 @@ fn subject(check: &str) -> &str {
     }
 }
 
-fn failed_checks(health: &Health) -> impl Iterator<Item = &str> {
-    health.checks.iter().filter(|(_, passes)| !**passes).map(|(check, _)| check.as_str())
-}
-
 fn is_searching(health: &Health) -> bool {
-    health.phase.as_deref() == Some("searching")
+    health.phase == "searching"
 }
 
 /// Returns the problems by the name of their check, without those that follow from another.
@@ -92,14 +88,6 @@ pub(super) fn agent_problems(health: &Health) -> Vec<(&str, String)> {
             && let Some((_, text)) = problems.iter_mut().find(|(check, _)| *check == "joined")
         {
             *text += &format!("; {advice}");
-        }
-    }
-    // Agents of earlier releases have no `problems`.
-    for check in failed_checks(health).filter(|check| !health.problems.contains_key(*check)) {
-        if let ("stored", Some(why)) = (check, &health.disk) {
-            problems.push((check, format!("the data directory cannot be written: {why}")));
-        } else if !is_searching(health) {
-            problems.push((check, "failed".into()));
         }
     }
     // What is left are the problems of the store that fail no check.

@@ -10,8 +10,7 @@ use bruit_api::process::Info;
 use bruit_api::service::{Instance, InstanceStatus, Instances};
 use serde_json::{Value, json};
 
-/// Returns the agent's listing, with the field `checks` if there are any to show. The status and
-/// the node are selected here, so that this works with agents of every version.
+/// Returns the agent's listing, with the field `checks` if there are any to show.
 pub(super) async fn list(
     socket: Socket,
     request: &Request,
@@ -23,10 +22,7 @@ pub(super) async fn list(
         all.retain(|one| decode(one).map_or(true, |one| is_selected(&one, options)));
     }
     let Instances { mut instances, .. } = decode(&value)?;
-    let mut checks = match require_support(agent.request(&Request::get("/v1/checks")).await?) {
-        Err(_) if !options.checks => Vec::new(),
-        reply => reply?.decode::<LocalChecks>()?.checks,
-    };
+    let LocalChecks { mut checks } = agent.request(&Request::get("/v1/checks")).await?.decode()?;
     checks.retain(|check| options.checks || check.status != CheckStatus::Passing);
     if !checks.is_empty() && is_narrowed(options) {
         let Info { name, .. } = agent.request(&Request::get("/v1/info")).await?.decode()?;

@@ -1,7 +1,7 @@
 //! `bruit members`, and the selection of members by name and tags.
 
 use super::http::{decode, escape};
-use super::{AGENT_TOO_OLD, Failure, Reply, Request, find, print_reply};
+use super::{Failure, Reply, Request, find, print_reply};
 use crate::cli::{Client, MemberFilter, Output};
 use crate::exit;
 use bruit::Filter;
@@ -19,21 +19,7 @@ pub(super) fn path(name: Option<&str>, status: Option<&str>, rtt: bool) -> Strin
     format!("/v1/members{name}{}{query}", if query.is_empty() { "" } else { "?" })
 }
 
-/// Fails if the agent ignored the request for round trips, which would look as if no member had a
-/// sample.
-pub(super) fn require_rtt(reply: &Reply) -> Result<(), Failure> {
-    let members = reply.value.as_array().map_or(std::slice::from_ref(&reply.value), Vec::as_slice);
-    if reply.status == 200 && members.iter().any(|member| member.get("rtt").is_none()) {
-        return Err(Failure::new(
-            exit::FAILED,
-            format!("no round-trip times were reported; {AGENT_TOO_OLD}"),
-        ));
-    }
-    Ok(())
-}
-
-/// Prints the members that match `filter`. The filter is applied here, so that it works with agents
-/// of every version.
+/// Prints the members that match `filter`.
 pub(super) async fn list(
     command: &Client,
     filter: &MemberFilter,
@@ -73,24 +59,4 @@ async fn is_partial(agent: Option<&str>) -> bool {
     let info = socket.request(&Request::get("/v1/info")).await;
     info.and_then(Reply::decode::<Info>)
         .is_ok_and(|info| info.membership == MembershipMode::Partial)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn an_agent_that_ignores_the_rtt_parameter_is_reported() {
-        let accepts = |status, value| require_rtt(&Reply { status, value }).is_ok();
-        assert!(!accepts(200, json!([{ "name": "a" }])) && !accepts(200, json!({ "name": "a" })));
-        assert!(
-            accepts(200, json!([{ "name": "a", "rtt": { "us": null } }]))
-                && accepts(200, json!([]))
-        );
-        assert!(
-            accepts(404, json!({ "code": "unknown-member" })),
-            "the agent's own error is printed"
-        );
-    }
 }

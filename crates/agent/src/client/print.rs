@@ -190,9 +190,6 @@ fn peers(peers: &Peers) {
 }
 
 fn info(info: &Info) {
-    // Older agents do not report their modes.
-    let membership = Some(info.membership.as_str()).filter(|mode| !mode.is_empty());
-    let bootstrap = Some(info.bootstrap.as_str()).filter(|mode| !mode.is_empty());
     for (name, value) in [
         ("name", sanitize(&info.name)),
         ("version", sanitize(&info.version)),
@@ -200,9 +197,9 @@ fn info(info: &Info) {
         ("state", sanitize(info.phase.as_str())),
         ("bound", sanitize(&info.bound)),
         ("http", plain(&info.http)),
-        ("membership", plain(&membership)),
+        ("membership", sanitize(info.membership.as_str())),
         ("profile", sanitize(info.profile.as_str())),
-        ("bootstrap", plain(&bootstrap)),
+        ("bootstrap", sanitize(info.bootstrap.as_str())),
         ("cluster", plain(&info.cluster)),
         ("label", sanitize(&info.label)),
         ("encrypt", sanitize(info.encrypt.as_str())),

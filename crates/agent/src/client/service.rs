@@ -38,7 +38,6 @@ pub(super) fn listing(
     extra: Option<&str>,
 ) -> String {
     let tags = selection.tags.iter().map(|tag| format!("tag={}", escape(tag)));
-    // Older agents refuse the parameter, so it is sent only where it matters.
     let is_unusual = name.is_some_and(|name| Service::new(name, 1).is_err());
     let others = selection
         .prefer_zone
@@ -161,8 +160,7 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
     Ok(Registration { checks: checks.collect(), ..registration }.with_first_check(first))
 }
 
-/// Returns the last value of each key, and warns of the others. Release 0.2.0 accepts a repeated
-/// key, so it is not an error.
+/// Returns the last value of each key, and warns of the others.
 fn last_values(
     flag: &str,
     pairs: &[String],

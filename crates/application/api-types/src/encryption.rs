@@ -45,7 +45,6 @@ pub struct MemberKeys {
     /// Whether it also accepts plaintext.
     pub permissive: bool,
     /// Whether its key file, as last read, would not let it rejoin without its data directory.
-    /// Older members report `false`.
     pub key_file_outdated: bool,
 }
 
@@ -94,7 +93,7 @@ pub struct RotationStep {
     pub members: usize,
     /// The members that stop the rotation, unless it is forced.
     pub obstacles: Vec<Obstacle>,
-    /// The members whose key files were outdated before this step. Older members are never listed.
+    /// The members whose key files were outdated before this step.
     pub outdated_key_files: Vec<String>,
 }
 

@@ -61,9 +61,8 @@ pub struct Explanation {
     pub phi: Option<f64>,
     /// The last suspicion, if the agent has a record of one.
     pub case: Option<Suspicion>,
-    /// The explanation in words, as `bruit why` and the dashboard show it. Older agents omit this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub report: Option<Report>,
+    /// The explanation in words, as `bruit why` and the dashboard show it.
+    pub report: Report,
 }
 
 /// A suspicion as one agent observed it.

@@ -18,14 +18,11 @@ pub struct Health {
     pub ok: bool,
     /// Whether the agent should receive traffic.
     pub ready: bool,
-    /// Whether the member list can be relied on, which it can in the phase `member`. Older agents
-    /// omit this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub synced: Option<bool>,
+    /// Whether the member list can be relied on, which it can in the phase `member`.
+    pub synced: bool,
     /// The phase of the agent's lifecycle: `searching`, `member`, `cut-off`, `handing-over`,
-    /// `leaving` or `left`. Older agents omit this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub phase: Option<String>,
+    /// `leaving` or `left`.
+    pub phase: String,
     /// Whether each check passes.
     #[cfg_attr(test, schemars(with = "Checks"))]
     pub checks: BTreeMap<String, bool>,
@@ -94,9 +91,8 @@ checks! {
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     Ring => ring: Option<bool>,
-    /// No repair of keys, services or events is stalled. Older agents omit this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    Progress => progress: Option<bool>,
+    /// No repair of keys, services or events is stalled.
+    Progress => progress: bool,
     /// The local health score is 0, and the agent is not being stalled repeatedly.
     Punctual => punctual: bool,
     /// UDP, TCP and the advertised address work.

@@ -267,7 +267,7 @@ pub struct ReplicaStatus {
     /// The members of `apart` that hold another part of this database, because one part was purged
     /// without the other.
     pub diverged: Vec<String>,
-    /// The members of `apart` whose database cannot be merged. Only release 0.4.0 lists any.
+    /// Always empty, because any two databases can be merged.
     pub unmergeable: Vec<String>,
     /// The members whose release is too old to exchange data with a purged database.
     pub outdated: Vec<String>,
@@ -309,7 +309,7 @@ pub struct Merged {
     /// are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub diverged: Vec<String>,
-    /// The members whose databases cannot be merged. Only release 0.4.0 lists any.
+    /// Always absent, because any two databases can be merged.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmergeable: Vec<String>,
     /// Whether this agent's database has been purged. Absent if not.

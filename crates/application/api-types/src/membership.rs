@@ -214,7 +214,6 @@ pub struct ForceLeave {
     /// Proceed even if the member responds to a ping.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[cfg_attr(test, schemars(extend("default" = false)))]
-    // Older agents always force, and refuse this field, so it is sent only if it is true.
     pub force: bool,
 }
 

@@ -34,9 +34,8 @@ pub struct Ring {
     /// owners.
     pub version: Option<String>,
     /// Whether the node has received the ring status of other members, or has determined that it is
-    /// alone. Older agents omit this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub synced: Option<bool>,
+    /// alone.
+    pub synced: bool,
     /// The ring members, sorted by name.
     pub members: Vec<RingMember>,
 }

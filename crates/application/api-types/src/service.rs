@@ -118,20 +118,6 @@ impl Instance {
         }
     }
 
-    /// Fills in the fields that agents of release 0.2.0 omit.
-    #[must_use]
-    pub fn completed(self) -> Instance {
-        if !self.id.is_empty() {
-            return self;
-        }
-        Instance {
-            id: self.service.clone(),
-            addresses: vec![self.address.clone()],
-            weight: 1,
-            ..self
-        }
-    }
-
     /// Returns `address:port`, with an IPv6 address in brackets, or only the address if there is no
     /// port.
     pub fn endpoint(&self) -> String {
@@ -265,7 +251,7 @@ impl Registration {
     }
 
     /// Puts a check before those of `checks`. If they cover it, it takes the fields from
-    /// `check_http` on, which agents of release 0.2.0 understand.
+    /// `check_http` on.
     #[must_use]
     pub fn with_first_check(mut self, check: Check) -> Registration {
         let covered = Registration::default().with_check_fields(check.clone()).all_checks().pop();

@@ -203,7 +203,7 @@ impl Reader {
             return Ok(());
         }
         let health: Health = self.agent.followed.get(HEALTH_PATH).await?;
-        let is_complete = (has_peers && health.synced == Some(true)) || uptime >= REJOIN_TIMEOUT;
+        let is_complete = (has_peers && health.synced) || uptime >= REJOIN_TIMEOUT;
         let members: Vec<Member> = self.agent.followed.get("/v1/members").await?;
         let (_, newest) = self.open_at_end().await?;
         let members =

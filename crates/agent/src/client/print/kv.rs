@@ -7,8 +7,6 @@ use std::io::{self, IsTerminal, Write};
 
 /// The maximum number of characters of a value in one-line output.
 const PREVIEW_CHARS: usize = 80;
-const UNMERGEABLE: &str = "their database cannot be merged with this one; see `bruit health`";
-
 /// Prints a value unchanged, since a program may read it. On a terminal, escapes control characters
 /// and omits binary values.
 pub(in crate::client) fn value(entry: &Entry, trace: bool) -> io::Result<()> {
@@ -99,10 +97,7 @@ pub(in crate::client) fn deleted(keys: &[String], reply: &Written) {
     }
 }
 
-pub(in crate::client) fn merged(Merged { with, diverged, unmergeable, purged }: &Merged) {
-    if !unmergeable.is_empty() {
-        eprintln!("bruit: warning: {}: {UNMERGEABLE}", names(unmergeable));
-    }
+pub(in crate::client) fn merged(Merged { with, diverged, purged, .. }: &Merged) {
     if with.is_empty() {
         println!("this agent's copy is accepted as complete");
     } else if !diverged.is_empty() {
@@ -147,13 +142,7 @@ pub(in crate::client) fn change(event: &WatchEvent) -> String {
 }
 
 pub(in crate::client) fn status(status: &ReplicaStatus) {
-    // Older agents report only the stage.
-    let has_state = !status.state.as_str().is_empty();
-    println!(
-        "{:<12} {}",
-        "state",
-        if has_state { status.state.as_str() } else { status.stage.as_str() }
-    );
+    println!("{:<12} {}", "state", status.state);
     if let Some(reason) = status.reason.as_deref() {
         println!(
             "{:<12} {}",
@@ -161,14 +150,12 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
             sanitize(reason.split_once(": ").map_or(reason, |(_, reason)| reason))
         );
     }
-    if has_state {
-        println!(
-            "{:<12} {}",
-            "last sync",
-            status.last_comparison_ms.map_or_else(|| "never".into(), |ms| seconds(ms) + " ago")
-        );
-        println!("{:<12} {}", "lag", status.lag);
-    }
+    println!(
+        "{:<12} {}",
+        "last sync",
+        status.last_comparison_ms.map_or_else(|| "never".into(), |ms| seconds(ms) + " ago")
+    );
+    println!("{:<12} {}", "lag", status.lag);
     println!("{:<12} {}", "keys", status.keys);
     println!("{:<12} {}", "tombstones", tombstones(status));
     if let Some(horizon) = status.horizon_ms {
@@ -183,7 +170,7 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
     println!("{:<12} {}{failing}", "unsaved", status.unsaved);
     println!("{:<12} {}", "replicas", names(&status.members));
     let mut mergeable = status.apart.clone();
-    mergeable.retain(|name| !status.unmergeable.contains(name) && !status.diverged.contains(name));
+    mergeable.retain(|name| !status.diverged.contains(name));
     let print_members = |label: &str, members: &[String], remedy: &str| {
         if !members.is_empty() {
             println!("{label:<12} {}: {remedy}", names(members));
@@ -199,11 +186,10 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
         &status.diverged,
         "either side may be stale, so replace no machine; see `bruit health`",
     );
-    print_members("unmergeable", &status.unmergeable, UNMERGEABLE);
     print_members("outdated", &status.outdated, "too old for a purged database, until upgraded");
 }
 
-/// Formats the number of tombstones, and their share if the agent reports one.
+/// Formats the number of tombstones, and their share of the size.
 fn tombstones(status: &ReplicaStatus) -> String {
     if status.tombstone_bytes == 0 {
         return status.deleted.to_string();

@@ -59,9 +59,7 @@ pub(super) fn text(command: &ServiceCommand, body: &Value) -> Result<(), Failure
 }
 
 fn describe_change(command: &ServiceCommand, instance: &LocalService) -> String {
-    let LocalService { name, id, status, reason, replaced, node_draining, .. } = instance;
-    // Agents of release 0.2.0 send no id.
-    let id = if id.is_empty() { name } else { id };
+    let LocalService { id, status, reason, replaced, node_draining, .. } = instance;
     let is_unchecked = *status == InstanceStatus::Failing
         && reason.as_ref().is_some_and(|why| why.starts_with("not checked yet"));
     let mut status =
@@ -86,7 +84,7 @@ fn describe_change(command: &ServiceCommand, instance: &LocalService) -> String 
 /// Prints the table. It has the columns for the id and the weight only if an instance has one of
 /// its own.
 fn instances(list: Instances) {
-    let all: Vec<Instance> = list.instances.into_iter().map(Instance::completed).collect();
+    let all = list.instances;
     let row = |instance: &Instance| {
         let reasons = [instance.drain_reason.as_deref(), instance.reason.as_deref()];
         let reason = Vec::from_iter(reasons.into_iter().flatten()).join("; ");

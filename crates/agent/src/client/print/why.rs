@@ -4,14 +4,12 @@ use super::sanitize;
 use bruit_api::failure_detection::{Explanation, Report};
 
 pub(super) fn text(why: &Explanation) {
-    for line in lines(why).iter() {
+    for line in lines(why.report.clone()) {
         println!("{line}");
     }
 }
 
-fn lines(why: &Explanation) -> Vec<String> {
-    // An older agent sends only the facts.
-    let report = why.report.clone().unwrap_or_else(|| Report::of(why));
+fn lines(report: Report) -> Vec<String> {
     let mut lines = vec![report.summary];
     lines.extend(report.findings.iter().map(|finding| format!("* {finding}")));
     lines.push(report.heading);
@@ -29,7 +27,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn lines_of(why: Value) -> Vec<String> {
-        lines(&serde_json::from_value(why).unwrap())
+        lines(Report::of(&serde_json::from_value(why).unwrap()))
     }
 
     fn step(at_ms: u64, entry: &str, helper: Option<&str>) -> Value {
@@ -42,7 +40,7 @@ mod tests {
             "summary": "s", "findings": ["f\n"], "heading": "h", "notes": ["n"],
             "steps": [{ "offset_ms": -5, "text": "t" }],
         });
-        let output = lines_of(json!({ "node": "c", "report": report }));
+        let output = lines(serde_json::from_value(report).unwrap());
         assert_eq!(output, ["s", "* f\\n", "h", "  -5 ms     t", "n"]);
     }
 

@@ -28,8 +28,8 @@ pub(super) struct Source<'a> {
     earlier: Option<EarlierCluster>,
     /// The live members, once this session has listed them. Its events keep them up to date.
     live: Option<BTreeSet<String>>,
-    /// The version of the service's last listing. It is `None` for an agent before 0.6.0.
-    version: Option<String>,
+    /// The version of the service's last listing.
+    version: String,
     /// The last member list, until an event changes it.
     listed: Option<Box<Listed>>,
 }
@@ -79,7 +79,7 @@ enum Subject<'a> {
 
 impl<'a> Source<'a> {
     fn new(subject: Subject<'a>, filter: Filter) -> Source<'a> {
-        Source { subject, filter, earlier: None, live: None, version: None, listed: None }
+        Source { subject, filter, earlier: None, live: None, version: String::new(), listed: None }
     }
 
     pub(super) fn members(filter: Filter, status: Option<&'a str>) -> Source<'a> {
@@ -103,7 +103,7 @@ impl<'a> Source<'a> {
         // The stream is opened first, so that no change falls between a read and the stream.
         let mut events = session.stream("/v1/stream").await?;
         self.live = None;
-        self.version = Some("none".into());
+        self.version = "none".into();
         self.listed = None;
         loop {
             if let Some(snapshot) = self.read(session).await? {
@@ -170,14 +170,9 @@ impl<'a> Source<'a> {
         session: &Session<'_>,
         path: &str,
     ) -> Result<Instances, Failure> {
-        // An older agent refuses the parameter. Any other failure recurs without it.
-        if let Some(version) = self.version.take()
-            && let Ok(listing) = session.get::<Instances>(&format!("{path}&since={version}")).await
-        {
-            self.version.clone_from(&listing.version);
-            return Ok(listing);
-        }
-        session.get(path).await
+        let listing: Instances = session.get(&format!("{path}&since={}", self.version)).await?;
+        self.version = listing.version.clone().unwrap_or_default();
+        Ok(listing)
     }
 
     /// The agent itself refuses the request until it is synced.
@@ -218,7 +213,7 @@ impl<'a> Source<'a> {
                 }
                 fields
             };
-        Ok(Some(listing.instances.into_iter().map(Instance::completed).map(describe).collect()))
+        Ok(Some(listing.instances.into_iter().map(describe).collect()))
     }
 
     /// Rejects the view of an agent that has started a new cluster by itself. It could not tell the
@@ -300,7 +295,7 @@ impl<'a> Source<'a> {
 }
 
 fn check_synced(health: &Health) -> Result<(), Failure> {
-    if health.synced == Some(true) {
+    if health.synced {
         return Ok(());
     }
     let cause =
@@ -325,7 +320,7 @@ fn describe_members(members: &[Member]) -> Value {
 
 /// Describes the ring and those of its members that are `selected`.
 fn describe_ring(ring: &Ring, selected: &[Member]) -> Result<Value, Failure> {
-    if ring.synced != Some(true) {
+    if !ring.synced {
         return Err(unavailable(
             "the agent has not received the ring status of the other members yet",
         ));

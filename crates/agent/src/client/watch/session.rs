@@ -1,10 +1,9 @@
 //! Requests to one process of an agent.
 
+use crate::client::Failure;
 use crate::client::follow::{Followed, ProcessId, process_of};
 use crate::client::http::EventStream;
-use crate::client::{AGENT_TOO_OLD, Failure, HEALTH_PATH};
 use crate::exit;
-use bruit_api::health::Health;
 use bruit_api::membership::MembershipMode;
 use serde::de::DeserializeOwned;
 
@@ -22,9 +21,6 @@ impl<'a> Session<'a> {
             let why = "a watch needs full membership: with partial membership, an agent has no \
                        member list, store, ring or services";
             return Err(Failure::new(exit::CONFLICT, why));
-        }
-        if agent.get::<Health>(HEALTH_PATH).await?.synced.is_none() {
-            return Err(Failure::new(exit::CONFLICT, AGENT_TOO_OLD));
         }
         Ok(Session { agent, process: process_of(&info) })
     }

@@ -1,5 +1,4 @@
-//! The wording of an [`Explanation`]. It is here rather than in the agent, so that a client can
-//! also word the response of an older agent.
+//! The wording of an [`Explanation`].
 
 use super::{Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd};
 use crate::membership::MemberStatus;

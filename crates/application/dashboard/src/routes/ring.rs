@@ -35,7 +35,7 @@ pub(crate) async fn all(
 ) -> JsonResult<Ring> {
     let reports = if compare { node.ring().versions().await? } else { BTreeMap::new() };
     let snapshot = node.ring().snapshot()?;
-    let synced = Some(is_synced(&node, Arc::clone(&snapshot)).await?);
+    let synced = is_synced(&node, Arc::clone(&snapshot)).await?;
     let owned = snapshot.ring().map(|ring| ring.slot_counts()).unwrap_or_default();
     let hex = |hash: u64| (hash != 0).then(|| format!("{hash:016x}"));
     let member = |ring_member: &RingMember| {

@@ -42,7 +42,7 @@ pub(super) async fn why(
         since_ms: member.as_ref().map(|m| m.status_age(node.now()).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
         case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
-        report: None,
+        report: Report::default(),
     };
     let findings = match &member {
         Some(member) => findings::about(&agent, member).await?,
@@ -57,7 +57,7 @@ pub(super) async fn why(
              {name}"
         ));
     }
-    Ok(Json(Explanation { report: Some(report), ..facts }))
+    Ok(Json(Explanation { report, ..facts }))
 }
 
 /// The offset from the node's clock to Unix time, in milliseconds. It is sampled once, so that

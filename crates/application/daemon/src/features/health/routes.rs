@@ -24,8 +24,8 @@ async fn health(State(agent): State<Arc<Agent>>) -> JsonResult<api::Health> {
     Ok(Json(api::Health {
         ok: report.is_ok(),
         ready: report.ready,
-        synced: Some(report.is_synced()),
-        phase: Some(report.phase.name().into()),
+        synced: report.is_synced(),
+        phase: report.phase.name().into(),
         checks: report.results().map(|(name, passes)| (name.into(), passes)).collect(),
         problems: report.problems().map(|(name, problem)| (name.into(), problem.into())).collect(),
         local_health: report.score,

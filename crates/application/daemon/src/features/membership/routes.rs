@@ -109,7 +109,7 @@ async fn leave(
         );
         return Err(Problem::new(StatusCode::NOT_FOUND, ProblemCode::UnknownNode, detail));
     }
-    // Earlier releases ignored the body.
+    // The body is optional, and an invalid one is ignored.
     let Leave { force } = body_json(&body).unwrap_or_default();
     let timeout = agent.handover_timeout();
     let request = Departure {
