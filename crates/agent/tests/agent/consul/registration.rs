@@ -168,7 +168,7 @@ fn a_check_sends_its_method_as_written_and_a_line_for_each_value_of_a_header() {
 }
 
 #[test]
-fn the_defaults_of_checks_survive_a_restart_outside_the_fields_that_0_3_reads() {
+fn the_defaults_of_checks_survive_a_restart() {
     let machine = Machine::new();
     let api = Api::new();
     let start = || api.start(&machine, "a", &["--data-dir", &machine.path("data")]);
@@ -179,7 +179,7 @@ fn the_defaults_of_checks_survive_a_restart_outside_the_fields_that_0_3_reads() 
     api.register(&json!({ "Name": "web", "Port": 80, "Checks": checks }));
     let before = saved();
     for field in ["name", "movable", "follow_redirects", "warn_on_429", "verbatim_method"] {
-        assert!(!before.contains(&format!("{field:?}")), "{before}");
+        assert!(before.contains(&format!("{field:?}")), "{before}");
     }
     drop(agent);
 

@@ -164,41 +164,9 @@ pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
         Ok(if module.is_empty() { level.to_owned() } else { format!("{module}={level}") })
     };
     let text = text.split(',').map(part).collect::<Result<Vec<_>, Invalid>>()?.join(",");
-    let targets = with_renamed_targets(&text)
-        .parse()
-        .map_err(|_| invalid(format!("`{text}` is not a valid log filter")))?;
+    let targets =
+        text.parse().map_err(|_| invalid(format!("`{text}` is not a valid log filter")))?;
     Ok(LogFilter { text, targets })
-}
-
-/// The former and the current names of log targets.
-const RENAMED_TARGETS: [(&str, &str); 2] =
-    [("bruit::picture::news", "bruit::cluster"), ("bruit::agent::kept", "bruit::agent::aggregate")];
-
-/// Prepends the directives that give each renamed target the levels of its former name. As in
-/// `tracing`, a directive matches by prefix, the longest one applies, and a later one replaces an
-/// equal one. So a directive for the current name takes precedence.
-fn with_renamed_targets(filter: &str) -> String {
-    let mut directives = Vec::new();
-    for directive in filter.split(',') {
-        let (selector, level) = directive.rsplit_once('=').unwrap_or(("", directive));
-        let (target, fields) = selector.split_at(selector.find("[{").unwrap_or(selector.len()));
-        directives.push((target, fields, level));
-    }
-    directives.sort_by_key(|(target, fields, _)| (target.len(), !fields.is_empty()));
-    let mut added = String::new();
-    for (former, current) in RENAMED_TARGETS {
-        let mut inherited = format!("{current}=off,");
-        for (_, fields, level) in
-            directives.iter().filter(|(target, ..)| former.starts_with(target))
-        {
-            if fields.is_empty() {
-                inherited.clear();
-            }
-            inherited += &format!("{current}{fields}={level},");
-        }
-        added += &inherited;
-    }
-    added + filter
 }
 
 const LEVELS: [(&str, ()); 6] =
@@ -257,48 +225,6 @@ mod tests {
             help_for(ErrorKind::NotFound).is_some_and(|help| help.contains("bruit keys generate"))
         );
         assert_eq!(help_for(ErrorKind::IsADirectory), None);
-    }
-
-    #[test]
-    fn filters_for_former_log_targets_select_the_same_messages() {
-        use tracing::Level;
-        let modules = [
-            "bruit",
-            "bruit::agent",
-            "bruit::agent::a",
-            "bruit::agent::kept",
-            "bruit::pic",
-            "bruit::picture::news",
-        ];
-        let mut directives = vec!["warn".to_owned()];
-        directives.extend(
-            modules.iter().flat_map(|module| [format!("{module}=off"), format!("{module}=debug")]),
-        );
-        for text in directives
-            .iter()
-            .flat_map(|first| directives.iter().map(move |second| format!("{first},{second}")))
-        {
-            let before: tracing_subscriber::filter::Targets = text.parse().unwrap();
-            let now = log_filter(&text).unwrap_or_else(|e| panic!("{text}: {e}")).targets;
-            for (former, current) in
-                RENAMED_TARGETS.into_iter().chain([("bruit::agent::api", "bruit::agent::api")])
-            {
-                for level in [Level::WARN, Level::DEBUG, Level::TRACE] {
-                    assert_eq!(
-                        now.would_enable(current, &level),
-                        before.would_enable(former, &level),
-                        "{text}: {current}"
-                    );
-                }
-            }
-        }
-        let both =
-            log_filter("bruit::cluster=debug,bruit::picture=off").unwrap_or_else(|e| panic!("{e}"));
-        assert!(both.targets.would_enable("bruit::cluster", &Level::DEBUG));
-        assert!(
-            with_renamed_targets("bruit::picture[{member}]=info")
-                .contains("bruit::cluster[{member}]=info,")
-        );
     }
 
     #[test]

@@ -69,12 +69,8 @@ fn router(forward: Forward, upstream: String) -> Router {
     let last_logged = Arc::new(Mutex::new(None::<Instant>));
     Router::new().fallback(
         move |Extension(caller): Extension<Caller>, mut request: Request| async move {
-            // RFC 9112 section 3.2. Older agents omit Host when they forward an HTTP/1.0 request.
-            let headers = request.headers();
-            if request.version() == Version::HTTP_11
-                && !headers.contains_key(HOST)
-                && !headers.contains_key("ring-passed")
-            {
+            // RFC 9112 section 3.2.
+            if request.version() == Version::HTTP_11 && !request.headers().contains_key(HOST) {
                 return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
             }
             append_caller(request.headers_mut(), &caller);

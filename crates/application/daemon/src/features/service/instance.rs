@@ -6,7 +6,7 @@ use super::saved::{SavedInstance, SavedResult};
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// The [key](Definition::ttl_keys) of the only TTL check that release 0.2.0 has.
+/// The [key](Definition::ttl_keys) of the TTL check whose expiry is saved as `ttl_expiry_ms`.
 const FIRST_TTL_KEY: &str = "0";
 
 #[derive(Clone)]
@@ -181,7 +181,6 @@ impl LocalInstance {
             saved.passing_port = Some(service.port());
             saved.passing_address = service.address().map(ToString::to_string);
         }
-        saved.pack_options(service.id());
         saved
     }
 }

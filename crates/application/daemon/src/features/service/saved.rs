@@ -1,5 +1,4 @@
-//! The form of the agent's instances on disk. A field is omitted while it has its default, so that
-//! release 0.2.0 can read a file that uses none of the later ones.
+//! The form of the agent's instances on disk. A field is omitted while it has its default.
 
 use crate::features::consul::default_check_name;
 use bruit_api::service::{Check, Registration};
@@ -35,7 +34,7 @@ pub(super) struct SavedInstance {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) drain_note: String,
     /// The expiry of the first TTL check without an id, and those of the other passing ones by
-    /// their keys. It also holds the [packed options](Self::pack_options).
+    /// their keys. It may also hold [packed options](Self::unpacked_registration).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) ttl_expiry_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -68,26 +67,8 @@ fn switches(check: &mut Check) -> [(&'static str, &mut bool); 4] {
 }
 
 impl SavedInstance {
-    /// Moves the defaults of Consul's API from the listed checks to keys `OPTION:INDEX` among the
-    /// expiries. Only there does release 0.3.0 ignore what it does not know.
-    pub(super) fn pack_options(&mut self, id: &str) {
-        let Some(registration) = &mut self.registration else { return };
-        let name = default_check_name(self.name.as_deref().unwrap_or(id), registration);
-        for (index, check) in registration.checks.iter_mut().enumerate() {
-            let mut pack =
-                |option: &str| self.more_ttl_expiries_ms.insert(format!("{option}:{index}"), 0);
-            if check.name.take_if(|given| *given == name).is_some() {
-                pack(DEFAULT_NAME);
-            }
-            for (option, is_on) in switches(check) {
-                if std::mem::take(is_on) {
-                    pack(option);
-                }
-            }
-        }
-    }
-
-    /// Returns the registration with its packed options.
+    /// Returns the registration with its packed options. A stored file may have the defaults of
+    /// Consul's API for the listed checks as keys `OPTION:INDEX` among the expiries.
     pub(super) fn unpacked_registration(&self, id: &str) -> Option<Registration> {
         let mut registration = self.registration.clone()?;
         let name = default_check_name(self.name.as_deref().unwrap_or(id), &registration);
@@ -126,4 +107,24 @@ pub(super) struct SavedResult {
     /// The expiry of a TTL check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) expiry_ms: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn options_among_the_expiries_are_restored_to_their_check() {
+        let saved: SavedInstance = serde_json::from_value(json!({
+            "registration": { "port": 80, "checks": [{ "ttl_ms": 1000 }, { "ttl_ms": 1000 }] },
+            "draining": false,
+            "more_ttl_expiries_ms": { "default_name:1": 0, "movable:1": 0, "warn_on_429:1": 0 },
+        }))
+        .unwrap();
+        let plain = Check { ttl_ms: Some(1000), ..Check::default() };
+        let name = Some("Service 'web' check".into());
+        let unpacked = Check { name, movable: true, warn_on_429: true, ..plain.clone() };
+        assert_eq!(saved.unpacked_registration("web").unwrap().checks, [plain, unpacked]);
+    }
 }

@@ -6,20 +6,13 @@ use bruit_lab::experiment::{CATALOG, Entry, FIGURES, Setup};
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, Subcommand};
 
-/// An alias that is listed as a separate subcommand, because scripts look for it in the list of
-/// commands.
-const LISTED_ALIAS: &str = "rumor";
-
 /// A protocol with its settings, and the simulated environment.
 #[derive(Debug)]
 pub(crate) struct Protocol(pub(crate) Box<RunOptions>);
 
 impl Subcommand for Protocol {
     fn augment_subcommands(command: Command) -> Command {
-        let listed = entry(LISTED_ALIAS).map(|entry| {
-            subcommand(entry).name(LISTED_ALIAS).about(format!("Alias of {}", entry.name))
-        });
-        command.subcommands(CATALOG.iter().map(subcommand)).subcommands(listed)
+        command.subcommands(CATALOG.iter().map(subcommand))
     }
     fn augment_subcommands_for_update(command: Command) -> Command {
         Protocol::augment_subcommands(command)
@@ -62,9 +55,8 @@ fn subcommand(entry: &Entry) -> Command {
     let flag = |setting: &bruit_lab::experiment::Setting| {
         Arg::new(setting.key).long(setting.key).value_name(setting.values).help(setting.about)
     };
-    let command = Command::new(entry.name)
-        .visible_aliases(entry.alias.filter(|alias| *alias != LISTED_ALIAS))
-        .args(entry.settings.iter().map(flag));
+    let command =
+        Command::new(entry.name).visible_aliases(entry.alias).args(entry.settings.iter().map(flag));
     let step = "Print the number of susceptible, infective and removed nodes after each cycle";
     // `augment_args` sets the description from the doc comment of `WorldOptions`, so ours must be
     // set afterwards.
