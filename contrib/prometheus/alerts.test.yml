@@ -64,7 +64,8 @@ tests:
     input_series:
       - { series: 'bruit_health_check{job="bruit", instance="a", check="stored"}', values: 0x10 }
       - { series: 'bruit_health_check{job="bruit", instance="a", check="space"}', values: 1x10 }
-      - { series: 'bruit_health_check{job="bruit", instance="a", check="punctual"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="responsive"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="old", check="punctual"}', values: 0x10 }
     alert_rule_test:
       - { alertname: BruitHealthCheckFailing, eval_time: 4m }
       - alertname: BruitHealthCheckFailing
@@ -77,17 +78,39 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'bruit_health_check{job="bruit", instance="a", check="punctual"}', values: 1x10 0 0 0 1 0x10 }
-      - { series: 'bruit_health_check{job="bruit", instance="b", check="punctual"}', values: 1x10 0 1x14 }
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="responsive"}', values: 1x10 0 0 0 1 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="b", check="responsive"}', values: 1x10 0 1x14 }
+      - { series: 'bruit_health_check{job="bruit", instance="old", check="punctual"}', values: 1x10 0 0 0 1 0x10 }
     alert_rule_test:
       - { alertname: BruitAgentOverloaded, eval_time: 14m }
       - alertname: BruitAgentOverloaded
         eval_time: 24m
         exp_alerts:
-          - exp_labels: { job: bruit, instance: a, check: punctual, severity: warning }
+          - exp_labels: { job: bruit, instance: a, check: responsive, severity: warning }
             exp_annotations:
               summary: "a keeps missing probes"
               description: "Check the load and the network of its machine."
+          - exp_labels: { job: bruit, instance: old, check: punctual, severity: warning }
+            exp_annotations:
+              summary: "old keeps missing probes"
+              description: "Check the load and the network of its machine."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_health_check{job="bruit", instance="a", check="kv_synced"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit", instance="old", check="whole"}', values: 0x10 }
+    alert_rule_test:
+      - alertname: BruitHealthCheckFailing
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit, instance: a, check: kv_synced, severity: warning }
+            exp_annotations:
+              summary: "a fails the health check kv_synced"
+              description: "`bruit health` on that agent prints the cause and the remedy."
+          - exp_labels: { job: bruit, instance: old, check: whole, severity: warning }
+            exp_annotations:
+              summary: "old fails the health check whole"
+              description: "`bruit health` on that agent prints the cause and the remedy."
 
   - interval: 1m
     input_series:
@@ -345,7 +368,7 @@ tests:
       - { series: 'bruit_kv_diverged_members{job="bruit", instance="a"}', values: 0 2x10 }
       - { series: 'bruit_kv_diverged_members{job="bruit", instance="b"}', values: 0 1x10 }
       - { series: 'bruit_kv_diverged_members{job="bruit-old-disk", instance="c"}', values: 0x10 }
-      - { series: 'bruit_health_check{job="bruit-old-disk", instance="c", check="united"}', values: 0x10 }
+      - { series: 'bruit_health_check{job="bruit-old-disk", instance="c", check="no_split_brain"}', values: 0x10 }
     alert_rule_test:
       - { alertname: BruitReplicasDiverged, eval_time: 2m }
       - alertname: BruitReplicasDiverged

@@ -1,5 +1,6 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
 # In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent.
+# In release 0.7.0, the check `responsive` is named `punctual`. The rules match both names, for a cluster that is being upgraded.
 # docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
@@ -34,7 +35,7 @@ groups:
           description: "`bruit health` on that agent prints the cause and the remedy."
 
       - alert: BruitHealthCheckFailing
-        expr: bruit_health_check{check!="punctual"} == 0 unless bruit_health_check{check="progress"}
+        expr: bruit_health_check{check!~"responsive|punctual"} == 0 unless bruit_health_check{check="progress"}
         for: 5m
         labels:
           severity: warning
@@ -53,7 +54,7 @@ groups:
 
       # This check fails briefly after any lost probe, so only its average matters.
       - alert: BruitAgentOverloaded
-        expr: avg_over_time(bruit_health_check{check="punctual"}[10m]) < 0.5
+        expr: avg_over_time(bruit_health_check{check=~"responsive|punctual"}[10m]) < 0.5
         for: 5m
         labels:
           severity: warning
@@ -124,7 +125,7 @@ groups:
           summary: "The key-value store of {{ $labels.instance }} is not synced"
           description: "Its reads are stale or unavailable. `bruit kv status` shows what it is waiting for."
 
-      # The check `united` fails too, but it also fails whenever an old disk returns after a purge.
+      # The check `no_split_brain` fails too, but it also fails whenever an old disk returns after a purge.
       - alert: BruitReplicasDiverged
         expr: max by (job) (bruit_kv_diverged_members) > 0
         for: 2m

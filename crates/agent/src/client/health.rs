@@ -14,7 +14,7 @@ const OVERVIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const INIT: &str = "bruit init";
 const MAX_NAMED: usize = 8;
 /// The checks that fail whenever the agent has not found its cluster.
-const NEED_CLUSTER: [&str; 4] = ["catalog", "ring", "services", "whole"];
+const NEED_CLUSTER: [&str; 4] = ["catalog", "ring", "services", "kv_synced"];
 
 /// Returns the failures of the cluster, or none if the agent is too busy to list them.
 pub(super) async fn overview(agent: Option<&str>) -> Overview {
@@ -58,10 +58,10 @@ fn subject(check: &str) -> &str {
         "checks" => "node checks",
         "compatible" => "versions",
         "progress" => "replication",
-        "punctual" => "responsiveness",
+        "responsive" => "responsiveness",
         "reachable" => "network",
         "stored" => "disk",
-        "whole" | "space" | "united" | "database" => "key-value store",
+        "kv_synced" | "space" | "no_split_brain" | "database" => "key-value store",
         other => other,
     }
 }
@@ -82,7 +82,7 @@ pub(super) fn agent_problems(health: &Health) -> Vec<(&str, String)> {
         }
     }
     // Only the store knows whether it is safe to advise a new cluster.
-    let clauses = health.problems.get("whole").into_iter().flat_map(|text| text.split("; "));
+    let clauses = health.problems.get("kv_synced").into_iter().flat_map(|text| text.split("; "));
     for advice in clauses.filter(|clause| clause.contains(INIT)) {
         if problems.iter().all(|(_, text)| !text.contains(INIT))
             && let Some((_, text)) = problems.iter_mut().find(|(check, _)| *check == "joined")

@@ -71,7 +71,7 @@ fn two_clusters_stay_apart_and_report_both_ids() {
     wait::until("the refusal is logged", || machine.read("b.log").contains("exchange nothing"));
     assert_contains_all(&machine.read("b.log"), &report);
     cluster.until_problem("b", "connected", &first);
-    cluster.until_problem("b", "united", "although it is a seed");
+    cluster.until_problem("b", "no_split_brain", "although it is a seed");
     assert_stderr(&cluster.run("a", &format!("join {}", cluster.address("b"))), 1, &report);
     assert_stderr(&cluster.run("a", "kv merge --yes"), 7, &["auto"]);
     assert_exit(&cluster.run("a", "members b"), 6);

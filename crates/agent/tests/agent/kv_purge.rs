@@ -95,14 +95,14 @@ fn diverged_agents_name_both_remedies_and_an_empty_one_waits_for_their_merge() {
         drop(agent);
     }
     let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
-    cluster.until_problem("a", "united", "empty their data directories");
-    cluster.until_problem("b", "united", "bruit kv merge --yes");
-    cluster.until_problem("b", "united", "the replicas have diverged");
+    cluster.until_problem("a", "no_split_brain", "empty their data directories");
+    cluster.until_problem("b", "no_split_brain", "bruit kv merge --yes");
+    cluster.until_problem("b", "no_split_brain", "the replicas have diverged");
     assert_eq!(cluster.succeed("a", "kv ls"), "job/1  1\n");
     assert_eq!(cluster.succeed("b", "kv ls"), "job/0  1\n");
 
     let _c = cluster.start_later("c", 8, &["--bootstrap", "manual"]);
-    cluster.until_problem("c", "whole", "(one side: a; another: b)");
+    cluster.until_problem("c", "kv_synced", "(one side: a; another: b)");
     for line in ["kv merge --yes", "kv merge --yes --force"] {
         assert_stderr(&cluster.run("c", line), 7, &["on a complete replica such as a;"]);
     }
@@ -212,11 +212,11 @@ fn a_member_that_missed_a_purge_saves_what_it_drops() {
     let c = cluster.start_later("c", 8, &[]);
     let file = machine.path("c/kv-lost.jsonl");
     let report = format!("a purge made this agent drop {JOBS} old values, saved in {file};");
-    let health = cluster.until_problem("c", "united", &report);
-    assert!(health["problems"]["united"].to_string().contains("can undo deletes"));
+    let health = cluster.until_problem("c", "no_split_brain", &report);
+    assert!(health["problems"]["no_split_brain"].to_string().contains("can undo deletes"));
     drop(c);
     let _c = cluster.start_later("c", 8, &[]);
-    cluster.until_problem("c", "united", &report);
+    cluster.until_problem("c", "no_split_brain", &report);
     cluster.until_status("c", |status| status["sum"] == follower["sum"]);
     let saved: BTreeSet<_> = machine.read("c/kv-lost.jsonl").lines().map(str::to_owned).collect();
     assert_eq!(saved, (0..JOBS).map(job).collect());
@@ -225,7 +225,11 @@ fn a_member_that_missed_a_purge_saves_what_it_drops() {
         assert_eq!(keys, "kept  1\n");
     }
     std::fs::remove_file(file).expect("the file");
-    poll("united", || machine.health(&["--agent", "c"]), |all| all["checks"]["united"] == true);
+    poll(
+        "no_split_brain",
+        || machine.health(&["--agent", "c"]),
+        |all| all["checks"]["no_split_brain"] == true,
+    );
 }
 
 #[test]
@@ -287,10 +291,10 @@ fn accepting_a_damaged_purged_copy_states_its_cost_first() {
     machine.write("a/kv", log);
 
     let _agents = ["a", "b"].map(|name| cluster.start_later(name, 8, &[]));
-    cluster.until_problem("a", "whole", "missed its last purge");
+    cluster.until_problem("a", "kv_synced", "missed its last purge");
     assert_stderr(&machine.run("kv merge --yes --agent a"), 7, &["--force", "the others may drop"]);
     cluster.succeed("a", "kv merge --yes --force");
-    cluster.until_problem("b", "united", "drop 1 old value, saved in");
+    cluster.until_problem("b", "no_split_brain", "drop 1 old value, saved in");
     wait_for_absence(machine, "b", "fragile");
     cluster.succeed("b", &format!("kv import {}", machine.path("b/kv-lost.jsonl")));
     wait_for_value(machine, "a", "fragile", b"to-be-damaged");

@@ -77,8 +77,8 @@ impl Machine {
         path
     }
 
-    /// Returns an agent's health report and ignores the exit code, because the check `punctual` can
-    /// fail on a busy machine.
+    /// Returns an agent's health report and ignores the exit code, because the check `responsive`
+    /// can fail on a busy machine.
     pub(crate) fn health(&self, extra_args: &[&str]) -> Value {
         serde_json::from_slice(
             &self.bruit(&[&["health", "-o", "json"], extra_args].concat()).stdout,

@@ -42,6 +42,13 @@ fn panel_queries() -> Vec<String> {
         .collect()
 }
 
+/// Returns a matcher as the text of a label. Of several alternatives, the first is the current one.
+fn label_of(matcher: &str) -> String {
+    let (label, value) = matcher.split_once('"').expect("a quoted value");
+    let first = value.split(['|', '"']).next().unwrap_or_default();
+    format!("{}=\"{first}\"", label.trim_end_matches(['=', '!', '~']))
+}
+
 /// Returns each metric in a PromQL expression, with the texts that one of its samples must contain.
 fn selectors(query: &str) -> Vec<(&str, Vec<String>)> {
     let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -62,14 +69,7 @@ fn selectors(query: &str) -> Vec<(&str, Vec<String>)> {
             .and_then(|rest| rest.split('}').next())
             .into_iter()
             .flat_map(|all| all.split(", "));
-        (
-            name,
-            matchers
-                .filter(is_own)
-                .map(|matcher| matcher.replace("!=", "="))
-                .chain(groups.clone())
-                .collect(),
-        )
+        (name, matchers.filter(is_own).map(label_of).chain(groups.clone()).collect())
     };
     starts.map(selector).collect()
 }
@@ -145,7 +145,7 @@ fn every_panel_has_a_description() {
 
 #[test]
 fn selectors_include_matchers_and_groups() {
-    let found = selectors(r#"sum by (job, to) (bruit_a{job="$job", kind!="x"}) / process_b"#);
+    let found = selectors(r#"sum by (job, to) (bruit_a{job="$job", kind!~"x|y"}) / process_b"#);
     assert_eq!(
         found,
         [

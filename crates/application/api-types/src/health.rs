@@ -94,7 +94,7 @@ checks! {
     /// No repair of keys, services or events is stalled.
     Progress => progress: bool,
     /// The local health score is 0, and the agent is not being stalled repeatedly.
-    Punctual => punctual: bool,
+    Responsive => responsive: bool,
     /// UDP, TCP and the advertised address work.
     Reachable => reachable: bool,
     /// The first check of each service has ended since the start. Only on agents that have
@@ -110,12 +110,12 @@ checks! {
     Stored => stored: bool,
     /// No member has another database or is too old for a purged one, and no writes that a merge or
     /// a purge has discarded await review.
-    United => united: bool,
+    NoSplitBrain => no_split_brain: bool,
     /// The program at `upstream` accepts connections. Only on agents that forward.
     #[serde(skip_serializing_if = "Option::is_none")]
     Upstream => upstream: Option<bool>,
     /// The key-value store has a complete copy and has caught up after its start.
-    Whole => whole: bool,
+    KvSynced => kv_synced: bool,
 }
 
 /// The query of `/readyz`.

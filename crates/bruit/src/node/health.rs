@@ -15,7 +15,7 @@ pub struct Verdicts {
     /// The node is in contact with its cluster, or has yet to find it.
     pub connected: bool,
     /// Neither stalls nor failed probes disturb failure detection.
-    pub punctual: bool,
+    pub responsive: bool,
 }
 
 impl Verdicts {
@@ -27,7 +27,7 @@ impl Verdicts {
             running: !full.unready(now).contains(&Unready::Leaving),
             joined,
             connected: !joined || !is_apart,
-            punctual: full.swim().health() == 0 && full.swim().harmful_stalls(now).is_none(),
+            responsive: full.swim().health() == 0 && full.swim().harmful_stalls(now).is_none(),
         }
     }
 }

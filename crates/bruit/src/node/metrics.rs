@@ -62,7 +62,7 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     page.check("joined", verdicts.joined);
     page.check("connected", verdicts.connected);
     page.check("compatible", node.handle().inspect(Full::outdated_members).await?.is_empty());
-    page.check("punctual", verdicts.punctual);
+    page.check("responsive", verdicts.responsive);
     Ok(())
 }
 

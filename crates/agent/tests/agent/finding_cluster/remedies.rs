@@ -127,7 +127,7 @@ fn a_silent_seed_is_overridden_for_a_new_cluster() {
     follow(
         &cluster,
         "a",
-        &advice(&cluster.until_problem("a", "whole", "if this is a new cluster"), "whole"),
+        &advice(&cluster.until_problem("a", "kv_synced", "if this is a new cluster"), "kv_synced"),
     );
     watches.until_serving("a");
 }
@@ -257,9 +257,9 @@ fn a_wiped_agent_whose_peers_are_gone_starts_again() {
     drop(agents);
     fs::remove_dir_all(cluster.machine.path("a")).expect("a data directory");
     let _a = cluster.start("a", &["b"]);
-    let health = cluster.until_problem("a", "whole", "if this is a new cluster");
+    let health = cluster.until_problem("a", "kv_synced", "if this is a new cluster");
     assert_eq!(health["ready"], false, "{health}");
-    follow(&cluster, "a", &advice(&health, "whole"));
+    follow(&cluster, "a", &advice(&health, "kv_synced"));
     watches.until_serving("a");
 }
 

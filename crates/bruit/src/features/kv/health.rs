@@ -8,12 +8,12 @@ use bruit_stacks::Full;
 #[non_exhaustive]
 pub struct Verdicts {
     /// The replica has a complete copy of the database, and has caught up after its start.
-    pub whole: bool,
+    pub kv_synced: bool,
     /// The store uses less than 90 % of its limit.
     pub space: bool,
     /// No member has another database or is too old to follow a purge, and the replica holds no
     /// writes that a merge or purge has discarded.
-    pub united: bool,
+    pub no_split_brain: bool,
 }
 
 impl Verdicts {
@@ -21,9 +21,9 @@ impl Verdicts {
     pub fn of(full: &Full, now: Time) -> Option<Verdicts> {
         let kv = full.kv()?;
         Some(Verdicts {
-            whole: kv.sync_status(now).ready,
+            kv_synced: kv.sync_status(now).ready,
             space: has_space(kv.table().bytes(), kv.max()),
-            united: kv.conflicting_peers().next().is_none()
+            no_split_brain: kv.conflicting_peers().next().is_none()
                 && kv.outdated_peers().next().is_none()
                 && kv.lost().len() == 0,
         })

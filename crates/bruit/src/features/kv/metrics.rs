@@ -16,9 +16,9 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         Some((Status::of(kv), sync, kv.table().refused(), verdicts, Tombstones::of(kv)))
     });
     let Some((status, sync, refused, verdicts, tombstones)) = read.await? else { return Ok(()) };
-    page.check("whole", verdicts.whole);
+    page.check("kv_synced", verdicts.kv_synced);
     page.check("space", verdicts.space);
-    page.check("united", verdicts.united);
+    page.check("no_split_brain", verdicts.no_split_brain);
     let Status { keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
     page.gauge(
         "kv_whole",

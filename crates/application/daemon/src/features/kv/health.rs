@@ -71,14 +71,14 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
              cluster, stop the agents of the wrong one and empty their data directories"
         )
     });
-    let united =
+    let split_brain =
         kv.apart.into_iter().chain(foreign_seed).chain(lost).reduce(|all, next| all + ". " + &next);
     let own_sync = if kv.lacks_cluster { &None } else { &sync };
-    let problems = [own_sync, &kv.space, &united, &kv.clock].into_iter().flatten().cloned();
+    let problems = [own_sync, &kv.space, &split_brain, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
-    health.require(HealthCheck::Whole, sync);
+    health.require(HealthCheck::KvSynced, sync);
     health.report(HealthCheck::Space, kv.space);
-    health.report(HealthCheck::United, united);
+    health.report(HealthCheck::NoSplitBrain, split_brain);
     Ok(())
 }
 
@@ -89,12 +89,12 @@ impl KvHealth {
         };
         let name = |peer: PeerId| name(full, peer);
         KvHealth {
-            is_unready: !verdicts.whole,
+            is_unready: !verdicts.kv_synced,
             lacks_cluster: lacks_cluster(full),
             space: (!verdicts.space).then(|| {
                 space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
             }),
-            apart: if verdicts.united { None } else { separated_members(full) },
+            apart: if verdicts.no_split_brain { None } else { separated_members(full) },
             unsaved_losses: Unsaved::of(kv),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));

@@ -83,7 +83,7 @@ impl Feature for LifecycleFeature {
                 (Some(_), true) => "see the check `joined`",
                 (Some(_), false) => "see the check `connected`",
                 (None, _) if reason == Unready::Ring && awaits_held_members => {
-                    "see the check `whole`"
+                    "see the check `kv_synced`"
                 }
                 (None, _) => {
                     "the state of some members has not arrived; this ends within seconds unless \

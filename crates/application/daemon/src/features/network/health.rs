@@ -18,14 +18,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let now = agent.node.now();
     let read = move |full: &Full| {
-        let delay = (!Verdicts::of(full, now).punctual)
+        let delay = (!Verdicts::of(full, now).responsive)
             .then(|| stall_problem(full, now).unwrap_or_else(|| delay_problem(full)));
         (full.swim().health(), delay)
     };
     let (score, delay) = agent.node.handle().inspect(read).await?;
     let fault = agent.node.network_fault().await?;
     health.report(HealthCheck::Reachable, fault.as_ref().map(NetworkFault::to_string));
-    health.report(HealthCheck::Punctual, delay);
+    health.report(HealthCheck::Responsive, delay);
     health.ready &= !fault.is_some_and(|fault| fault.is_local);
     health.score = score;
     let stalls = agent.node.stalled_repairs().await?;

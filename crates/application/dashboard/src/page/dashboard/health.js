@@ -15,7 +15,7 @@ const DEFAULT_REMEDIES = new Map([
   ["running", "start the agent again once it has left"],
   ["stored", "check the disk's free space and the directory's permissions"],
   ["upstream", "start it, or correct `upstream`"],
-  ["whole", "no action is needed unless this lasts; `bruit kv status` shows the progress"],
+  ["kv_synced", "no action is needed unless this lasts; `bruit kv status` shows the progress"],
 ]);
 
 export class HealthChecks {
