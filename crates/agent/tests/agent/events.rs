@@ -68,7 +68,9 @@ fn event_uses_configured_dissemination_protocol() {
         );
         let (_, page) = get(&machine, "/metrics");
         let carried = |n: u32| {
-            page.contains(&format!("\nbruit_event_copies_sent_total{{how=\"carried\"}} {n}\n"))
+            page.contains(&format!(
+                "\nbruit_event_copies_sent_total{{mechanism=\"spread_protocol\"}} {n}\n"
+            ))
         };
         assert!(!carried(0), "{protocol}: {page}");
         if protocol == "mail" {
@@ -79,7 +81,9 @@ fn event_uses_configured_dissemination_protocol() {
             for receiver in ["b", "c"] {
                 let (_, page) = get_from(&machine, receiver, "/metrics");
                 assert!(
-                    page.contains("\nbruit_event_copies_sent_total{how=\"carried\"} 0\n"),
+                    page.contains(
+                        "\nbruit_event_copies_sent_total{mechanism=\"spread_protocol\"} 0\n"
+                    ),
                     "{receiver}: {page}"
                 );
             }

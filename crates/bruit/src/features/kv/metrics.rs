@@ -20,11 +20,6 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     page.check("space", verdicts.space);
     page.check("no_split_brain", verdicts.no_split_brain);
     let Status { keys, deleted, bytes, max, unsaved, with, apart, counters: c, .. } = status;
-    page.gauge(
-        "kv_whole",
-        "1 if this replica has a complete copy of the database.",
-        u8::from(sync.state.is_readable()),
-    );
     let states =
         STATES.map(|state| (format!("state=\"{state}\""), u8::from(state == sync.state.name())));
     page.family("kv_sync_state", "gauge", "1 for the current sync state of this replica.", states);
@@ -57,17 +52,17 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     page.gauge("kv_bytes", "Memory used by the key-value store, in bytes.", bytes);
     page.gauge("kv_max_bytes", "Memory limit of the key-value store, in bytes.", max);
     page.gauge("kv_unsaved", "Changes not yet persisted to the local disk.", unsaved);
-    let members = [("same", with.len()), ("apart", apart.len())]
+    let members = [("same", with.len()), ("conflicting", apart.len())]
         .map(|(kind, n)| (format!("database=\"{kind}\""), n));
     page.family(
         "kv_members",
         "gauge",
-        "Other members with the same database (same) or an independently created one (apart).",
+        "Other members with the same database, or with a conflicting one that needs a merge.",
         members,
     );
     page.counter("kv_written_total", "Changes written on this node.", c.written);
-    let help = "Changes pushed by peers, excluding anti-entropy: new (news) or duplicate (known).";
-    page.counters("kv_received_total", help, "result", [("news", c.heard), ("known", c.known)]);
+    let help = "Changes pushed by peers, excluding anti-entropy, by result.";
+    page.counters("kv_received_total", help, "result", [("new", c.heard), ("duplicate", c.known)]);
     page.counter("kv_sent_total", "Changes pushed to peers, counted once per recipient.", c.told);
     page.counter(
         "kv_dropped_total",
@@ -75,11 +70,15 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         c.dropped,
     );
     page.counter(
-        "kv_strangers_total",
+        "kv_ignored_messages_total",
         "Messages from unknown peers or from members with a different database.",
         c.strangers,
     );
-    page.counter("kv_lost_total", "Batches whose disk write failed; they are retried.", c.lost);
+    page.counter(
+        "kv_write_failures_total",
+        "Batches whose disk write failed; they are retried.",
+        c.lost,
+    );
     let help = "Changes from peers rejected because the store is full or their timestamp is a \
                 century off.";
     page.counter("kv_refused_total", help, refused);

@@ -21,7 +21,7 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         .map(|standing| {
             let members =
                 snapshot.members().iter().filter(|member| member.standing == standing).count();
-            (format!("standing=\"{standing}\""), members)
+            (format!("status=\"{standing}\""), members)
         });
     page.family("ring_members", "gauge", "Ring members, by ring status.", by_status);
     let held = snapshot.members().iter().filter(|member| member.held).count();

@@ -60,14 +60,14 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         sent,
     );
     let deltas = [
-        ("news", c.news),
-        ("same", c.same),
+        ("new", c.news),
+        ("duplicate", c.same),
         ("gap", c.gaps),
         ("quarantined", c.quarantined),
         ("expired", c.expired),
         ("refused", c.refused),
-        ("too_far", c.too_far),
-        ("full", c.full),
+        ("too_far_ahead", c.too_far),
+        ("table_full", c.full),
     ];
     page.counters(
         "state_received_total",
@@ -108,7 +108,7 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     );
     let unnamed = "Schema violations beyond the 256 node and key pairs that \
                    bruit_state_refused_total labels.";
-    page.counter("state_refused_unnamed_total", unnamed, c.unnamed);
+    page.counter("state_refused_unlabelled_total", unnamed, c.unnamed);
     page.counter(
         "state_disagreements_total",
         "Times that SWIM and phi disagreed on whether a node is alive.",

@@ -14,17 +14,17 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
     });
     let (c, missed, carried) = look.await?;
     let kinds = [
-        ("said", c.said),
+        ("published", c.said),
         ("new", c.news),
         ("delivered", c.delivered),
         ("duplicate", c.duplicates),
         ("old", c.old),
-        ("too_far", c.too_far),
+        ("too_far_ahead", c.too_far),
         ("missed", missed),
     ];
     page.counters(
         "events_total",
-        "User events on this node, by outcome; `said` counts those that originated here.",
+        "User events on this node, by outcome; `published` counts those that originated here.",
         "kind",
         kinds,
     );
@@ -33,12 +33,13 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
         ("piggybacked", c.piggybacked),
         ("pushed", c.pushed),
         ("repaired", c.repaired),
-        ("carried", carried.unwrap_or_default()),
+        ("spread_protocol", carried.unwrap_or_default()),
     ];
     page.counters(
         "event_copies_sent_total",
-        "Copies of user events sent, by mechanism.",
-        "how",
+        "Copies of user events sent, by mechanism; `spread_protocol` is the one that \
+         `events.spread` selects.",
+        "mechanism",
         sent,
     );
     page.counter(

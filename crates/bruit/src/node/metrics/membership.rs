@@ -101,7 +101,7 @@ async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
             view.size,
         );
         let known = [("neighbour", view.neighbours.len()), ("reserve", view.reserve.len())];
-        let known = known.map(|(is, n)| (format!("is=\"{is}\""), n));
+        let known = known.map(|(role, n)| (format!("role=\"{role}\""), n));
         page.family(
             "peers",
             "gauge",
@@ -109,7 +109,7 @@ async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
             known,
         );
     }
-    let syncs = [("delta", c.deltas), ("full", c.full_syncs), ("sent_on", c.sent_on)];
+    let syncs = [("delta", c.deltas), ("full", c.full_syncs), ("redirected", c.sent_on)];
     page.counters(
         "syncs_total",
         "Membership syncs: delta syncs started, full syncs served, and joining nodes redirected.",
@@ -117,15 +117,15 @@ async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
         syncs,
     );
     let refused = [
-        ("news", c.news_dropped),
-        ("talks", c.talks_refused),
+        ("updates", c.news_dropped),
+        ("sync_sessions", c.talks_refused),
         ("relays", c.relays_refused),
         ("members", c.members_refused),
     ];
     page.counters(
         "membership_dropped_total",
-        "Membership updates (news), sync sessions (talks), relays and members dropped at a limit.",
-        "what",
+        "Membership updates, sync sessions, relays and members dropped at a limit.",
+        "kind",
         refused,
     );
     Ok(())

@@ -36,20 +36,20 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
         ("accept", t.accept_errors),
         ("receive", t.receive_errors),
     ];
-    page.counters("socket_errors_total", "Errors on the gossip sockets, by kind.", "what", errors);
+    page.counters("socket_errors_total", "Errors on the gossip sockets, by kind.", "kind", errors);
     let counters = node.counters().await?;
     let d = counters.dropped();
     let dropped = [
         ("unknown_peer", d.unknown_peer),
         ("unknown_message", d.unknown_message),
         ("too_large", d.too_large),
-        ("forgotten_path", d.forgotten_path),
-        ("stream_over", d.stream_over),
+        ("reply_address_evicted", d.forgotten_path),
+        ("stream_closed", d.stream_over),
         ("stream_overflow", d.stream_overflow),
         ("outbound_full", d.outbound_full),
         ("inbound_full", d.inbound_full),
-        ("held_full", d.held_full),
-        ("contacts", d.contacts),
+        ("receive_buffers_full", d.held_full),
+        ("contact_evicted", d.contacts),
     ];
     page.counters(
         "sends_dropped_total",
@@ -76,7 +76,7 @@ async fn multicast(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
             "Valid datagrams received from other nodes through the multicast group.",
             group.received,
         );
-        let refused = group.refused().iter().map(|(why, n)| (format!("why=\"{why}\""), *n));
+        let refused = group.refused().iter().map(|(why, n)| (format!("reason=\"{why}\""), *n));
         page.family(
             "multicast_refused_total",
             "counter",

@@ -88,7 +88,7 @@ impl Feature for RingFeature {
             page.counters(
                 "forwards_total",
                 "Requests received on the forwarding port, by outcome.",
-                "what",
+                "outcome",
                 forward.counts(),
             );
         }
