@@ -232,8 +232,8 @@ pub struct ReplicaStatus {
     pub lag: u64,
     /// The time since this replica last matched a peer, in milliseconds.
     pub last_comparison_ms: Option<u64>,
-    /// A coarser form of `state`: `looking` is discovering, `filling` is bootstrapping or degraded,
-    /// and `whole` is readable.
+    /// A coarser form of `state`: `looking` is `discovering`, `filling` is `bootstrapping` or
+    /// `degraded`, and `whole` is `catching-up` or `synced`, in which the replica is readable.
     pub stage: Stage,
     /// The database id, or zero if it has none yet.
     pub id: String,
@@ -262,7 +262,8 @@ pub struct ReplicaStatus {
     pub failing: bool,
     /// The other members that hold the same database.
     pub members: Vec<String>,
-    /// The members that hold an independently created database, or have diverged.
+    /// The conflicting members: they hold an independently created database, or have diverged.
+    /// Nothing is replicated to or from them until a merge.
     pub apart: Vec<String>,
     /// The members of `apart` that hold another part of this database, because one part was purged
     /// without the other.
@@ -350,7 +351,7 @@ pub struct WatchEvent {
     /// `put`: a key was set. `gone`: a key was removed. `gap`: some changes are no longer
     /// available, so all current keys follow as `put` events, ending with `caught`.
     pub kind: WatchKind,
-    /// The cursor from which to resume.
+    /// The cursor of this event. Pass it as `from` or `Last-Event-ID` to resume after the event.
     pub place: String,
     /// The value, if it is valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]

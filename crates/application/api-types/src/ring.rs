@@ -47,7 +47,8 @@ pub struct Ring {
 pub struct RingMember {
     /// The member's name.
     pub name: String,
-    /// The member's ring status.
+    /// The member's ring status, which says whether it owns slots. It is independent of its status
+    /// in the member list.
     pub standing: RingStatus,
     /// The member's `zone` tag.
     pub zone: Option<String>,
@@ -158,7 +159,7 @@ pub struct Owner {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewStatus {
-    /// The new status.
+    /// The new ring status.
     pub standing: RingStatus,
 }
 
@@ -182,7 +183,7 @@ pub struct Drain {
 pub struct StatusChanged {
     /// The member's name.
     pub name: String,
-    /// The resulting status.
+    /// The resulting ring status.
     #[cfg_attr(test, schemars(extend("type" = "string")))]
     pub standing: RingStatus,
 }
