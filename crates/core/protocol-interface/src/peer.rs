@@ -129,16 +129,6 @@ pub trait Peers {
         self.contains(peer)
     }
 
-    /// Returns whether `peer` has announced that it understands the messages of wire revision
-    /// `revision`.
-    ///
-    /// Revision 1 is the set of messages that every release understands. The answer is briefly out
-    /// of date after a peer restarts with another release, so a protocol must recover if a newer
-    /// message is skipped.
-    fn supports(&self, _peer: PeerId, revision: u8) -> bool {
-        revision <= 1
-    }
-
     /// Returns a recent round-trip time to `peer`, or zero if none is known. A queue can fill faster
     /// than it is measured, so retries must still back off.
     fn round_trip(&self, _peer: PeerId) -> Duration {
@@ -313,9 +303,6 @@ impl Peers for Subset<'_> {
     }
     fn previous(&self, peer: PeerId) -> Option<PeerId> {
         self.peers.previous(peer)
-    }
-    fn supports(&self, peer: PeerId, revision: u8) -> bool {
-        self.peers.supports(peer, revision)
     }
     fn round_trip(&self, peer: PeerId) -> Duration {
         self.of.round_trip(peer)
