@@ -290,10 +290,10 @@ impl Message {
             Message::Rumor(rumor::Message::Tell(parcel, hop))
             | Message::Plumtree(plumtree::Message::Gossip(parcel, hop))
             | Message::Tree(
-                tree::Message::Data(_, _, hop, parcel)
-                | tree::Message::Repair(_, _, hop, parcel, _),
+                tree::Message::Data { hop, item: parcel, .. }
+                | tree::Message::Repair { hop, item: parcel, .. },
             ) => Some((parcel, *hop)),
-            Message::Mail(mail::Message::Item(parcel, _)) => Some((parcel, 1)),
+            Message::Mail(mail::Message::Item { item: parcel, .. }) => Some((parcel, 1)),
             _ => None,
         }
     }
@@ -302,8 +302,8 @@ impl Message {
     /// whether the receiver lacked the event.
     pub(crate) fn receipt(&self, is_new: bool) -> Option<Message> {
         match self {
-            Message::Mail(mail::Message::Item(parcel, true)) => {
-                Some(Message::Mail(mail::Message::Got(parcel.event.stamp)))
+            Message::Mail(mail::Message::Item { item: parcel, wants_ack: true }) => {
+                Some(Message::Mail(mail::Message::Ack(parcel.event.stamp)))
             }
             Message::Rumor(rumor::Message::Tell(parcel, _)) => {
                 Some(Message::Rumor(rumor::Message::Heard(parcel.event.stamp, is_new)))
@@ -417,10 +417,10 @@ impl Notation for Message {
         match self {
             Message::Rumor(rumor::Message::Tell(..)) => "rumor",
             Message::Rumor(_) => "rumor.control",
-            Message::Mail(mail::Message::Item(..)) => "mail",
-            Message::Mail(mail::Message::Got(_)) => "mail.got",
-            Message::Tree(tree::Message::Data(..)) => "tree",
-            Message::Tree(tree::Message::Repair(..)) => "tree.repair",
+            Message::Mail(mail::Message::Item { .. }) => "mail",
+            Message::Mail(mail::Message::Ack(_)) => "mail.ack",
+            Message::Tree(tree::Message::Data { .. }) => "tree",
+            Message::Tree(tree::Message::Repair { .. }) => "tree.repair",
             Message::Tree(_) => "tree.control",
             Message::Plumtree(plumtree::Message::Gossip(..)) => "plumtree",
             Message::Plumtree(_) => "plumtree.control",
@@ -445,14 +445,14 @@ impl Notation for Message {
             }
             Message::Rumor(rumor::Message::Want(id)) => format!("rumor {} wanted", of(id)),
             Message::Rumor(other) => format!("rumor: {other:?}").to_lowercase(),
-            Message::Mail(mail::Message::Got(id)) => format!("mail {} came", of(id)),
-            Message::Tree(tree::Message::Session(key, seq, ..)) => {
+            Message::Mail(mail::Message::Ack(id)) => format!("mail {} came", of(id)),
+            Message::Tree(tree::Message::Session { key, highest: seq, .. }) => {
                 format!("tree of {} goes to {seq}", name(key.origin))
             }
-            Message::Tree(tree::Message::Report(key, ..)) => {
+            Message::Tree(tree::Message::Ack { key, .. }) => {
                 format!("tree of {}: report", name(key.origin))
             }
-            Message::Tree(tree::Message::Nak(key, seq, ..)) => {
+            Message::Tree(tree::Message::Nak { key, seq, .. }) => {
                 format!("tree of {}: {seq} lacks", name(key.origin))
             }
             Message::Plumtree(plumtree::Message::Have(names)) => {

@@ -53,7 +53,7 @@ struct Outgoing<Id> {
     last_peer: PeerId,
     /// The number of completed rounds.
     rounds: u32,
-    /// The number of ticks of `Timer::Again` until the next round. Zero while a round is in
+    /// The number of ticks of `Timer::Retransmit` until the next round. Zero while a round is in
     /// progress.
     wait_ticks: u32,
     /// The peers that have not acknowledged.
@@ -128,7 +128,7 @@ impl<S: Set> Mail<S> {
             }
             self.outgoing[i].last_peer = peer;
             let wants_ack = self.config.ack.is_some();
-            cx.send(peer, Message::Item(item, wants_ack));
+            cx.send(peer, Message::Item { item, wants_ack });
             return true;
         }
         false
@@ -140,7 +140,7 @@ impl<S: Set> Mail<S> {
     fn on_item(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, wants_ack: bool) {
         if wants_ack {
             self.counters.control += 1;
-            cx.reply(from.path, Message::Got(S::id(&item)));
+            cx.reply(from.path, Message::Ack(S::id(&item)));
         }
         if self.set.insert(item.clone()) {
             cx.notify(Event::News { item, via: from.peer, hop: 1 });
@@ -188,7 +188,7 @@ impl<S: Set> Mail<S> {
         };
         let timer_running = self.outgoing.iter().any(|entry| entry.wait_ticks > 0);
         if !timer_running {
-            cx.set(Timer::Again, ack.every);
+            cx.set(Timer::Retransmit, ack.every);
         }
         let entry = &mut self.outgoing[i];
         entry.wait_ticks = Backoff::with_doublings(1, MAX_DOUBLINGS).delay(entry.rounds);
@@ -222,15 +222,15 @@ impl<S: Set> Protocol for Mail<S> {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         match message {
-            Message::Item(item, wants_ack) => self.on_item(cx, from, item, wants_ack),
-            Message::Got(id) => self.on_ack(from, id),
+            Message::Item { item, wants_ack } => self.on_item(cx, from, item, wants_ack),
+            Message::Ack(id) => self.on_ack(from, id),
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Pace => self.pacing = false,
-            Timer::Again => {
+            Timer::Retransmit => {
                 // Each tick allows one burst of retransmissions, even if no peer acknowledges.
                 self.retransmit_credit =
                     self.retransmit_credit.max(self.config.pace.burst as usize);
@@ -240,7 +240,7 @@ impl<S: Set> Protocol for Mail<S> {
                 if let Some(ack) = self.config.ack
                     && self.outgoing.iter().any(|entry| entry.wait_ticks > 0)
                 {
-                    cx.set(Timer::Again, ack.every);
+                    cx.set(Timer::Retransmit, ack.every);
                 }
             }
         }
@@ -364,10 +364,15 @@ impl Config {
 /// The messages of the [`Mail`] protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Id, Item> {
-    /// An item, and whether an acknowledgement is requested.
-    Item(Item, bool),
+    /// A copy of an item.
+    Item {
+        /// The item.
+        item: Item,
+        /// Whether the receiver should acknowledge it.
+        wants_ack: bool,
+    },
     /// An acknowledgement of the item with this id.
-    Got(Id),
+    Ack(Id),
 }
 
 const ITEM: u8 = 0;
@@ -377,11 +382,11 @@ const ACK: u8 = 2;
 impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Item(item, wants_ack) => {
+            Message::Item { item, wants_ack } => {
                 out.push(if *wants_ack { ITEM_WITH_ACK } else { ITEM });
                 item.encode(out);
             }
-            Message::Got(id) => {
+            Message::Ack(id) => {
                 out.push(ACK);
                 id.encode(out);
             }
@@ -391,17 +396,17 @@ impl<Id: Wire, Item: Wire> Wire for Message<Id, Item> {
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
             tag @ (ITEM | ITEM_WITH_ACK) => {
-                Message::Item(Item::decode(input)?, tag == ITEM_WITH_ACK)
+                Message::Item { item: Item::decode(input)?, wants_ack: tag == ITEM_WITH_ACK }
             }
-            ACK => Message::Got(Id::decode(input)?),
+            ACK => Message::Ack(Id::decode(input)?),
             _ => return Err(Malformed::UNKNOWN),
         })
     }
 
     fn size(&self) -> usize {
         1 + match self {
-            Message::Item(item, _) => item.size(),
-            Message::Got(id) => id.size(),
+            Message::Item { item, .. } => item.size(),
+            Message::Ack(id) => id.size(),
         }
     }
 }
@@ -412,7 +417,7 @@ pub enum Timer {
     /// Sends the next burst.
     Pace,
     /// Starts the next retransmission round, to the peers that have not acknowledged.
-    Again,
+    Retransmit,
 }
 
 /// The events that [`Mail`] emits.

@@ -153,17 +153,18 @@ fn samples() -> Vec<Message> {
         payload: [1][..].into(),
     };
     let parcel = CarriedEvent { event: Arc::new(event), age: Duration::from_millis(7) };
-    let key = Key { origin: id.origin, life: 5 };
+    let key = Key { origin: id.origin, generation: 5 };
     let rumors = [
         rumor::Message::Tell(parcel.clone(), 1),
         rumor::Message::Heard(stamp, true),
         rumor::Message::Ask,
     ];
-    let mail = [mail::Message::Item(parcel.clone(), true), mail::Message::Got(stamp)];
+    let mail =
+        [mail::Message::Item { item: parcel.clone(), wants_ack: true }, mail::Message::Ack(stamp)];
     let tree = [
-        tree::Message::Data(key, 1, 1, parcel.clone()),
-        tree::Message::Repair(key, 2, 1, parcel, 1),
-        tree::Message::Part,
+        tree::Message::Data { key, seq: 1, hop: 1, item: parcel.clone() },
+        tree::Message::Repair { key, seq: 2, hop: 1, item: parcel, hops_left: 1 },
+        tree::Message::Detach,
     ];
     let all =
         rumors.map(carrier::Message::Rumor).into_iter().chain(mail.map(carrier::Message::Mail));

@@ -1,43 +1,161 @@
-//! The details of repair by ACK: polling, and the limits on retransmissions.
+//! Repair by ACK, after the Reliable Multicast Transport Protocol (RMTP; Lin, Paul 1996).
+//!
+//! 1. A node notes that an item has arrived (`on_item`).
+//! 2. At the end of the interval, it sends its parent an ACK that lists its items (`on_timer`).
+//! 3. The parent retransmits the others (`on_ack`), and the child passes them on (`on_repair`).
+//! 4. Unlike in RMTP, a node that has received nothing sends no ACK, so an idle tree is silent. A
+//!    parent therefore polls a child whose ACK is overdue (`poll_silent_neighbours`, `on_poll`).
 
-use super::message::Message;
-use super::stream::{Neighbour, Report};
-use super::{Cx, Timer, Transmission, Tree};
-use crate::config::{Build, Repair};
+mod neighbours;
+
+use super::{Arrival, Cx, Key, Message, Node, Report, Stream, Timer, Transmission};
+use crate::config::Build;
 use bruit_data_structures::{Edges, Set};
-use bruit_proto::{Origin, PeerId};
-use std::collections::BTreeSet;
+use bruit_proto::{Duration, Origin, PeerId};
+use neighbours::Neighbours;
+use std::collections::BTreeMap;
 
-impl<S: Set> Tree<S> {
-    /// Starts the acknowledgement timer, unless it is already running.
-    pub(super) fn schedule_acks(&mut self, cx: Cx<'_, '_, S>) {
-        if let Repair::Ack { every, .. } = self.config.repair
-            && !self.ack_timer_set
-            && !self.streams.is_empty()
-        {
-            self.ack_timer_set = true;
-            cx.set(Timer::Beat, every);
+/// A repaired item among this many newest ones is assumed to have been lost on a link.
+const RECENT_ITEMS: u64 = 8;
+
+/// One node's state of repair by ACK.
+#[derive(Debug)]
+pub(super) struct AckRepair {
+    interval: Duration,
+    /// The number of consecutive times that a silent child is polled.
+    tries: u32,
+    is_timer_set: bool,
+    streams: BTreeMap<Key, StreamAcks>,
+}
+
+/// The ACKs that this node owes and expects for one stream.
+#[derive(Debug, Default)]
+struct StreamAcks {
+    /// Whether an item has arrived since this node's last ACK.
+    is_due: bool,
+    neighbours: Neighbours,
+}
+
+// Step 1: an item makes an ACK due.
+impl AckRepair {
+    /// Handles an item that this node has published.
+    pub(super) fn on_publish<S: Set>(&mut self, node: &Node<S>, cx: Cx<'_, '_, S>) {
+        self.acks(node.own_key()).is_due = true;
+        self.start_timer(node, cx);
+    }
+
+    /// Handles an item that this node has received.
+    pub(super) fn on_item<S: Set>(&mut self, node: &Node<S>, cx: Cx<'_, '_, S>, item: Arrival) {
+        let acks = self.acks(item.key);
+        acks.is_due = true;
+        acks.neighbours.note_sender(item.sender, item.seq);
+        self.start_timer(node, cx);
+    }
+
+    fn start_timer<S: Set>(&mut self, node: &Node<S>, cx: Cx<'_, '_, S>) {
+        if !self.is_timer_set && !node.streams.is_empty() {
+            self.is_timer_set = true;
+            cx.set(Timer::Ack, self.interval);
+        }
+    }
+}
+
+// Steps 2 and 3: the child acknowledges, and the parent retransmits.
+impl AckRepair {
+    /// Acknowledges new items to the parent, and polls the children that have not done so.
+    pub(super) fn on_timer<S: Set>(&mut self, node: &mut Node<S>, cx: Cx<'_, '_, S>) {
+        self.is_timer_set = false;
+        let mut awaits_acks = false;
+        for i in 0..node.streams.len() {
+            let stream = &node.streams[i];
+            let acks = self.acks(stream.key);
+            let is_due = std::mem::take(&mut acks.is_due);
+            if !is_due && acks.neighbours.have_all(stream.highest()) {
+                continue; // Computing the node's position in the tree is the most expensive step.
+            }
+            let edges = node.edges(cx.peers, stream.key.origin);
+            if is_due && let Some(parent) = edges.parent {
+                node.send_control(cx, parent, ack_for(stream));
+            }
+            awaits_acks |= self.poll_silent_neighbours(node, cx, i, edges);
+        }
+        if awaits_acks {
+            self.start_timer(node, cx);
         }
     }
 
+    /// Handles a child's ACK, and retransmits the items that it has not `received`.
+    pub(super) fn on_ack<S: Set>(
+        &mut self,
+        node: &mut Node<S>,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        received: &Report,
+        is_reply: bool,
+    ) {
+        // Items are sent only to members, regardless of the source of the request.
+        let Some(child) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
+        let on_evict = |evicted| self.forget(evicted);
+        let Some(i) = node.extend_stream(cx, from, key, received.highest(), on_evict) else {
+            return;
+        };
+        let stream = &node.streams[i];
+        let lost = stream.present().filter(|seq| !received.has(*seq));
+        let neighbour = self.acks(key).neighbours.entry(child);
+        let repairs = neighbour.select_repairs(received, lost, stream.highest());
+
+        // After the tree has changed, the child may have items that this node lacks.
+        if !is_reply && stream.missing().any(|seq| received.has(seq)) {
+            let ack = Message::Ack { key, received: stream.report(), is_reply: true };
+            node.reply_control(cx, from, ack);
+        }
+        for seq in node.not_queued(child, key, repairs) {
+            node.enqueue(Transmission::repair(child, key, seq, 0));
+        }
+        node.burst(cx);
+        self.start_timer(node, cx);
+    }
+
+    /// Handles a retransmitted item, and passes it on if the children probably lack it too.
+    pub(super) fn on_repair<S: Set>(
+        &mut self,
+        node: &mut Node<S>,
+        cx: Cx<'_, '_, S>,
+        item: Arrival,
+    ) {
+        // A recent item was lost on the link to this node, so it never reached the subtree. An old
+        // one was missed while this node was down, so the subtree may have it already.
+        let is_recent = item.seq + RECENT_ITEMS > node.streams[item.stream].highest();
+        if item.is_new && is_recent {
+            node.forward(cx, item.key, item.seq, item.sender);
+        }
+        self.on_item(node, cx, item);
+    }
+}
+
+// Step 4: a child that has lost the last item sends no ACK, so its parent asks for one.
+impl AckRepair {
     /// Polls the silent neighbours that lack items of stream `i`: children and, in a shared tree,
     /// the parent. Returns `true` if it still waits for any of them.
-    pub(super) fn poll_silent_neighbours(
+    fn poll_silent_neighbours<S: Set>(
         &mut self,
+        node: &mut Node<S>,
         cx: Cx<'_, '_, S>,
         i: usize,
-        edges: &Edges,
-        tries: u32,
+        Edges { parent, children }: Edges,
     ) -> bool {
-        let parent = if self.is_shared() { edges.parent } else { None };
-        let stream = &mut self.streams[i];
-        stream.set_neighbours(&edges.children, parent, tries);
-        stream.neighbours_current = matches!(self.config.build, Build::Computed(_));
-        let key = stream.key;
-        let highest = stream.highest();
+        let key = node.streams[i].key;
+        let highest = node.streams[i].highest();
+        let tries = self.tries;
+        let parent = if node.is_shared() { parent } else { None };
+        let neighbours = &mut self.acks(key).neighbours;
+        neighbours.set(children.into_iter().chain(parent), highest, tries);
+        // A computed tree changes only with the membership.
+        neighbours.is_current = matches!(node.config.build, Build::Computed(_));
+
         let mut is_waiting = false;
-        for s in 0..self.streams[i].neighbours.len() {
-            let neighbour = &mut self.streams[i].neighbours[s];
+        for neighbour in &mut neighbours.entries {
             if neighbour.next > highest || neighbour.silent > tries {
                 continue;
             }
@@ -45,82 +163,60 @@ impl<S: Set> Tree<S> {
             is_waiting = true;
             // The neighbour has had one interval to acknowledge without being polled.
             if neighbour.silent > 1 && !neighbour.temporary {
-                let peer = neighbour.peer;
-                self.send_control(cx, peer, Message::Session(key, highest, 0, 1));
+                let poll = Message::Session { key, highest, round: 0, hop: 1 };
+                node.send_control(cx, neighbour.peer, poll);
             }
         }
         is_waiting
     }
 
-    /// Queues the `lost` items of stream `i` for `peer`, unless they are queued already, and
-    /// deducts them from its credit.
-    pub(super) fn retransmit(&mut self, i: usize, peer: PeerId, lost: &[u64]) {
-        let Some(last) = lost.last() else { return };
-        let stream = &mut self.streams[i];
-        let key = stream.key;
-        let after = stream.highest() + 1;
-        let neighbour = stream.neighbour(peer);
-        neighbour.repaired = *last;
-        neighbour.after = after;
-        neighbour.credit -= lost.len();
-        let queued = self.outbox.iter().filter(|send| (send.to, send.key) == (peer, key));
-        let queued: BTreeSet<u64> = queued.map(|send| send.seq).collect();
-        for &seq in lost.iter().filter(|seq| !queued.contains(seq)) {
-            self.enqueue(Transmission { to: peer, key, seq, repair_hops: Some(0) });
-        }
-    }
-
-    /// Replies with a report if the peer's `report` has items of stream `i` that are missing here.
-    pub(super) fn report_back_if_behind(
+    /// Answers a poll for stream `i` with an ACK.
+    pub(super) fn on_poll<S: Set>(
         &mut self,
+        node: &mut Node<S>,
         cx: Cx<'_, '_, S>,
         from: Origin,
         i: usize,
-        report: &Report,
     ) {
-        let stream = &self.streams[i];
-        if stream.missing().any(|seq| report.has(seq)) {
-            self.counters.control += 1;
-            cx.reply(from.path, Message::Report(stream.key, stream.report(), true));
+        self.acks(node.streams[i].key).is_due = false;
+        node.reply_control(cx, from, ack_for(&node.streams[i]));
+        self.start_timer(node, cx);
+    }
+
+    /// Starts polling the neighbours in the new tree, after `peer` has come or gone.
+    pub(super) fn on_peer<S: Set>(&mut self, node: &Node<S>, cx: Cx<'_, '_, S>, peer: PeerId) {
+        for acks in self.streams.values_mut() {
+            acks.neighbours.forget(peer);
         }
+        self.start_timer(node, cx);
     }
 }
 
-impl<Id: Copy> super::Stream<Id> {
-    /// Returns `true` if no report is due, and the current neighbours have acknowledged all items.
-    pub(super) fn is_fully_acknowledged(&self) -> bool {
-        let highest = self.highest();
-        let has_all = |neighbour: &Neighbour| !neighbour.temporary && neighbour.next > highest;
-        !self.needs_report && self.neighbours_current && self.neighbours.iter().all(has_all)
+/// Returns an ACK that lists the items received of `stream`.
+pub(super) fn ack_for<Id: Copy, Item>(stream: &Stream<Id>) -> Message<Item> {
+    Message::Ack { key: stream.key, received: stream.report(), is_reply: false }
+}
+
+// Construction and accessors.
+impl AckRepair {
+    pub(super) fn new(interval: Duration, tries: u32) -> AckRepair {
+        AckRepair { interval, tries, is_timer_set: false, streams: BTreeMap::new() }
     }
 
-    /// Returns a peer's state. A peer that is not a neighbour but reports as one gets a temporary
-    /// entry.
-    pub(super) fn neighbour(&mut self, peer: PeerId) -> &mut Neighbour {
-        let known = self.neighbours.iter().position(|neighbour| neighbour.peer == peer);
-        let i = known.unwrap_or_else(|| {
-            self.neighbours.push(Neighbour { temporary: true, ..Neighbour::new(peer) });
-            self.neighbours.len() - 1
-        });
-        &mut self.neighbours[i]
+    fn acks(&mut self, key: Key) -> &mut StreamAcks {
+        self.streams.entry(key).or_default()
     }
 
-    /// Sets the current neighbours, preserving what each has acknowledged. A temporary entry is
-    /// kept until its peer has all items or has been unresponsive for more than `tries` intervals.
-    fn set_neighbours(&mut self, down: &[PeerId], up: Option<PeerId>, tries: u32) {
-        let highest = self.highest();
-        let mut previous = std::mem::take(&mut self.neighbours);
-        for peer in down.iter().chain(&up) {
-            let known = previous
-                .iter()
-                .position(|neighbour| neighbour.peer == *peer)
-                .map(|i| previous.remove(i));
-            self.neighbours
-                .push(Neighbour { temporary: false, ..known.unwrap_or(Neighbour::new(*peer)) });
-        }
-        previous.retain(|neighbour| neighbour.next <= highest && neighbour.silent <= tries);
-        self.neighbours.extend(
-            previous.into_iter().map(|neighbour| Neighbour { temporary: true, ..neighbour }),
-        );
+    /// Drops the state of a stream that the node has evicted.
+    pub(super) fn forget(&mut self, key: Key) {
+        self.streams.remove(&key);
+    }
+
+    pub(super) fn is_quiet(&self) -> bool {
+        !self.is_timer_set
+    }
+
+    pub(super) fn tracked_entries(&self) -> usize {
+        self.streams.values().map(|acks| acks.neighbours.entries.len()).sum()
     }
 }

@@ -6,12 +6,12 @@ use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint
 pub enum Timer {
     /// Sends the next burst.
     Pace,
-    /// Sends acknowledgements and polls unresponsive neighbours.
-    Beat,
-    /// Sends the next repair request, repair or session message.
-    Delay,
-    /// Retries a join that no parent has accepted.
-    Join,
+    /// The interval of ACK repair has passed.
+    Ack,
+    /// The earliest deadline of NAK repair has passed.
+    Nak,
+    /// No parent has accepted a join in time.
+    JoinTimeout,
 }
 
 /// The events that [`Tree`](crate::Tree) emits.
@@ -31,28 +31,76 @@ pub enum Event<Item> {
 /// The messages of the [`Tree`](crate::Tree) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Item> {
-    /// An item: the stream, the sequence number, the hop count and the item itself.
-    Data(Key, u64, u8, Item),
-    /// A retransmitted item, with the same fields as `Data` followed by the number of further hops
-    /// to forward it.
-    Repair(Key, u64, u8, Item, u8),
-    /// A session message: the stream, its highest sequence number, the origin's announcement round
-    /// and the hop count.
-    Session(Key, u64, u32, u8),
-    /// The items that the sender has of a stream, and whether this is a reply to another report.
-    Report(Key, Report, bool),
-    /// A repair request: the stream, the missing sequence number, the hop count and the number of
-    /// further hops to forward it.
-    Nak(Key, u64, u8, u8),
+    /// The first transmission of an item.
+    Data {
+        /// The item's stream.
+        key: Key,
+        /// The item's sequence number.
+        seq: u64,
+        /// The receiver's distance from the origin, in hops.
+        hop: u8,
+        /// The item.
+        item: Item,
+    },
+    /// A retransmission of an item.
+    Repair {
+        /// The item's stream.
+        key: Key,
+        /// The item's sequence number.
+        seq: u64,
+        /// The sender's distance from the origin, in hops, plus one.
+        hop: u8,
+        /// The item.
+        item: Item,
+        /// The number of further hops to relay the repair.
+        hops_left: u8,
+    },
+    /// Announces the end of a stream, which reveals a lost last item. With ACK repair, the receiver
+    /// replies with an [`Ack`](Message::Ack).
+    Session {
+        /// The stream.
+        key: Key,
+        /// Its highest sequence number.
+        highest: u64,
+        /// With NAK repair, the number of session messages that the origin has sent.
+        round: u32,
+        /// With NAK repair, the receiver's distance from the origin, in hops.
+        hop: u8,
+    },
+    /// Acknowledges the items that the sender has of a stream.
+    Ack {
+        /// The stream.
+        key: Key,
+        /// The sender's items.
+        received: Report,
+        /// Whether this answers another ACK, and so must not be answered by one.
+        is_reply: bool,
+    },
+    /// Requests a missing item.
+    Nak {
+        /// The item's stream.
+        key: Key,
+        /// The item's sequence number.
+        seq: u64,
+        /// The receiver's distance from the requester, in hops.
+        hop: u8,
+        /// The number of further hops to relay the request.
+        hops_left: u8,
+    },
     /// A request to become the receiver's child.
     Join,
-    /// Accepts the receiver as a child and lists its ancestors, nearest first.
-    Welcome(Vec<PeerId>),
-    /// Refuses a join because the sender has reached its fan-out, and redirects the receiver to
-    /// this peer.
-    Full(PeerId),
+    /// Accepts the receiver as a child.
+    Welcome {
+        /// The receiver's ancestors, nearest first.
+        ancestors: Vec<PeerId>,
+    },
+    /// Refuses a join because the sender has reached its fan-out.
+    Redirect {
+        /// The child that the receiver should ask instead.
+        to: PeerId,
+    },
     /// Notifies the receiver that it is neither the sender's parent nor its child.
-    Part,
+    Detach,
 }
 
 /// The maximum length of an ancestor list, far more than the depth of any tree with a fan-out of at
@@ -64,23 +112,23 @@ pub(crate) const MAX_BITMAP: usize = 1 << 7;
 const DATA: u8 = 0;
 const REPAIR: u8 = 1;
 const SESSION: u8 = 2;
-const REPORT: u8 = 3;
-const ANSWER: u8 = 4;
+const ACK: u8 = 3;
+const ACK_REPLY: u8 = 4;
 const NAK: u8 = 5;
 const JOIN: u8 = 6;
 const WELCOME: u8 = 7;
-const FULL: u8 = 8;
-const PART: u8 = 9;
+const REDIRECT: u8 = 8;
+const DETACH: u8 = 9;
 
 fn head(out: &mut Vec<u8>, tag: u8, key: &Key, seq: u64) {
     out.push(tag);
     out.extend(key.origin.0.to_be_bytes());
-    out.extend(key.life.to_be_bytes());
+    out.extend(key.generation.to_be_bytes());
     put_varint(out, seq);
 }
 
 fn key(input: &mut Reader<'_>) -> Result<Key, Malformed> {
-    Ok(Key { origin: PeerId(input.u64()?), life: input.u32()? })
+    Ok(Key { origin: PeerId(input.u64()?), generation: input.u32()? })
 }
 
 /// Decodes a sequence number. `u64::MAX` is invalid, so that every sequence number has a successor.
@@ -94,68 +142,78 @@ fn seq(input: &mut Reader<'_>) -> Result<u64, Malformed> {
 impl<Item: Wire> Wire for Message<Item> {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Data(key, seq, hop, item) => {
+            Message::Data { key, seq, hop, item } => {
                 head(out, DATA, key, *seq);
                 out.push(*hop);
                 item.encode(out);
             }
-            Message::Repair(key, seq, hop, item, left) => {
+            Message::Repair { key, seq, hop, item, hops_left } => {
                 head(out, REPAIR, key, *seq);
-                out.extend([*hop, *left]);
+                out.extend([*hop, *hops_left]);
                 item.encode(out);
             }
-            Message::Session(key, highest, round, hop) => {
+            Message::Session { key, highest, round, hop } => {
                 head(out, SESSION, key, *highest);
                 out.extend(round.to_be_bytes());
                 out.push(*hop);
             }
-            Message::Report(key, report, is_reply) => {
-                head(out, if *is_reply { ANSWER } else { REPORT }, key, report.next);
-                put_bytes(out, &report.have);
+            Message::Ack { key, received, is_reply } => {
+                head(out, if *is_reply { ACK_REPLY } else { ACK }, key, received.next);
+                put_bytes(out, &received.have);
             }
-            Message::Nak(key, seq, hops, left) => {
+            Message::Nak { key, seq, hop, hops_left } => {
                 head(out, NAK, key, *seq);
-                out.extend([*hops, *left]);
+                out.extend([*hop, *hops_left]);
             }
             Message::Join => out.push(JOIN),
-            Message::Welcome(path) => {
-                out.extend([WELCOME, path.len() as u8]);
-                for peer in path.iter() {
+            Message::Welcome { ancestors } => {
+                out.extend([WELCOME, ancestors.len() as u8]);
+                for peer in ancestors.iter() {
                     out.extend(peer.0.to_be_bytes());
                 }
             }
-            Message::Full(peer) => {
-                out.push(FULL);
+            Message::Redirect { to: peer } => {
+                out.push(REDIRECT);
                 out.extend(peer.0.to_be_bytes());
             }
-            Message::Part => out.push(PART),
+            Message::Detach => out.push(DETACH),
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
-            DATA => Message::Data(key(input)?, seq(input)?, input.u8()?, Item::decode(input)?),
+            DATA => Message::Data {
+                key: key(input)?,
+                seq: seq(input)?,
+                hop: input.u8()?,
+                item: Item::decode(input)?,
+            },
             REPAIR => {
                 let key = key(input)?;
                 let seq = seq(input)?;
-                let [hop, left] = input.array()?;
-                Message::Repair(key, seq, hop, Item::decode(input)?, left)
+                let [hop, hops_left] = input.array()?;
+                Message::Repair { key, seq, hop, item: Item::decode(input)?, hops_left }
             }
-            SESSION => Message::Session(key(input)?, seq(input)?, input.u32()?, input.u8()?),
-            tag @ (REPORT | ANSWER) => {
+            SESSION => Message::Session {
+                key: key(input)?,
+                highest: seq(input)?,
+                round: input.u32()?,
+                hop: input.u8()?,
+            },
+            tag @ (ACK | ACK_REPLY) => {
                 let key = key(input)?;
                 let next = seq(input)?;
                 let have = input.bytes(MAX_BITMAP)?.to_vec();
                 if have.last() == Some(&0) || u64::MAX - next <= have.len() as u64 * 8 {
                     return Err(Malformed("invalid sequence bitmap"));
                 }
-                Message::Report(key, Report { next, have }, tag == ANSWER)
+                Message::Ack { key, received: Report { next, have }, is_reply: tag == ACK_REPLY }
             }
             NAK => {
                 let key = key(input)?;
                 let seq = seq(input)?;
-                let [hops, left] = input.array()?;
-                Message::Nak(key, seq, hops, left)
+                let [hop, hops_left] = input.array()?;
+                Message::Nak { key, seq, hop, hops_left }
             }
             JOIN => Message::Join,
             WELCOME => {
@@ -163,14 +221,15 @@ impl<Item: Wire> Wire for Message<Item> {
                 if len > MAX_PATH {
                     return Err(Malformed("multicast tree too deep"));
                 }
-                let path = input.take(len * 8)?.chunks_exact(8);
-                Message::Welcome(
-                    path.map(|id| PeerId(u64::from_be_bytes(id.try_into().expect("eight bytes"))))
+                let ancestors = input.take(len * 8)?.chunks_exact(8);
+                Message::Welcome {
+                    ancestors: ancestors
+                        .map(|id| PeerId(u64::from_be_bytes(id.try_into().expect("eight bytes"))))
                         .collect(),
-                )
+                }
             }
-            FULL => Message::Full(PeerId(input.u64()?)),
-            PART => Message::Part,
+            REDIRECT => Message::Redirect { to: PeerId(input.u64()?) },
+            DETACH => Message::Detach,
             _ => return Err(Malformed::UNKNOWN),
         })
     }
@@ -178,16 +237,16 @@ impl<Item: Wire> Wire for Message<Item> {
     fn size(&self) -> usize {
         let head = |seq: &u64| 1 + 12 + varint_size(*seq);
         match self {
-            Message::Data(_, seq, _, item) => head(seq) + 1 + item.size(),
-            Message::Repair(_, seq, _, item, _) => head(seq) + 2 + item.size(),
-            Message::Session(_, highest, ..) => head(highest) + 5,
-            Message::Report(_, report, _) => {
-                head(&report.next) + varint_size(report.have.len() as u64) + report.have.len()
+            Message::Data { seq, item, .. } => head(seq) + 1 + item.size(),
+            Message::Repair { seq, item, .. } => head(seq) + 2 + item.size(),
+            Message::Session { highest, .. } => head(highest) + 5,
+            Message::Ack { received, .. } => {
+                head(&received.next) + varint_size(received.have.len() as u64) + received.have.len()
             }
-            Message::Nak(_, seq, ..) => head(seq) + 2,
-            Message::Join | Message::Part => 1,
-            Message::Welcome(path) => 2 + 8 * path.len(),
-            Message::Full(_) => 9,
+            Message::Nak { seq, .. } => head(seq) + 2,
+            Message::Join | Message::Detach => 1,
+            Message::Welcome { ancestors } => 2 + 8 * ancestors.len(),
+            Message::Redirect { .. } => 9,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Creates and inspects a node, and keeps its bounded table of streams.
 
-use super::{Config, Cx, Header, Joined, Key, Naks, Stream, Tree};
-use crate::config::{Build, Root};
+use super::{AckRepair, Config, Cx, Joined, Key, NakRepair, Node, Repairer, Stream, Tree, nak};
+use crate::config::{Build, Repair, Root};
 use crate::counters::Counters;
 use bruit_data_structures::{Edges, Invalid, Set};
 use bruit_proto::{Change, Origin, PeerId, Peers, Rng};
@@ -18,75 +18,91 @@ impl<S: Set> Tree<S> {
     /// If `config` is invalid.
     pub fn new(me: PeerId, config: Arc<Config>, set: S) -> Result<Self, Invalid> {
         config.check()?;
-        let naks = Naks::default();
-        let joined = Joined::default();
-        let counters = Counters::default();
-        let streams = Vec::new();
-        let outbox = VecDeque::new();
-        Ok(Tree {
+        let repair = match config.repair {
+            Repair::None => Repairer::None,
+            Repair::Ack { every, tries } => Repairer::Ack(AckRepair::new(every, tries)),
+            Repair::Nak { ask, answer, hop, scope, session, sessions } => {
+                Repairer::Nak(Box::new(NakRepair::new(nak::Settings {
+                    nak_delay: ask,
+                    repair_delay: answer,
+                    hop_latency: hop,
+                    scope,
+                    session_delay: session,
+                    max_sessions: sessions,
+                })))
+            }
+        };
+        let node = Node {
             config,
             me,
             set,
             generation: 0,
-            streams,
-            outbox,
+            streams: Vec::new(),
+            outbox: VecDeque::new(),
             pacing: false,
-            ack_timer_set: false,
-            naks,
-            joined,
-            counters,
-        })
+            joined: Joined::default(),
+            counters: Counters::default(),
+        };
+        Ok(Tree { node, repair })
     }
 
     /// Returns the node's items.
     pub fn set(&self) -> &S {
-        &self.set
+        &self.node.set
     }
 
     /// Returns the node's items for modification by their owner. Items inserted this way are not
     /// forwarded.
     pub fn set_mut(&mut self) -> &mut S {
-        &mut self.set
+        &mut self.node.set
     }
 
     /// Returns the ids of the items queued for neighbours, in order, once for each queued
     /// transmission.
     pub fn sending(&self) -> impl Iterator<Item = S::Id> {
-        self.outbox.iter().filter_map(|send| self.streams[self.find(send.key)?].get(send.seq))
+        let node = &self.node;
+        node.outbox.iter().filter_map(|send| node.streams[node.find(send.key)?].get(send.seq))
     }
 
     /// Returns the cumulative counters.
     pub fn counters(&self) -> Counters {
-        self.counters
+        self.node.counters
     }
 
     /// Returns the local node's parent in the tree for `origin`, according to the peer table
     /// `peers`.
     pub fn parent(&self, peers: &dyn Peers, origin: PeerId) -> Option<PeerId> {
-        self.edges(peers, origin).parent
+        self.node.edges(peers, origin).parent
     }
 
     /// Returns the local node's children in the tree for `origin`, according to the peer table
     /// `peers`.
     pub fn children(&self, peers: &dyn Peers, origin: PeerId) -> Vec<PeerId> {
-        self.edges(peers, origin).children
+        self.node.edges(peers, origin).children
     }
 
     /// Returns `true` if nothing is waiting to be sent, requested or acknowledged.
     pub fn is_quiet(&self) -> bool {
-        self.outbox.is_empty()
-            && !self.ack_timer_set
-            && self.naks.is_empty()
-            && self.streams.iter().all(|s| s.session.is_none())
+        self.node.outbox.is_empty()
+            && match &self.repair {
+                Repairer::None => true,
+                Repairer::Ack(ack) => ack.is_quiet(),
+                Repairer::Nak(nak) => nak.is_quiet(),
+            }
     }
 
     /// Returns the number of entries held in memory: window slots, neighbours, queued transmissions
     /// and requests.
     pub fn tracked_entries(&self) -> usize {
-        self.streams.iter().map(Stream::tracked_entries).sum::<usize>()
-            + self.outbox.len()
-            + self.naks.len()
-            + self.joined.children.len()
+        let repair = match &self.repair {
+            Repairer::None => 0,
+            Repairer::Ack(ack) => ack.tracked_entries(),
+            Repairer::Nak(nak) => nak.tracked_entries(),
+        };
+        self.node.streams.iter().map(Stream::tracked_entries).sum::<usize>()
+            + self.node.outbox.len()
+            + self.node.joined.children.len()
+            + repair
     }
 
     /// Forgets what is known of a peer that has come or gone, and restarts repair in the new tree.
@@ -94,23 +110,50 @@ impl<S: Set> Tree<S> {
         if matches!(change, Change::Changed | Change::Suspected) {
             return;
         }
-        // Forget the peer's acknowledgements, because they may be from a previous generation.
-        for stream in &mut self.streams {
-            stream.neighbours.retain(|neighbour| neighbour.peer != peer);
-            stream.neighbours_current = false;
-        }
         if change != Change::Up {
-            self.outbox.retain(|send| send.to != peer);
+            self.node.outbox.retain(|send| send.to != peer);
             self.on_peer_lost(cx, peer);
-            // With NAK, the others send a last session message on behalf of a lost origin.
-            self.announce_for_origin(cx, peer);
-        } else if self.joined.parent().is_none() {
+        } else if self.node.joined.parent().is_none() {
             self.join(cx);
         }
-        self.schedule_session_messages(cx);
-        self.schedule_acks(cx);
+        match &mut self.repair {
+            Repairer::None => {}
+            Repairer::Ack(ack) => ack.on_peer(&self.node, cx, peer),
+            Repairer::Nak(nak) => nak.on_peer(&mut self.node, cx, peer, change),
+        }
     }
 
+    /// Returns the index of the local stream. The first call draws its generation.
+    pub(super) fn open_own_stream(&mut self, rng: &mut Rng) -> usize {
+        if self.node.generation == 0 {
+            self.node.generation = rng.bits() as u32 | 1;
+        }
+        self.node.open(self.node.own_key(), |evicted| self.repair.forget(evicted))
+    }
+
+    /// Calls [`Node::extend_stream`], and drops the repair state of any stream that it evicts.
+    pub(super) fn extend_stream(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        highest: u64,
+    ) -> Option<usize> {
+        self.node.extend_stream(cx, from, key, highest, |evicted| self.repair.forget(evicted))
+    }
+}
+
+impl Repairer {
+    fn forget(&mut self, key: Key) {
+        match self {
+            Repairer::None => {}
+            Repairer::Ack(ack) => ack.forget(key),
+            Repairer::Nak(nak) => nak.forget(key),
+        }
+    }
+}
+
+impl<S: Set> Node<S> {
     /// Returns the parent and children in the tree for `origin`, other than `except`.
     pub(super) fn neighbours(
         &self,
@@ -127,26 +170,27 @@ impl<S: Set> Tree<S> {
         self.config.build != Build::Computed(Root::Origin)
     }
 
-    pub(super) fn own(&self) -> Key {
-        Key { origin: self.me, life: self.generation }
+    pub(super) fn own_key(&self) -> Key {
+        Key { origin: self.me, generation: self.generation }
     }
 
     pub(super) fn find(&self, key: Key) -> Option<usize> {
         self.streams.iter().position(|stream| stream.key == key)
     }
 
-    /// Returns the index of a stream, creating the stream if necessary.
-    fn open(&mut self, key: Key) -> usize {
+    /// Returns the index of a stream, creating the stream if necessary. If another must make room
+    /// for it, `on_evict` receives its key.
+    fn open(&mut self, key: Key, on_evict: impl FnOnce(Key)) -> usize {
         if let Some(i) = self.find(key) {
             return i;
         }
         if self.streams.len() == self.config.streams {
-            let own = self.own();
+            let own = self.own_key();
             // Evict the oldest remote stream. The local stream is evicted only if the limit is a
             // single stream.
             let oldest = self.streams.iter().position(|stream| stream.key != own).unwrap_or(0);
             let gone = self.streams.remove(oldest).key;
-            self.naks.forget(gone);
+            on_evict(gone);
             self.outbox.retain(|send| send.key != gone);
         }
         self.streams.push(Stream::new(key));
@@ -166,9 +210,10 @@ impl<S: Set> Tree<S> {
         from: Origin,
         key: Key,
         highest: u64,
+        on_evict: impl FnOnce(Key),
     ) -> Option<usize> {
         let known = self.highest_known(key);
-        if key == self.own() && highest > known {
+        if key == self.own_key() && highest > known {
             cx.reject(from, "sequence number that this node has not issued");
             return None;
         }
@@ -176,34 +221,8 @@ impl<S: Set> Tree<S> {
             cx.reject(from, "sequence number too far ahead");
             return None;
         }
-        let i = self.open(key);
+        let i = self.open(key, on_evict);
         self.counters.dropped += self.streams[i].advance(highest.max(known), self.config.window);
         Some(i)
-    }
-
-    /// Returns the index of the local stream. The first call draws its generation.
-    pub(super) fn open_own_stream(&mut self, rng: &mut Rng) -> usize {
-        if self.generation == 0 {
-            self.generation = rng.bits() as u32 | 1;
-        }
-        self.open(self.own())
-    }
-
-    /// Records what an item of stream `i` shows: that a report is due, that its `sender` has it,
-    /// and how far away its origin is.
-    pub(super) fn note_arrival(&mut self, i: usize, sender: Option<PeerId>, header: Header) {
-        let Header { key, seq, hop, repair_hops } = header;
-        let stream = &mut self.streams[i];
-        stream.needs_report = true;
-        if let Some(neighbour) = stream
-            .neighbours
-            .iter_mut()
-            .find(|neighbour| Some(neighbour.peer) == sender && neighbour.next == seq)
-        {
-            neighbour.next += 1;
-        }
-        if repair_hops.is_none() && key.origin != self.me {
-            stream.hop = hop;
-        }
     }
 }

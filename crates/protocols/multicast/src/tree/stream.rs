@@ -1,4 +1,4 @@
-use bruit_proto::{PeerId, Time};
+use bruit_proto::PeerId;
 use std::collections::VecDeque;
 
 /// Identifies a stream: the items published by one generation of one origin, numbered from 1.
@@ -8,7 +8,7 @@ pub struct Key {
     pub origin: PeerId,
     /// The origin's generation, drawn at random when it first publishes, so that a restarted origin
     /// starts a new stream.
-    pub life: u32,
+    pub generation: u32,
 }
 
 /// The items that a node has of a stream.
@@ -41,92 +41,6 @@ impl Report {
     }
 }
 
-/// The maximum number of consecutive unchanged reports before the missing items are retransmitted.
-const MAX_STALL_THRESHOLD: u32 = 16;
-
-/// The repairs that a neighbour earns per item that it acknowledges, and the most that can be
-/// accumulated. If the sender's own link causes the loss, retransmitting more would only make it
-/// worse.
-const CREDIT_PER_ITEM: u64 = 2;
-const MAX_CREDIT: usize = 64;
-
-/// The acknowledgement and retransmission state of one neighbour for one stream.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Neighbour {
-    pub(crate) peer: PeerId,
-    /// Whether the peer is a neighbour only according to its own, different peer table. It is
-    /// served as long as it reports.
-    pub(crate) temporary: bool,
-    /// The peer's first missing sequence number.
-    pub(crate) next: u64,
-    /// The number of intervals without a report while the peer lacked items.
-    pub(crate) silent: u32,
-    /// The sequence number up to which missing items have been retransmitted.
-    pub(crate) repaired: u64,
-    /// The first sequence number sent after the last repairs. Once the peer reports it, any repairs
-    /// still missing were lost.
-    pub(crate) after: u64,
-    /// The number of consecutive unchanged reports.
-    pub(crate) unchanged_reports: u32,
-    /// The number of unchanged reports at which all missing items are retransmitted.
-    pub(crate) stall_threshold: u32,
-    /// The number of repairs that may currently be sent to the peer.
-    pub(crate) credit: usize,
-    /// A summary of the last report: its first gap, and the number of items beyond it.
-    pub(crate) last_report: (u64, u32),
-}
-
-impl Neighbour {
-    pub(crate) fn new(peer: PeerId) -> Neighbour {
-        let next = 1;
-        let stall_threshold = 1;
-        let credit = MAX_CREDIT;
-        Neighbour {
-            peer,
-            temporary: false,
-            next,
-            silent: 0,
-            repaired: 0,
-            after: 0,
-            unchanged_reports: 0,
-            stall_threshold,
-            credit,
-            last_report: (0, 0),
-        }
-    }
-
-    /// Processes a report. Returns the sequence number up to which repairs are considered still in
-    /// flight.
-    pub(crate) fn note_report(&mut self, report: &Report) -> u64 {
-        let current = (report.next, report.have.iter().map(|byte| byte.count_ones()).sum());
-        let previous = std::mem::replace(&mut self.last_report, current);
-        if previous != current {
-            let newly_acked = (current.0 + u64::from(current.1))
-                .saturating_sub(previous.0 + u64::from(previous.1));
-            self.credit = (newly_acked.saturating_mul(CREDIT_PER_ITEM) as usize)
-                .saturating_add(self.credit)
-                .min(MAX_CREDIT);
-            self.unchanged_reports = 0;
-            self.stall_threshold = 1;
-        } else {
-            self.unchanged_reports += 1;
-        }
-        let lost = report.highest() >= self.after;
-        if lost || self.unchanged_reports >= self.stall_threshold {
-            self.repaired = 0;
-            self.unchanged_reports = 0;
-            self.credit = self.credit.max(1);
-            // On a slow link, reports stay unchanged until the first repair arrives, so the
-            // threshold backs off.
-            self.stall_threshold =
-                if lost { 1 } else { (self.stall_threshold * 2).min(MAX_STALL_THRESHOLD) };
-        }
-        self.next = report.next;
-        self.silent = 0;
-        self.repaired
-    }
-}
-
 /// A bounded window of the newest items of an origin.
 #[derive(Debug)]
 pub(crate) struct Stream<Id> {
@@ -137,35 +51,11 @@ pub(crate) struct Stream<Id> {
     base: u64,
     /// The item id, if received, for each sequence number from `base` to the highest known.
     window: VecDeque<Option<Id>>,
-    /// Whether an item has arrived since the last acknowledgement.
-    pub(crate) needs_report: bool,
-    /// Whether `neighbours` reflects the current membership.
-    pub(crate) neighbours_current: bool,
-    pub(crate) neighbours: Vec<Neighbour>,
-    /// The origin's latest announcement round.
-    pub(crate) round: u32,
-    /// For the local stream, the number of session messages sent since the last item.
-    pub(crate) sessions_sent: u32,
-    /// For the local stream, the time at which the next session message is due.
-    pub(crate) session: Option<Time>,
 }
 
 impl<Id: Copy> Stream<Id> {
     pub(crate) fn new(key: Key) -> Self {
-        let window = VecDeque::new();
-        let neighbours = Vec::new();
-        Stream {
-            key,
-            hop: 1,
-            base: 1,
-            window,
-            needs_report: false,
-            neighbours_current: false,
-            neighbours,
-            round: 0,
-            sessions_sent: 0,
-            session: None,
-        }
+        Stream { key, hop: 1, base: 1, window: VecDeque::new() }
     }
 
     /// Returns the highest known sequence number, whether or not its item has arrived.
@@ -224,7 +114,6 @@ impl<Id: Copy> Stream<Id> {
         self.advance(seq, max_len);
         self.put(seq, id);
         self.hop = 0;
-        self.needs_report = true;
         seq
     }
 
@@ -247,9 +136,9 @@ impl<Id: Copy> Stream<Id> {
         Report { next, have }
     }
 
-    /// Returns the number of window slots and neighbour entries.
+    /// Returns the number of window slots.
     pub(crate) fn tracked_entries(&self) -> usize {
-        self.window.len() + self.neighbours.len()
+        self.window.len()
     }
 }
 
@@ -258,7 +147,7 @@ mod tests {
     use super::*;
 
     fn stream(have: &[u64], highest: u64, max_len: usize) -> Stream<u64> {
-        let mut stream = Stream::new(Key { origin: PeerId(1), life: 1 });
+        let mut stream = Stream::new(Key { origin: PeerId(1), generation: 1 });
         stream.advance(highest, max_len);
         have.iter().for_each(|seq| stream.put(*seq, *seq));
         stream

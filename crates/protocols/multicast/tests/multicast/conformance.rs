@@ -12,27 +12,27 @@ type MailMessage = mail::Message<Number, Number>;
 
 fn mail_samples() -> Vec<MailMessage> {
     vec![
-        MailMessage::Item(Number(300), false),
-        MailMessage::Item(Number(3), true),
-        MailMessage::Got(Number(3)),
+        MailMessage::Item { item: Number(300), wants_ack: false },
+        MailMessage::Item { item: Number(3), wants_ack: true },
+        MailMessage::Ack(Number(3)),
     ]
 }
 
 fn samples() -> Vec<Message<Number>> {
-    let keys = [Key { origin: PeerId(2), life: 9 }, Key { origin: PeerId(1), life: 1 }];
+    let keys = [Key { origin: PeerId(2), generation: 9 }, Key { origin: PeerId(1), generation: 1 }];
     let report = Report { next: 2, have: vec![5, 0, 128] };
     let of = |key| {
         [
-            Message::Data(key, 3, 1, Number(300)),
-            Message::Repair(key, 2, 1, Number(7), 2),
-            Message::Session(key, 200, 2, 3),
-            Message::Report(key, report.clone(), false),
-            Message::Report(key, Report { next: 1, have: Vec::new() }, true),
-            Message::Nak(key, 4, 1, 2),
+            Message::Data { key, seq: 3, hop: 1, item: Number(300) },
+            Message::Repair { key, seq: 2, hop: 1, item: Number(7), hops_left: 2 },
+            Message::Session { key, highest: 200, round: 2, hop: 3 },
+            Message::Ack { key, received: report.clone(), is_reply: false },
+            Message::Ack { key, received: Report { next: 1, have: Vec::new() }, is_reply: true },
+            Message::Nak { key, seq: 4, hop: 1, hops_left: 2 },
             Message::Join,
-            Message::Welcome(vec![PeerId(2), PeerId(1)]),
-            Message::Full(PeerId(3)),
-            Message::Part,
+            Message::Welcome { ancestors: vec![PeerId(2), PeerId(1)] },
+            Message::Redirect { to: PeerId(3) },
+            Message::Detach,
         ]
     };
     keys.into_iter().flat_map(of).collect()
@@ -110,11 +110,11 @@ fn oversized_fields_are_rejected() {
     assert!(decode(&[7, 65]) && decode(&[7, 255]), "a list of 65 ancestors");
     let report = |have: Vec<u8>| {
         let mut bytes = Vec::new();
-        Message::<Number>::Report(
-            Key { origin: PeerId(1), life: 1 },
-            Report { next: 1, have },
-            false,
-        )
+        Message::<Number>::Ack {
+            key: Key { origin: PeerId(1), generation: 1 },
+            received: Report { next: 1, have },
+            is_reply: false,
+        }
         .encode(&mut bytes);
         decode(&bytes)
     };

@@ -294,10 +294,10 @@ fn deliver(net: &mut Harness<Node>, message: Message<Number>) {
 #[test]
 fn implausible_messages_are_rejected() {
     let mut net = cluster(3, 1, 0, &nak());
-    let key = Key { origin: PeerId(3), life: 7 };
-    deliver(&mut net, Message::Data(key, 5, 1, Number(1)));
-    deliver(&mut net, Message::Session(key, 5 + (1 << 20) + 1, 1, 1));
-    deliver(&mut net, Message::Report(key, Report::default(), false));
+    let key = Key { origin: PeerId(3), generation: 7 };
+    deliver(&mut net, Message::Data { key, seq: 5, hop: 1, item: Number(1) });
+    deliver(&mut net, Message::Session { key, highest: 5 + (1 << 20) + 1, round: 1, hop: 1 });
+    deliver(&mut net, Message::Ack { key, received: Report::default(), is_reply: false });
     assert_eq!(
         net.rejected(1),
         ["sequence number too far ahead", "ACK received, but ACK repair is off"]
@@ -308,10 +308,15 @@ fn implausible_messages_are_rejected() {
 #[test]
 fn non_child_is_not_flooded_with_repairs() {
     let mut net = cluster(3, 1, 100, &ack());
-    let key = Key { origin: PeerId(3), life: 7 };
-    (1..=200).for_each(|number| deliver(&mut net, Message::Data(key, number, 1, Number(number))));
+    let key = Key { origin: PeerId(3), generation: 7 };
+    (1..=200).for_each(|number| {
+        deliver(&mut net, Message::Data { key, seq: number, hop: 1, item: Number(number) })
+    });
     for _ in 0..100 {
-        deliver(&mut net, Message::Report(key, Report { next: 1, have: Vec::new() }, false));
+        deliver(
+            &mut net,
+            Message::Ack { key, received: Report { next: 1, have: Vec::new() }, is_reply: false },
+        );
         net.run(Duration::from_millis(20));
     }
     let repairs = net.site(1).counters().repairs;

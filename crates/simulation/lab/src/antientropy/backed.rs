@@ -65,7 +65,7 @@ impl Fast for Mail<Items> {
         self.sending().any(|sent| sent == id)
     }
     fn carries_item(message: &mail::Message<Id, Item>) -> bool {
-        matches!(message, mail::Message::Item(..))
+        matches!(message, mail::Message::Item { .. })
     }
     fn items_sent(&self) -> u64 {
         self.counters().data

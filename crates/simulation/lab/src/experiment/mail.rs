@@ -77,7 +77,7 @@ impl Subject for DirectMail {
         Some(peers.len())
     }
     fn is_send(message: &mail::Message<(), ()>) -> bool {
-        matches!(message, mail::Message::Item(..))
+        matches!(message, mail::Message::Item { .. })
     }
     fn message_size(message: &mail::Message<(), ()>) -> usize {
         message_size::mail(message)

@@ -39,25 +39,29 @@ pub(super) fn rumor<I, T>(message: &rumor::Message<I, T>) -> usize {
 /// Returns the size of a direct mail message.
 pub(super) fn mail<I, T>(message: &mail::Message<I, T>) -> usize {
     let filled: mail::Message<Id, Item> = match message {
-        mail::Message::Item(_, wants_ack) => mail::Message::Item(the_item(), *wants_ack),
-        mail::Message::Got(_) => mail::Message::Got(the_item().version),
+        mail::Message::Item { wants_ack, .. } => {
+            mail::Message::Item { item: the_item(), wants_ack: *wants_ack }
+        }
+        mail::Message::Ack(_) => mail::Message::Ack(the_item().version),
     };
     filled.size()
 }
 
 /// Returns the size of a tree multicast message.
 pub(super) fn tree(message: &tree::Message<()>) -> usize {
-    use tree::Message::{Data, Full, Join, Nak, Part, Repair, Report, Session, Welcome};
+    use tree::Message::{Ack, Data, Detach, Join, Nak, Redirect, Repair, Session, Welcome};
     let filled = match message.clone() {
-        Data(key, seq, hop, ()) => Data(key, seq, hop, the_item()),
-        Repair(key, seq, hop, (), left) => Repair(key, seq, hop, the_item(), left),
-        Session(key, highest, round, hop) => Session(key, highest, round, hop),
-        Report(key, report, is_reply) => Report(key, report, is_reply),
-        Nak(key, seq, hops, left) => Nak(key, seq, hops, left),
+        Data { key, seq, hop, item: () } => Data { key, seq, hop, item: the_item() },
+        Repair { key, seq, hop, item: (), hops_left } => {
+            Repair { key, seq, hop, item: the_item(), hops_left }
+        }
+        Session { key, highest, round, hop } => Session { key, highest, round, hop },
+        Ack { key, received, is_reply } => Ack { key, received, is_reply },
+        Nak { key, seq, hop, hops_left } => Nak { key, seq, hop, hops_left },
         Join => Join,
-        Welcome(path) => Welcome(path),
-        Full(peer) => Full(peer),
-        Part => Part,
+        Welcome { ancestors } => Welcome { ancestors },
+        Redirect { to } => Redirect { to },
+        Detach => Detach,
     };
     filled.size()
 }

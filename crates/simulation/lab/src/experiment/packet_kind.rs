@@ -45,18 +45,18 @@ impl PacketKind {
 
     pub(super) fn of_mail<I, T>(message: &mail::Message<I, T>) -> Self {
         match message {
-            mail::Message::Item(..) => Self::Update,
-            mail::Message::Got(_) => Self::Ack,
+            mail::Message::Item { .. } => Self::Update,
+            mail::Message::Ack(_) => Self::Ack,
         }
     }
 
     pub(super) fn of_tree(message: &tree::Message<()>) -> Self {
-        use tree::Message::{Data, Nak, Repair, Report, Session};
+        use tree::Message::{Ack, Data, Nak, Repair, Session};
         match message {
-            Data(..) | Repair(..) => Self::Update,
-            Report(..) => Self::Ack,
-            Nak(..) => Self::Nak,
-            Session(..) => Self::Digest,
+            Data { .. } | Repair { .. } => Self::Update,
+            Ack { .. } => Self::Ack,
+            Nak { .. } => Self::Nak,
+            Session { .. } => Self::Digest,
             _ => Self::Other,
         }
     }

@@ -98,7 +98,7 @@ impl Subject for SpanningTree {
         self.node(me).parent(peers, origin)
     }
     fn is_send(message: &Message<()>) -> bool {
-        matches!(message, Message::Data(..))
+        matches!(message, Message::Data { .. })
     }
     fn message_size(message: &Message<()>) -> usize {
         message_size::tree(message)
