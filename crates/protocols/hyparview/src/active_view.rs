@@ -1,5 +1,5 @@
 //! The bookkeeping of the active view: its entries, pending requests, held slots and link swaps.
-//! `walks.rs` decides which requests are accepted.
+//! `handshake.rs` decides which requests are accepted.
 
 mod eviction;
 
@@ -163,10 +163,14 @@ impl HyParView {
         if is_full && to_evict.is_none() {
             return None;
         }
-        let room = to_evict.map(|i| self.links[i].descriptor.clone());
-        let to_evict = room.as_ref().map(PeerDescriptor::id);
+        let referral = to_evict.map(|i| self.links[i].descriptor.clone());
+        let to_evict = referral.as_ref().map(PeerDescriptor::id);
         self.track_request(cx, peer, true, to_evict);
-        Some(Message::Neighbour { card: self.descriptor.clone(), priority: Priority::High, room })
+        Some(Message::Neighbour {
+            sender: self.descriptor.clone(),
+            priority: Priority::High,
+            referral,
+        })
     }
 
     pub(crate) fn track_request(
@@ -190,7 +194,7 @@ impl HyParView {
             .chain(pinged)
             .min()
         {
-            cx.set(Timer::Answer, next.since(cx.now));
+            cx.set(Timer::Timeout, next.since(cx.now));
         }
     }
 
@@ -284,7 +288,7 @@ impl HyParView {
 
     /// Returns a request to become the receiver's neighbour, without a referral.
     pub(crate) fn neighbour_request(&self, priority: Priority) -> Message {
-        Message::Neighbour { card: self.descriptor.clone(), priority, room: None }
+        Message::Neighbour { sender: self.descriptor.clone(), priority, referral: None }
     }
 
     /// Holds a slot for `peer` until it answers or times out. With `may_evict`, a neighbour may be
@@ -348,8 +352,10 @@ impl HyParView {
     /// Removes and returns the slot held for `peer`, unless `message` repeats or withdraws its
     /// request.
     pub(crate) fn take_held_slot(&mut self, peer: PeerId, message: &Message) -> Option<Accepted> {
-        if matches!(message, Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect(_))
-        {
+        if matches!(
+            message,
+            Message::Join(_) | Message::Neighbour { .. } | Message::Disconnect { .. }
+        ) {
             return None;
         }
         let i = self.accepted.iter().position(|accepted| accepted.descriptor.id() == peer)?;
@@ -397,7 +403,7 @@ impl HyParView {
     /// Disconnects a node that has answered, but for which there is no room.
     pub(crate) fn decline_link(&mut self, cx: Cx<'_, '_>, descriptor: PeerDescriptor) {
         self.add_temporary_address(cx, &descriptor);
-        cx.send(descriptor.id(), Message::Disconnect(None));
+        cx.send(descriptor.id(), Message::Disconnect { referral: None });
         self.insert_passive(cx, descriptor, true, &[]);
     }
 
@@ -432,8 +438,12 @@ impl HyParView {
         }
     }
 
-    pub(crate) fn insert_alternatives(&mut self, cx: Cx<'_, '_>, others: Vec<PeerDescriptor>) {
-        for descriptor in others.into_iter().take(MAX_ALTERNATIVES) {
+    pub(crate) fn insert_alternatives(
+        &mut self,
+        cx: Cx<'_, '_>,
+        alternatives: Vec<PeerDescriptor>,
+    ) {
+        for descriptor in alternatives.into_iter().take(MAX_ALTERNATIVES) {
             self.add_to_passive_view(cx, descriptor);
         }
     }

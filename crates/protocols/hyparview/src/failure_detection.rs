@@ -3,7 +3,7 @@
 
 use crate::active_view::INITIAL_SWAPS;
 use crate::census::is_after;
-use crate::message::{Mark, Message};
+use crate::message::{Message, Status};
 use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
 use bruit_proto::{CloseReason, Origin, PeerId, Time, mutant};
 
@@ -24,9 +24,9 @@ const NEW_EPOCH_ODDS: u32 = 60;
 
 impl HyParView {
     /// Returns the local status for a ping or ack. `linked` is whether the receiver is a neighbour.
-    pub(crate) fn mark(&self, now: Time, linked: bool) -> Mark {
+    pub(crate) fn status(&self, now: Time, linked: bool) -> Status {
         let settled = now.since(self.census.changed) >= self.config.every * SETTLED_TICKS;
-        Mark {
+        Status {
             epoch: self.census.epoch,
             digest: self.census.digest(),
             links: self.links.len() as u8,
@@ -37,13 +37,13 @@ impl HyParView {
 
     /// Returns a ping for a neighbour.
     pub(crate) fn neighbour_ping(&self, now: Time) -> Message {
-        Message::Ping(self.mark(now, true))
+        Message::Ping(self.status(now, true))
     }
 
     pub(crate) fn on_tick(&mut self, cx: Cx<'_, '_>) {
         let every = self.config.every;
         let now = cx.now;
-        cx.set(Timer::Beat, every);
+        cx.set(Timer::Tick, every);
         self.usage = crate::TickUsage::default();
         self.ping_idle(cx);
         self.announce_address(cx);
@@ -51,7 +51,7 @@ impl HyParView {
         if self.seed_watch.is_missing()
             && let Some(contact) = self.seeds.front()
         {
-            cx.send(*contact, Message::Ping(self.mark(now, false)));
+            cx.send(*contact, Message::Ping(self.status(now, false)));
         }
         self.probe_join_contacts(cx);
         self.ticks += 1;
@@ -75,24 +75,27 @@ impl HyParView {
         }
     }
 
-    pub(crate) fn on_ping(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+    pub(crate) fn on_ping(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, status: Status) {
         if self.knows_nobody() {
             self.bridge_islands(cx, from, peer);
         }
-        let linked = self.update_degree(peer, mark);
-        if mark.linked && !linked {
+        let linked = self.update_degree(peer, status);
+        if status.linked && !linked {
             // If a request to the peer is pending, it has just accepted. Disconnecting now could
             // start an endless loop.
             if !self.has_request_to(peer) {
-                cx.reply(from.path, Message::Disconnect(None));
+                cx.reply(from.path, Message::Disconnect { referral: None });
             }
             return;
         }
-        cx.reply(from.path, Message::Ack(self.mark(cx.now, linked)));
-        if linked && (mark.epoch, mark.digest) != (self.census.epoch, self.census.digest()) {
-            cx.send(peer, Message::Census(self.census.epoch, self.census.lowest().to_vec()));
+        cx.reply(from.path, Message::Ack(self.status(cx.now, linked)));
+        if linked && (status.epoch, status.digest) != (self.census.epoch, self.census.digest()) {
+            cx.send(
+                peer,
+                Message::Census { epoch: self.census.epoch, lowest: self.census.lowest().to_vec() },
+            );
         } else if !linked {
-            self.adopt_epoch(cx, mark.epoch);
+            self.adopt_epoch(cx, status.epoch);
         }
     }
 
@@ -105,11 +108,11 @@ impl HyParView {
             && self.passive.ids().next().is_none()
     }
 
-    pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
-        self.seed_watch.on_ack(peer, mark);
-        self.on_join_probe_ack(cx, from, peer, mark);
-        if !self.update_degree(peer, mark) {
-            self.on_outside_ack(cx, from, peer, mark);
+    pub(crate) fn on_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, status: Status) {
+        self.seed_watch.on_ack(peer, status);
+        self.on_join_probe_ack(cx, from, peer, status);
+        if !self.update_degree(peer, status) {
+            self.on_outside_ack(cx, from, peer, status);
         }
     }
 
@@ -130,13 +133,13 @@ impl HyParView {
             cx.notify(Event::JoinFailed { contact, why: CloseReason::Late });
         }
         for (contact, _) in &self.join_probes {
-            cx.send(*contact, Message::Ping(self.mark(now, false)));
+            cx.send(*contact, Message::Ping(self.status(now, false)));
         }
     }
 
     /// Reports a join if an ack comes from one of those contacts. If its census differs, it may be
     /// on another island, and the two link at once.
-    fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+    fn on_join_probe_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, status: Status) {
         let is_outside = !self.is_linked(peer);
         let is_answered = |contact: PeerId| match from.path.contact() {
             Some(source) => source == contact,
@@ -150,16 +153,16 @@ impl HyParView {
         cx.notify(Event::Joined { contact });
         if is_outside {
             self.outside_probe = Some(contact);
-            if (mark.epoch, mark.digest) != (self.census.epoch, self.census.digest()) {
+            if (status.epoch, status.digest) != (self.census.epoch, self.census.digest()) {
                 self.bridge_islands(cx, from, peer);
             }
         }
     }
 
     /// Records the view size of `peer` if it is a neighbour, and returns whether it is.
-    fn update_degree(&mut self, peer: PeerId, mark: Mark) -> bool {
+    fn update_degree(&mut self, peer: PeerId, status: Status) -> bool {
         let Ok(i) = self.find(peer) else { return false };
-        self.links[i].links = mark.links;
+        self.links[i].links = status.links;
         true
     }
 
@@ -185,13 +188,16 @@ impl HyParView {
             self.begin_census(cx, epoch);
         }
         if epoch == self.census.epoch {
-            let was_settled = self.mark(cx.now, true).settled;
+            let was_settled = self.status(cx.now, true).settled;
             if self.census.merge(cx.now, lowest) && was_settled {
                 self.swaps_left = INITIAL_SWAPS; // the local island was the smaller one
             }
         }
         if (epoch, lowest) != (self.census.epoch, self.census.lowest()) {
-            cx.send(peer, Message::Census(self.census.epoch, self.census.lowest().to_vec()));
+            cx.send(
+                peer,
+                Message::Census { epoch: self.census.epoch, lowest: self.census.lowest().to_vec() },
+            );
         }
     }
 
@@ -214,7 +220,7 @@ impl HyParView {
         {
             self.seeds.push_back(contact);
             self.outside_probe = Some(contact);
-            return cx.send(contact, Message::Ping(self.mark(cx.now, false)));
+            return cx.send(contact, Message::Ping(self.status(cx.now, false)));
         }
         let lost = (turn % 3 == 1 && !self.lost.is_empty()).then(|| self.lost.remove(0));
         self.lost.extend(lost.clone());
@@ -222,18 +228,18 @@ impl HyParView {
             lost.or_else(|| self.passive.pick(cx.rng, true, |_| false).cloned())
         {
             self.add_temporary_address(cx, &descriptor);
-            cx.send(descriptor.id(), Message::Ping(self.mark(cx.now, false)));
+            cx.send(descriptor.id(), Message::Ping(self.status(cx.now, false)));
             self.outside_probe = Some(descriptor.id());
         }
     }
 
     /// Handles an ack from outside the active view. An equal census means the same island; two
     /// settled ones that differ mean separate islands, which are then bridged.
-    fn on_outside_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, mark: Mark) {
+    fn on_outside_ack(&mut self, cx: Cx<'_, '_>, from: Origin, peer: PeerId, status: Status) {
         let Some(id) = self.outside_probe.take_if(|id| *id == peer || id.is_contact()) else {
             return;
         };
-        if id.is_contact() && mark.links > 0 {
+        if id.is_contact() && status.links > 0 {
             self.seed_watch.on_contact_answer(peer);
         }
         let recovered =
@@ -245,17 +251,17 @@ impl HyParView {
                 self.request_link(cx, &descriptor, false);
             }
         }
-        if mark.epoch != self.census.epoch {
-            return self.adopt_epoch(cx, mark.epoch);
+        if status.epoch != self.census.epoch {
+            return self.adopt_epoch(cx, status.epoch);
         }
-        if mark.digest != self.census.digest() {
-            if mark.settled && self.mark(cx.now, false).settled {
+        if status.digest != self.census.digest() {
+            if status.settled && self.status(cx.now, false).settled {
                 self.bridge_islands(cx, from, peer);
             }
         } else if returned && self.is_epoch_older_than(cx.now, MIN_EPOCH_TICKS_OUTSIDE) {
             // The peer may have been counted before it was cut off, so an equal census proves
             // nothing. Start a new epoch.
-            self.begin_census(cx, mark.epoch.wrapping_add(1));
+            self.begin_census(cx, status.epoch.wrapping_add(1));
         }
     }
 

@@ -38,9 +38,9 @@
 //! * **The passive view** has 100 entries instead of 30, and reserves half of them for peers that
 //!   have answered (`passive_view`).
 //!
-//! `walks` implements the algorithm: joins, shuffles, links and the replacement of failed
-//! neighbours. `active_view` keeps its records, and `failure_detection` answers pings and detects
-//! islands.
+//! `walks` implements joins and shuffles, `handshake` links two nodes, and `replacement` replaces
+//! failed neighbours. `active_view` keeps their records, and `failure_detection` answers pings and
+//! detects islands.
 
 mod active_view;
 mod census;
@@ -48,17 +48,22 @@ mod config;
 mod counters;
 mod descriptor;
 mod failure_detection;
+mod handshake;
+mod limits;
 mod message;
 mod passive_view;
+mod replacement;
 mod requests;
+mod sampling;
 mod seed_watch;
+mod seeds;
 mod walks;
 
 pub use bruit_data_structures::Invalid;
 pub use config::Config;
 pub use counters::Counters;
 pub use descriptor::PeerDescriptor;
-pub use message::{Mark, Message, Priority};
+pub use message::{Message, Priority, Status};
 
 use active_view::{Accepted, Neighbour};
 use bruit_proto::{
@@ -75,10 +80,11 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// The periodic tick, at which idle neighbours are pinged.
-    Beat,
+    Tick,
     /// A request or ping has timed out.
-    Answer,
-    /// A shuffle of the passive view is due.
+    Timeout,
+    /// The views are due to be mixed: the passive view by a shuffle and, after a join, the active
+    /// view by a link swap.
     Shuffle,
 }
 
@@ -241,7 +247,7 @@ impl HyParView {
             .neighbours()
             .chain(self.accepted.iter().map(|accepted| &accepted.descriptor))
             .chain(&self.lost);
-        let rooms = self.accepted.iter().filter_map(|accepted| accepted.referral.as_ref());
+        let referrals = self.accepted.iter().filter_map(|accepted| accepted.referral.as_ref());
         let lists = self.links.capacity() * size_of::<Neighbour>()
             + self.requests.memory()
             + self.join_probes.capacity() * size_of::<(PeerId, Time)>()
@@ -254,7 +260,7 @@ impl HyParView {
         size_of::<HyParView>()
             + lists
             + self.passive.memory()
-            + descriptors.chain(rooms).map(PeerDescriptor::heap).sum::<usize>()
+            + descriptors.chain(referrals).map(PeerDescriptor::heap).sum::<usize>()
     }
 
     /// Leaves the cluster gracefully. The neighbours are referred to each other in pairs, to
@@ -263,12 +269,12 @@ impl HyParView {
         let links = std::mem::take(&mut self.links);
         for (i, link) in links.iter().enumerate() {
             let other = links.get(i ^ 1).map(|other| other.descriptor.clone());
-            cx.send(link.descriptor.id(), Message::Disconnect(other));
+            cx.send(link.descriptor.id(), Message::Disconnect { referral: other });
         }
         for link in links {
             self.notify_change(cx, link.descriptor.id(), Change::Left);
         }
-        for timer in [Timer::Beat, Timer::Answer, Timer::Shuffle] {
+        for timer in [Timer::Tick, Timer::Timeout, Timer::Shuffle] {
             cx.cancel(timer);
         }
         self.left = true;
@@ -368,7 +374,7 @@ impl Protocol for HyParView {
         let shuffle = self.config.shuffle_every;
         // Random offsets keep nodes that start together from ticking in step.
         let first = cx.rng.between(Duration::ZERO, tick);
-        cx.set(Timer::Beat, first);
+        cx.set(Timer::Tick, first);
         let first = cx.rng.between(Duration::ZERO, shuffle);
         cx.set(Timer::Shuffle, first);
     }
@@ -382,31 +388,45 @@ impl Protocol for HyParView {
         }
         self.mark_seen(cx, peer, &message);
         match message {
-            Message::Join(descriptor) => self.on_join(cx, from, descriptor),
-            Message::ForwardJoin(descriptor, hops_left) => {
-                self.on_forward_join(cx, peer, descriptor, hops_left)
+            Message::Join(joiner) => {
+                if self.admit_join() {
+                    self.on_join(cx, from, joiner);
+                }
             }
-            Message::Neighbour { card: descriptor, priority, room } => {
-                self.on_neighbour(cx, from, descriptor, priority, room)
+            Message::ForwardJoin { joiner, hops_left } => {
+                if self.admit_walk(peer) {
+                    self.on_forward_join(cx, peer, joiner, hops_left);
+                }
             }
-            Message::Accept(descriptor, others) => self.on_accept(cx, from, descriptor, others),
-            Message::Refuse(others) => self.on_refuse(cx, from, peer, others),
-            Message::Disconnect(room) => self.on_disconnect(cx, peer, room),
-            Message::Ping(mark) => self.on_ping(cx, from, peer, mark),
-            Message::Ack(mark) => self.on_ack(cx, from, peer, mark),
-            Message::Census(epoch, lowest) => self.on_census(cx, peer, epoch, &lowest),
-            Message::Shuffle(descriptors, hops_left) => {
-                self.on_shuffle(cx, peer, descriptors, hops_left)
+            Message::Shuffle { descriptors, hops_left } => {
+                if self.admit_walk(peer) {
+                    self.on_shuffle(cx, peer, descriptors, hops_left);
+                }
             }
-            Message::ShuffleReply(descriptors) => self.on_shuffle_reply(cx, descriptors),
+            Message::ShuffleReply { descriptors } => self.on_shuffle_reply(cx, descriptors),
+            Message::Neighbour { sender, priority, referral } => {
+                self.on_neighbour(cx, from, sender, priority, referral)
+            }
+            Message::Accept { sender, alternatives } => {
+                self.on_accept(cx, from, sender, alternatives)
+            }
+            Message::Refuse { alternatives } => self.on_refuse(cx, from, peer, alternatives),
+            Message::Disconnect { referral } => self.on_disconnect(cx, peer, referral),
+            Message::Ping(status) => self.on_ping(cx, from, peer, status),
+            Message::Ack(status) => self.on_ack(cx, from, peer, status),
+            Message::Census { epoch, lowest } => self.on_census(cx, peer, epoch, &lowest),
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Beat => self.on_tick(cx),
-            Timer::Answer => self.on_timeout(cx),
-            Timer::Shuffle => self.shuffle(cx),
+            Timer::Tick => self.on_tick(cx),
+            Timer::Timeout => self.on_timeout(cx),
+            Timer::Shuffle => {
+                cx.set(Timer::Shuffle, self.config.shuffle_every);
+                self.swap_random_link(cx);
+                self.start_shuffle(cx);
+            }
         }
     }
 

@@ -6,36 +6,64 @@ use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire};
 pub enum Message {
     /// Asks a contact to accept the sender as a neighbour and to start random walks for it.
     Join(PeerDescriptor),
-    /// A random walk for a joiner, with the number of hops remaining.
-    ForwardJoin(PeerDescriptor, u8),
+    /// A random walk that finds a neighbour for a new node.
+    ForwardJoin {
+        /// The new node.
+        joiner: PeerDescriptor,
+        /// The number of hops remaining.
+        hops_left: u8,
+    },
     /// Asks the receiver to add the sender to its active view.
     Neighbour {
         /// The sender.
-        card: PeerDescriptor,
+        sender: PeerDescriptor,
         /// Whether the receiver should evict a neighbour if its view is full.
         priority: Priority,
         /// The node with a free slot that an evicted neighbour is referred to. `None` means the
         /// sender.
-        room: Option<PeerDescriptor>,
+        referral: Option<PeerDescriptor>,
     },
-    /// Accepts a request, with the sender's descriptor and other nodes to try. The sender
-    /// establishes the link only when the requester sends another message.
-    Accept(PeerDescriptor, Vec<PeerDescriptor>),
-    /// Refuses a request because the view is full, with other nodes to try.
-    Refuse(Vec<PeerDescriptor>),
-    /// Removes the link, optionally referring the receiver to a node with a free slot.
-    Disconnect(Option<PeerDescriptor>),
+    /// Accepts a request. The sender establishes the link only when the requester sends another
+    /// message.
+    Accept {
+        /// The sender.
+        sender: PeerDescriptor,
+        /// Other nodes to try.
+        alternatives: Vec<PeerDescriptor>,
+    },
+    /// Refuses a request because the view is full.
+    Refuse {
+        /// Other nodes to try.
+        alternatives: Vec<PeerDescriptor>,
+    },
+    /// Removes the link.
+    Disconnect {
+        /// A node with a free slot, which the receiver should ask next.
+        referral: Option<PeerDescriptor>,
+    },
     /// A liveness probe.
-    Ping(Mark),
+    Ping(Status),
     /// The reply to a ping.
-    Ack(Mark),
-    /// The sender's census epoch and the lowest node hashes that it has seen.
-    Census(u32, Vec<u32>),
-    /// A shuffle on its random walk: the descriptors, the initiator's first, and the number of hops
-    /// remaining.
-    Shuffle(Vec<PeerDescriptor>, u8),
-    /// The descriptors that the last node of a shuffle returns to the initiator.
-    ShuffleReply(Vec<PeerDescriptor>),
+    Ack(Status),
+    /// The sender's sketch of all nodes.
+    Census {
+        /// The sender's census epoch.
+        epoch: u32,
+        /// The lowest node hashes that the sender has seen, in ascending order.
+        lowest: Vec<u32>,
+    },
+    /// A random walk that exchanges entries of the passive views.
+    Shuffle {
+        /// The initiator, followed by a sample of its views. Never empty.
+        descriptors: Vec<PeerDescriptor>,
+        /// The number of hops remaining, including the one to the receiver. At least 1.
+        hops_left: u8,
+    },
+    /// The reply of a shuffle's last node to the initiator.
+    ShuffleReply {
+        /// The sender, followed by a sample of its passive view.
+        descriptors: Vec<PeerDescriptor>,
+    },
 }
 
 /// The priority of a neighbour request: "the request may take two values, depending on the number
@@ -50,7 +78,7 @@ pub enum Priority {
 
 /// The sender's status, carried by every ping and ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct Status {
     /// The sender's census epoch.
     pub epoch: u32,
     /// The digest of the sender's census. It converges to the same value on all nodes of an island.
@@ -107,14 +135,14 @@ fn read_optional(input: &mut Reader<'_>) -> Result<Option<PeerDescriptor>, Malfo
     }
 }
 
-fn put_mark(out: &mut Vec<u8>, mark: &Mark, ack: u8) {
-    let flags = [(mark.settled, SETTLED), (mark.linked, LINKED)]
+fn put_status(out: &mut Vec<u8>, status: &Status, ack: u8) {
+    let flags = [(status.settled, SETTLED), (status.linked, LINKED)]
         .iter()
         .filter(|flag| flag.0)
         .fold(ack, |all, flag| all | flag.1);
-    out.extend([PING, flags | mark.links.min(LINKS)]);
-    out.extend(mark.epoch.to_be_bytes());
-    out.extend(mark.digest.to_be_bytes());
+    out.extend([PING, flags | status.links.min(LINKS)]);
+    out.extend(status.epoch.to_be_bytes());
+    out.extend(status.digest.to_be_bytes());
 }
 
 /// A tag byte followed by the fields. A list of [`PeerDescriptor`]s is prefixed with its length.
@@ -125,31 +153,31 @@ impl Wire for Message {
                 out.push(JOIN);
                 descriptor.encode(out);
             }
-            Message::ForwardJoin(descriptor, hops_left) => {
+            Message::ForwardJoin { joiner: descriptor, hops_left } => {
                 out.extend([FORWARD_JOIN, *hops_left]);
                 descriptor.encode(out);
             }
-            Message::Neighbour { card: descriptor, priority, room } => {
+            Message::Neighbour { sender, priority, referral } => {
                 out.extend([NEIGHBOUR, u8::from(*priority == Priority::High)]);
-                descriptor.encode(out);
-                put_descriptors(out, room.as_slice());
+                sender.encode(out);
+                put_descriptors(out, referral.as_slice());
             }
-            Message::Accept(descriptor, others) => {
+            Message::Accept { sender: descriptor, alternatives } => {
                 out.extend([ANSWER, 1]);
                 descriptor.encode(out);
-                put_descriptors(out, others);
+                put_descriptors(out, alternatives);
             }
-            Message::Refuse(others) => {
+            Message::Refuse { alternatives } => {
                 out.extend([ANSWER, 0]);
-                put_descriptors(out, others);
+                put_descriptors(out, alternatives);
             }
-            Message::Disconnect(room) => {
+            Message::Disconnect { referral } => {
                 out.push(DISCONNECT);
-                put_descriptors(out, room.as_slice());
+                put_descriptors(out, referral.as_slice());
             }
-            Message::Ping(mark) => put_mark(out, mark, 0),
-            Message::Ack(mark) => put_mark(out, mark, ACK),
-            Message::Census(epoch, lowest) => {
+            Message::Ping(status) => put_status(out, status, 0),
+            Message::Ack(status) => put_status(out, status, ACK),
+            Message::Census { epoch, lowest } => {
                 out.push(CENSUS);
                 out.extend(epoch.to_be_bytes());
                 out.push(lowest.len() as u8);
@@ -157,11 +185,11 @@ impl Wire for Message {
                     out.extend(hash.to_be_bytes());
                 }
             }
-            Message::Shuffle(descriptors, hops_left) => {
+            Message::Shuffle { descriptors, hops_left } => {
                 out.extend([SHUFFLE, *hops_left]);
                 put_descriptors(out, descriptors);
             }
-            Message::ShuffleReply(descriptors) => {
+            Message::ShuffleReply { descriptors } => {
                 out.extend([SHUFFLE, 0]);
                 put_descriptors(out, descriptors);
             }
@@ -173,7 +201,7 @@ impl Wire for Message {
             JOIN => Message::Join(PeerDescriptor::decode(input)?),
             FORWARD_JOIN => {
                 let hops_left = input.u8()?;
-                Message::ForwardJoin(PeerDescriptor::decode(input)?, hops_left)
+                Message::ForwardJoin { joiner: PeerDescriptor::decode(input)?, hops_left }
             }
             NEIGHBOUR => {
                 let priority = match input.u8()? {
@@ -182,29 +210,32 @@ impl Wire for Message {
                     _ => return Err(Malformed("unknown priority")),
                 };
                 Message::Neighbour {
-                    card: PeerDescriptor::decode(input)?,
+                    sender: PeerDescriptor::decode(input)?,
                     priority,
-                    room: read_optional(input)?,
+                    referral: read_optional(input)?,
                 }
             }
             ANSWER => match input.u8()? {
-                0 => Message::Refuse(read_descriptors(input)?),
-                1 => Message::Accept(PeerDescriptor::decode(input)?, read_descriptors(input)?),
+                0 => Message::Refuse { alternatives: read_descriptors(input)? },
+                1 => Message::Accept {
+                    sender: PeerDescriptor::decode(input)?,
+                    alternatives: read_descriptors(input)?,
+                },
                 _ => return Err(Malformed("invalid boolean")),
             },
-            DISCONNECT => Message::Disconnect(read_optional(input)?),
+            DISCONNECT => Message::Disconnect { referral: read_optional(input)? },
             PING => {
                 let flags = input.u8()?;
                 let settled = flags & SETTLED != 0;
                 let linked = flags & LINKED != 0;
-                let mark = Mark {
+                let status = Status {
                     epoch: input.u32()?,
                     digest: input.u32()?,
                     links: flags & LINKS,
                     settled,
                     linked,
                 };
-                if flags & ACK != 0 { Message::Ack(mark) } else { Message::Ping(mark) }
+                if flags & ACK != 0 { Message::Ack(status) } else { Message::Ping(status) }
             }
             CENSUS => {
                 let epoch = input.u32()?;
@@ -216,14 +247,14 @@ impl Wire for Message {
                 if !lowest.is_sorted_by(|a, b| a < b) {
                     return Err(Malformed("hashes out of order"));
                 }
-                Message::Census(epoch, lowest)
+                Message::Census { epoch, lowest }
             }
             SHUFFLE => match (input.u8()?, read_descriptors(input)?) {
-                (0, descriptors) => Message::ShuffleReply(descriptors),
+                (0, descriptors) => Message::ShuffleReply { descriptors },
                 (_, descriptors) if descriptors.is_empty() => {
                     return Err(Malformed("empty shuffle"));
                 }
-                (hops_left, descriptors) => Message::Shuffle(descriptors, hops_left),
+                (hops_left, descriptors) => Message::Shuffle { descriptors, hops_left },
             },
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -234,38 +265,43 @@ impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
             Message::Join(_) => "hyparview.join",
-            Message::ForwardJoin(..) => "hyparview.forward-join",
+            Message::ForwardJoin { .. } => "hyparview.forward-join",
             Message::Neighbour { .. } => "hyparview.neighbour",
-            Message::Accept(..) => "hyparview.accept",
-            Message::Refuse(_) => "hyparview.refuse",
-            Message::Disconnect(_) => "hyparview.disconnect",
+            Message::Accept { .. } => "hyparview.accept",
+            Message::Refuse { .. } => "hyparview.refuse",
+            Message::Disconnect { .. } => "hyparview.disconnect",
             Message::Ping(_) => "hyparview.ping",
             Message::Ack(_) => "hyparview.ack",
-            Message::Census(..) => "hyparview.census",
-            Message::Shuffle(..) | Message::ShuffleReply(_) => "hyparview.shuffle",
+            Message::Census { .. } => "hyparview.census",
+            Message::Shuffle { .. } => "hyparview.shuffle",
+            Message::ShuffleReply { .. } => "hyparview.shuffle-reply",
         }
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
         match self {
             Message::Join(descriptor) => format!("join {}", name(descriptor.id())),
-            Message::ForwardJoin(descriptor, hops_left) => {
+            Message::ForwardJoin { joiner: descriptor, hops_left } => {
                 format!("forward-join {}, {hops_left} hops left", name(descriptor.id()))
             }
             Message::Neighbour { priority, .. } => {
                 format!("neighbour? {priority:?} priority").to_lowercase()
             }
-            Message::Accept(..) => "neighbour".into(),
-            Message::Refuse(others) => format!("no neighbour, {} others", others.len()),
-            Message::Disconnect(Some(room)) => format!("disconnect, ask {}", name(room.id())),
-            Message::Disconnect(None) => "disconnect".into(),
-            Message::Ping(mark) => format!("ping, {} links", mark.links),
-            Message::Ack(mark) => format!("ack, {} links", mark.links),
-            Message::Census(epoch, lowest) => format!("census {epoch}, {} hashes", lowest.len()),
-            Message::Shuffle(descriptors, hops_left) => {
+            Message::Accept { .. } => "neighbour".into(),
+            Message::Refuse { alternatives } => {
+                format!("no neighbour, {} others", alternatives.len())
+            }
+            Message::Disconnect { referral: Some(referral) } => {
+                format!("disconnect, ask {}", name(referral.id()))
+            }
+            Message::Disconnect { referral: None } => "disconnect".into(),
+            Message::Ping(status) => format!("ping, {} links", status.links),
+            Message::Ack(status) => format!("ack, {} links", status.links),
+            Message::Census { epoch, lowest } => format!("census {epoch}, {} hashes", lowest.len()),
+            Message::Shuffle { descriptors, hops_left } => {
                 format!("shuffle of {} nodes, {hops_left} hops left", descriptors.len())
             }
-            Message::ShuffleReply(descriptors) => {
+            Message::ShuffleReply { descriptors } => {
                 format!("shuffle reply of {} nodes", descriptors.len())
             }
         }

@@ -1,7 +1,7 @@
 //! Finds a seed that has been rebuilt. It knows no other node, so its former neighbours call it
 //! until it has links again.
 
-use crate::message::Mark;
+use crate::message::Status;
 use bruit_proto::PeerId;
 
 #[derive(Debug, Default)]
@@ -29,8 +29,8 @@ impl SeedWatch {
         }
     }
 
-    pub(crate) fn on_ack(&mut self, peer: PeerId, mark: Mark) {
-        if self.is_missing && mark.links == 0 {
+    pub(crate) fn on_ack(&mut self, peer: PeerId, status: Status) {
+        if self.is_missing && status.links == 0 {
             // The seed may have been rebuilt under another name.
             self.seed = Some(peer);
         } else if self.seed == Some(peer) {

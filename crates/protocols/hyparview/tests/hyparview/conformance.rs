@@ -1,37 +1,41 @@
 //! Runs the protocol conformance tests on HyParView.
 
 use crate::common::{descriptor, id, record};
-use bruit_hyparview::{Config, HyParView, Mark, Message, Priority};
+use bruit_hyparview::{Config, HyParView, Message, Priority, Status};
 use bruit_proto::PeerId;
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use std::sync::Arc;
 
 fn samples() -> Vec<Message> {
-    let mark = Mark { epoch: 1, digest: 2, links: 5, settled: true, linked: false };
+    let status = Status { epoch: 1, digest: 2, links: 5, settled: true, linked: false };
     let mut samples = vec![
-        Message::Refuse(vec![]),
-        Message::Refuse((1..=4).map(descriptor).collect()),
-        Message::Disconnect(None),
-        Message::Ping(mark),
-        Message::Ping(Mark { linked: true, ..mark }),
-        Message::Ack(Mark { epoch: u32::MAX, settled: false, ..mark }),
-        Message::Census(0, vec![]),
-        Message::Census(7, (0..16).collect()),
-        Message::ShuffleReply((1..=8).map(descriptor).collect()),
+        Message::Refuse { alternatives: vec![] },
+        Message::Refuse { alternatives: (1..=4).map(descriptor).collect() },
+        Message::Disconnect { referral: None },
+        Message::Ping(status),
+        Message::Ping(Status { linked: true, ..status }),
+        Message::Ack(Status { epoch: u32::MAX, settled: false, ..status }),
+        Message::Census { epoch: 0, lowest: vec![] },
+        Message::Census { epoch: 7, lowest: (0..16).collect() },
+        Message::ShuffleReply { descriptors: (1..=8).map(descriptor).collect() },
     ];
     for site in 1..=6 {
         samples.extend([
             Message::Join(descriptor(site)),
-            Message::ForwardJoin(descriptor(site), 6),
-            Message::Neighbour { card: descriptor(site), priority: Priority::Low, room: None },
+            Message::ForwardJoin { joiner: descriptor(site), hops_left: 6 },
             Message::Neighbour {
-                card: descriptor(site),
-                priority: Priority::High,
-                room: Some(descriptor(3)),
+                sender: descriptor(site),
+                priority: Priority::Low,
+                referral: None,
             },
-            Message::Accept(descriptor(site), vec![descriptor(4)]),
-            Message::Disconnect(Some(descriptor(site))),
-            Message::Shuffle(vec![descriptor(site), descriptor(9)], 2),
+            Message::Neighbour {
+                sender: descriptor(site),
+                priority: Priority::High,
+                referral: Some(descriptor(3)),
+            },
+            Message::Accept { sender: descriptor(site), alternatives: vec![descriptor(4)] },
+            Message::Disconnect { referral: Some(descriptor(site)) },
+            Message::Shuffle { descriptors: vec![descriptor(site), descriptor(9)], hops_left: 2 },
         ]);
     }
     samples

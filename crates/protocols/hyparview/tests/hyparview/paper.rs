@@ -1,7 +1,7 @@
 //! One test per clause of the paper, and per difference from it.
 
 use crate::common::{Cluster, descriptor, id};
-use bruit_hyparview::{Event, Mark, Message, PeerDescriptor, Priority};
+use bruit_hyparview::{Event, Message, PeerDescriptor, Priority, Status};
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Peers, Protocol};
 
 /// Returns a cluster of 40 nodes with full views, and the number of one more node that has not
@@ -28,7 +28,7 @@ fn full(cluster: &Cluster) -> u32 {
 }
 
 fn request(priority: Priority) -> Message {
-    Message::Neighbour { card: descriptor(41), priority, room: None }
+    Message::Neighbour { sender: descriptor(41), priority, referral: None }
 }
 
 #[test]
@@ -78,9 +78,9 @@ fn link_is_established_only_after_a_reply() {
 #[test]
 fn crossed_ping_and_request_cause_no_disconnect_loop() {
     let mut cluster = Cluster::joined(2, 1, Duration::ZERO);
-    let mark = Mark { epoch: 0, digest: 0, links: 1, settled: false, linked: true };
+    let status = Status { epoch: 0, digest: 0, links: 1, settled: false, linked: true };
     let from = Origin { peer: Some(id(2)), path: Path::new(id(2).0, None) };
-    for message in [Message::Disconnect(None), Message::Ping(mark)] {
+    for message in [Message::Disconnect { referral: None }, Message::Ping(status)] {
         cluster.net.turn(1, |node, cx| node.on_message(cx, from, message));
     }
     let before = cluster.linked();
@@ -95,9 +95,9 @@ fn descriptor_of_another_node_is_rejected() {
     deliver(
         &mut cluster,
         1,
-        Message::Neighbour { card: descriptor(7), priority: Priority::High, room: None },
+        Message::Neighbour { sender: descriptor(7), priority: Priority::High, referral: None },
     );
-    deliver(&mut cluster, 1, Message::Accept(descriptor(7), vec![]));
+    deliver(&mut cluster, 1, Message::Accept { sender: descriptor(7), alternatives: vec![] });
     assert_eq!(
         cluster.net.rejected(1),
         [

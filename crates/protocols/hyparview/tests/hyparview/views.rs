@@ -127,8 +127,10 @@ fn flood_of_fake_peers_evicts_no_neighbour() {
         let from = Origin { peer: Some(descriptor.id()), path: Path::new(descriptor.id().0, None) };
         let message = match i % 3 {
             0 => Message::Join(descriptor),
-            1 => Message::Neighbour { card: descriptor, priority: Priority::High, room: None },
-            _ => Message::Shuffle(vec![descriptor], 1),
+            1 => {
+                Message::Neighbour { sender: descriptor, priority: Priority::High, referral: None }
+            }
+            _ => Message::Shuffle { descriptors: vec![descriptor], hops_left: 1 },
         };
         cluster.net.turn(1, |node, cx| node.on_message(cx, from, message));
         cluster.net.run(Duration::from_millis(2));
@@ -173,7 +175,9 @@ fn default_settings_use_at_most_16_kib() {
     for i in 0..2_000 {
         let (peer, descriptors) = (id(2), (0..5).map(|k| long(i * 5 + k)).collect());
         let from = Origin { peer: Some(peer), path: Path::new(peer.0, None) };
-        cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Shuffle(descriptors, 1)));
+        cluster.net.turn(1, |node, cx| {
+            node.on_message(cx, from, Message::Shuffle { descriptors, hops_left: 1 })
+        });
         cluster.net.run(Duration::from_millis(100));
         assert!(cluster.net.site(1).memory() <= 16 << 10, "{} B", cluster.net.site(1).memory());
     }

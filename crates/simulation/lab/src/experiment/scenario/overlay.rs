@@ -107,8 +107,8 @@ impl Script for Healing {
         match message {
             Message::Neighbour { .. } | Message::Join(_) => PacketKind::Request,
             Message::Ping(_) => PacketKind::Ping,
-            Message::Accept(..) | Message::Ack(_) => PacketKind::Ack,
-            Message::Refuse(_) => PacketKind::Nak,
+            Message::Accept { .. } | Message::Ack(_) => PacketKind::Ack,
+            Message::Refuse { .. } => PacketKind::Nak,
             _ => PacketKind::Other,
         }
     }

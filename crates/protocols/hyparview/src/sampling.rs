@@ -13,7 +13,7 @@ impl HyParView {
 
     /// Adds the nodes of a shuffle to the passive view. If it is full, they first replace the
     /// entries that were `sent` in exchange, and then random ones.
-    pub(super) fn merge_into_passive_view(
+    pub(crate) fn merge_into_passive_view(
         &mut self,
         cx: Cx<'_, '_>,
         received: impl IntoIterator<Item = PeerDescriptor>,
@@ -25,7 +25,7 @@ impl HyParView {
         }
     }
 
-    pub(super) fn random_neighbour_except(
+    pub(crate) fn random_neighbour_except(
         &self,
         cx: Cx<'_, '_>,
         except: &[PeerId],
@@ -48,7 +48,7 @@ impl HyParView {
     }
 
     /// Picks up to `max` distinct members of the passive view.
-    pub(super) fn sample_passive(&self, cx: Cx<'_, '_>, max: usize) -> Vec<PeerDescriptor> {
+    pub(crate) fn sample_passive(&self, cx: Cx<'_, '_>, max: usize) -> Vec<PeerDescriptor> {
         let mut picked: Vec<PeerDescriptor> = Vec::new();
         for _ in 0..max {
             let one =
@@ -60,7 +60,7 @@ impl HyParView {
 }
 
 /// Drops the descriptors that do not fit in a packet.
-pub(super) fn truncate_to_packet(descriptors: &mut Vec<PeerDescriptor>) {
+pub(crate) fn truncate_to_packet(descriptors: &mut Vec<PeerDescriptor>) {
     let mut remaining = MAX_DESCRIPTOR_BYTES;
     descriptors.retain(|descriptor| {
         remaining.checked_sub(descriptor.size()).inspect(|rest| remaining = *rest).is_some()

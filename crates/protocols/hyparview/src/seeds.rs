@@ -1,6 +1,7 @@
 //! The seeds: the contacts through which a node joins.
 
-use crate::{HyParView, MAX_SEEDS};
+use crate::message::Message;
+use crate::{Cx, HyParView, MAX_SEEDS};
 use bruit_proto::{Context, PeerId};
 
 impl HyParView {
@@ -30,6 +31,19 @@ impl HyParView {
         self.seeds = contacts.iter().take(MAX_SEEDS).copied().collect();
         if self.links.is_empty() {
             self.send_join(cx);
+        }
+    }
+
+    /// Sends a join request to the next of the `seeds`, the contacts that the user has given.
+    pub(crate) fn send_join(&mut self, cx: Cx<'_, '_>) {
+        if cx.now < self.retry_at || self.requests.awaited().len() >= self.config.active {
+            return; // The node is backing off, or already awaits an answer for every slot.
+        }
+        let Some(contact) = self.seeds.pop_front() else { return };
+        self.seeds.push_back(contact);
+        if self.requests.awaited().iter().all(|request| request.id != contact) {
+            cx.send(contact, Message::Join(self.descriptor.clone()));
+            self.await_answer(cx, contact, false); // Holds a slot, and evicts nobody for it.
         }
     }
 }

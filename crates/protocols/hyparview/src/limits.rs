@@ -13,7 +13,7 @@ const MAX_WALKS_PER_TICK: u32 = 64;
 
 impl HyParView {
     /// Returns whether to answer a join.
-    pub(super) fn admit_join(&mut self) -> bool {
+    pub(crate) fn admit_join(&mut self) -> bool {
         if self.usage.joins == MAX_JOINS_PER_TICK {
             self.counters.dropped += 1;
             return false;
@@ -24,7 +24,7 @@ impl HyParView {
 
     /// Returns whether to start walks for `joiner`, which must ask for itself and must not be a
     /// neighbour yet.
-    pub(super) fn admit_join_walks(&mut self, from: Origin, joiner: PeerId) -> bool {
+    pub(crate) fn may_start_walks(&mut self, from: Origin, joiner: PeerId) -> bool {
         let allowed = self.usage.forwarded < MAX_FORWARDS_PER_TICK
             && from.peer == Some(joiner)
             && !self.is_linked(joiner);
@@ -36,7 +36,7 @@ impl HyParView {
 
     /// Returns whether to process a walk from `peer`, which must be a neighbour and within the
     /// per-tick limit.
-    pub(super) fn admit_walk(&mut self, peer: PeerId) -> bool {
+    pub(crate) fn admit_walk(&mut self, peer: PeerId) -> bool {
         let allowed = self.is_linked(peer) && self.usage.walks < MAX_WALKS_PER_TICK;
         if allowed {
             self.usage.walks += 1;
@@ -47,7 +47,7 @@ impl HyParView {
     }
 
     /// Returns whether the end of a join's walk may evict a neighbour, at most once per tick.
-    pub(super) fn admit_walk_eviction(&mut self) -> bool {
+    pub(crate) fn admit_walk_eviction(&mut self) -> bool {
         if self.usage.displaced > 0 {
             return false;
         }
