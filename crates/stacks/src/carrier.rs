@@ -287,7 +287,7 @@ impl Message {
     /// Returns the event in this message and its hop count, if the message contains one.
     pub fn parcel(&self) -> Option<(&CarriedEvent, u8)> {
         match self {
-            Message::Rumor(rumor::Message::Tell(parcel, hop))
+            Message::Rumor(rumor::Message::Rumor { item: parcel, hop })
             | Message::Plumtree(plumtree::Message::Gossip(parcel, hop))
             | Message::Tree(
                 tree::Message::Data { hop, item: parcel, .. }
@@ -305,8 +305,11 @@ impl Message {
             Message::Mail(mail::Message::Item { item: parcel, wants_ack: true }) => {
                 Some(Message::Mail(mail::Message::Ack(parcel.event.stamp)))
             }
-            Message::Rumor(rumor::Message::Tell(parcel, _)) => {
-                Some(Message::Rumor(rumor::Message::Heard(parcel.event.stamp, is_new)))
+            Message::Rumor(rumor::Message::Rumor { item: parcel, .. }) => {
+                Some(Message::Rumor(rumor::Message::Feedback {
+                    id: parcel.event.stamp,
+                    was_new: is_new,
+                }))
             }
             _ => None,
         }
@@ -415,7 +418,7 @@ impl Wire for Message {
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
-            Message::Rumor(rumor::Message::Tell(..)) => "rumor",
+            Message::Rumor(rumor::Message::Rumor { .. }) => "rumor",
             Message::Rumor(_) => "rumor.control",
             Message::Mail(mail::Message::Item { .. }) => "mail",
             Message::Mail(mail::Message::Ack(_)) => "mail.ack",
@@ -434,13 +437,16 @@ impl Notation for Message {
         }
         let of = |stamp: &Stamp| stamp.id;
         match self {
-            Message::Rumor(rumor::Message::Heard(id, is_new)) => {
+            Message::Rumor(rumor::Message::Feedback { id, was_new: is_new }) => {
                 format!("rumor {}: {}", of(id), if *is_new { "news" } else { "known" })
             }
-            Message::Rumor(rumor::Message::Have(id, n)) => {
+            Message::Rumor(rumor::Message::Offer { id, counter: n }) => {
                 format!("rumor {}, counter {n}?", of(id))
             }
-            Message::Rumor(rumor::Message::Known(id, n)) => {
+            Message::Rumor(rumor::Message::Known { id, counter: None }) => {
+                format!("rumor {} known, no longer hot", of(id))
+            }
+            Message::Rumor(rumor::Message::Known { id, counter: Some(n) }) => {
                 format!("rumor {} known, counter {n}", of(id))
             }
             Message::Rumor(rumor::Message::Want(id)) => format!("rumor {} wanted", of(id)),

@@ -112,6 +112,12 @@ impl Config {
     /// view of 30.
     pub const LINKS: usize = 256;
 
+    /// Returns `true` if a node replies to each rumor. With minimization, the comparison of ids has
+    /// already served as the feedback.
+    pub(crate) fn sends_feedback(&self) -> bool {
+        self.stop.needs_feedback() && !self.minimize
+    }
+
     /// Validates the settings.
     ///
     /// # Errors

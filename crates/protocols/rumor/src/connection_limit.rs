@@ -53,11 +53,13 @@ impl Calls {
 }
 
 impl<S: Set> Rumor<S> {
-    /// Requests a contact with a peer.
-    pub(crate) fn call(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
-        if let Some(calls) = &mut self.calls {
-            calls.open(peer);
-            cx.send(peer, Message::Call);
+    /// Requests a contact with each of `count` random peers.
+    pub(crate) fn call_peers(&mut self, cx: Cx<'_, '_, S>, count: u32) {
+        for peer in self.partners(cx, count) {
+            if let Some(calls) = &mut self.calls {
+                calls.open(peer);
+                cx.send(peer, Message::Call);
+            }
         }
     }
 
@@ -73,7 +75,7 @@ impl<S: Set> Rumor<S> {
 
     pub(crate) fn on_accept(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         if let Some(peer) = self.calls.as_mut().and_then(|calls| calls.close(from.peer)) {
-            self.initiate(cx, peer);
+            self.contact(cx, peer);
         }
     }
 
@@ -82,9 +84,7 @@ impl<S: Set> Rumor<S> {
         let Some(calls) = &mut self.calls else { return };
         let limit = self.config.contacts + self.config.hunt;
         if calls.close(from.peer).is_some() && (calls.outbound.len() as u32) < limit {
-            for peer in self.partners(cx, 1) {
-                self.call(cx, peer);
-            }
+            self.call_peers(cx, 1);
         }
     }
 

@@ -1,7 +1,14 @@
 //! Flow control: limits the rumors that a node sends without getting replies.
 
 use crate::message::Message;
-use crate::rumor::MAX_RUMORS_PER_CONTACT;
+use crate::rumor::Rumor;
+use bruit_data_structures::Set;
+use bruit_proto::PeerId;
+use smallvec::SmallVec;
+
+/// The maximum number of rumors sent or offered per contact, newest first. This limits the reply to
+/// any pull to a few packets.
+const MAX_RUMORS_PER_CONTACT: usize = 64;
 
 const COST_PER_RUMOR: u16 = 2;
 /// Each reply earns one and a half rumors, so that a narrow link is not offered twice its capacity.
@@ -20,7 +27,7 @@ impl Credit {
 
     /// Pays for a rumor that follows `index` others in its contact. Returns `false` if it must be
     /// withheld. A blind node gets no replies, so it withholds nothing.
-    pub(crate) fn try_spend(&mut self, index: usize, is_blind: bool) -> bool {
+    fn try_spend(&mut self, index: usize, is_blind: bool) -> bool {
         let may_send = is_blind || index < MIN_RUMORS_PER_CONTACT || self.0 >= COST_PER_RUMOR;
         if may_send {
             self.0 = self.0.saturating_sub(COST_PER_RUMOR);
@@ -30,9 +37,29 @@ impl Credit {
 
     /// Adds credit if a received message is a reply to a rumor.
     pub(crate) fn earn<Id, Item>(&mut self, message: &Message<Id, Item>) {
-        if matches!(message, Message::Heard(..) | Message::Known(..) | Message::Want(_)) {
+        if matches!(message, Message::Feedback { .. } | Message::Known { .. } | Message::Want(_)) {
             self.0 = MAX_CREDIT.min(self.0 + CREDIT_PER_REPLY);
         }
+    }
+}
+
+impl<S: Set> Rumor<S> {
+    /// Returns the indices of the hot rumors to send to `peer`, newest first, and pays for them. It
+    /// skips those that arrived in this cycle, and those that the peer is known to have.
+    pub(crate) fn select_rumors(&mut self, peer: PeerId) -> SmallVec<[usize; 4]> {
+        let is_blind = !self.config.stop.needs_feedback();
+        let newest_first = self.hot.iter_mut().enumerate().rev();
+        let due =
+            newest_first.filter(|(_, hot)| hot.received_in != self.cycle && !hot.is_held_by(peer));
+        let mut selected = SmallVec::new();
+        for (position, (i, hot)) in due.take(MAX_RUMORS_PER_CONTACT).enumerate() {
+            // A rumor that is withheld stays unanswered too, so it is eventually dropped.
+            hot.unanswered += 1;
+            if self.credit.try_spend(position, is_blind) {
+                selected.push(i);
+            }
+        }
+        selected
     }
 }
 
@@ -51,8 +78,8 @@ mod tests {
         assert_eq!([(); 5].map(|()| contact(&mut credit, false)), [64, 64, 64, 64, 4]);
         assert_eq!(contact(&mut credit, true), 64);
         for _ in 0..7 {
-            credit.earn(&Message::<u8, u8>::Heard(0, true));
-            credit.earn(&Message::<u8, u8>::Ask);
+            credit.earn(&Message::<u8, u8>::Feedback { id: 0, was_new: true });
+            credit.earn(&Message::<u8, u8>::Pull);
         }
         assert_eq!(contact(&mut credit, false), 10);
     }

@@ -23,7 +23,7 @@ impl<S: Set> Rumor<S> {
                 to.into_iter().filter_map(|peer| Some((peer, self.set.get(hot.id)?)))
             {
                 self.counters.told += 1;
-                cx.send(peer, Message::Tell(item, next));
+                cx.send(peer, Message::Rumor { item, hop: next });
             }
         }
     }

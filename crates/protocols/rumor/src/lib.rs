@@ -28,6 +28,7 @@ mod message;
 mod minimize;
 mod miss;
 mod partners;
+mod protocol;
 mod rumor;
 mod wire;
 

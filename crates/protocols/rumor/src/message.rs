@@ -1,17 +1,36 @@
 /// The messages of the [`Rumor`](crate::Rumor) protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<Id, Item> {
-    /// A rumor and its hop count.
-    Tell(Item, u8),
-    /// Feedback on a rumor: `true` if it was new to the node that received it.
-    Heard(Id, bool),
-    /// A pull request for the receiver's hot rumors.
-    Ask,
-    /// Offers a hot rumor by id, with the sender's counter.
-    Have(Id, u32),
-    /// Declines an offer because the sender has the rumor. Carries its counter, or `u32::MAX` if
-    /// the rumor is no longer hot.
-    Known(Id, u32),
+    /// A copy of a rumor, by push or in reply to a pull.
+    Rumor {
+        /// The item.
+        item: Item,
+        /// The number of hops from the origin. The value 255 means at least 255, or unknown.
+        hop: u8,
+    },
+    /// Reports whether a rumor was useful to the node that received it.
+    Feedback {
+        /// The rumor.
+        id: Id,
+        /// Whether the node lacked it at the start of its cycle.
+        was_new: bool,
+    },
+    /// Requests the receiver's hot rumors.
+    Pull,
+    /// Offers a hot rumor by its id, under minimization.
+    Offer {
+        /// The rumor.
+        id: Id,
+        /// The sender's counter.
+        counter: u32,
+    },
+    /// Declines an offer because the sender has the rumor.
+    Known {
+        /// The rumor.
+        id: Id,
+        /// The sender's counter, or `None` if the rumor is no longer hot there.
+        counter: Option<u32>,
+    },
     /// Requests an offered rumor.
     Want(Id),
     /// Requests a contact in this cycle, under a connection limit.

@@ -1,47 +1,55 @@
 //! Minimization: two nodes compare the id and the counter of a rumor before they send its item.
 //!
-//! A node offers a rumor with `Have`. A peer that lacks the item replies with `Want`, and receives
+//! A node offers a rumor with `Offer`. A peer that lacks the item replies with `Want`, and receives
 //! it. Otherwise the peer replies with `Known`, and the smaller of the two counters advances, or
 //! both if they are equal.
 
-use crate::hot::Hot;
 use crate::message::Message;
 use crate::rumor::{Cx, Rumor};
 use bruit_data_structures::Set;
 use bruit_proto::{Origin, PeerId};
 
-impl<Id: Copy> Hot<Id> {
-    /// Offers the rumor by its id, unless `peer` has just offered it to this node.
-    pub(crate) fn offer_id<Item>(&mut self, peer: PeerId, send: impl FnOnce(Message<Id, Item>)) {
-        if std::mem::take(&mut self.offered_by) != peer {
-            send(Message::Have(self.id, self.counter));
+impl<S: Set> Rumor<S> {
+    /// Offers `peer` the hot rumors by their ids, except those that it has just offered itself.
+    pub(crate) fn offer_ids(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        peer: PeerId,
+        send: impl Fn(Cx<'_, '_, S>, Message<S::Id, S::Item>),
+    ) {
+        for i in self.select_rumors(peer) {
+            let hot = &mut self.hot[i];
+            if std::mem::take(&mut hot.offered_by) != peer {
+                send(cx, Message::Offer { id: hot.id, counter: hot.counter });
+            }
         }
     }
-}
 
-impl<S: Set> Rumor<S> {
     /// Handles a peer's offer of a rumor, whose counter there is `theirs`.
-    pub(crate) fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, theirs: u32) {
+    pub(crate) fn on_offer(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, theirs: u32) {
         if !self.set.has(id) {
             cx.reply(from.path, Message::Want(id));
             return;
         }
         let cycle = self.cycle;
         match self.hot_mut(id) {
-            None => cx.reply(from.path, Message::Known(id, u32::MAX)),
-            Some(hot) if hot.received_in == cycle => cx.reply(from.path, Message::Heard(id, true)),
+            None => cx.reply(from.path, Message::Known { id, counter: None }),
+            Some(hot) if hot.received_in == cycle => {
+                cx.reply(from.path, Message::Feedback { id, was_new: true })
+            }
             Some(hot) => {
                 hot.offered_by = from.peer.unwrap_or_default();
-                cx.reply(from.path, Message::Known(id, hot.counter));
-                self.compare(id, theirs);
+                cx.reply(from.path, Message::Known { id, counter: Some(hot.counter) });
+                self.compare(id, Some(theirs));
             }
         }
     }
 
-    /// Counts a contact against a rumor that both nodes have, unless the peer's counter is smaller.
-    pub(crate) fn compare(&mut self, id: S::Id, theirs: u32) {
+    /// Counts a contact against a rumor that both nodes have, unless it is hot at the peer with a
+    /// smaller counter.
+    pub(crate) fn compare(&mut self, id: S::Id, theirs: Option<u32>) {
         if let Some(hot) = self.hot_mut(id) {
-            hot.had_counted_contact |= hot.counter <= theirs;
+            hot.had_counted_contact |= theirs.is_none_or(|theirs| hot.counter <= theirs);
             hot.unanswered = 0;
         }
     }
@@ -57,7 +65,7 @@ impl<S: Set> Rumor<S> {
         }
         if let Some(item) = self.set.get(id) {
             self.counters.told += 1;
-            cx.reply(from.path, Message::Tell(item, hop));
+            cx.reply(from.path, Message::Rumor { item, hop });
         }
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! 1. A node is *susceptible* until it receives the item (`on_rumor`). It is then *infective*, and
 //!    the item is a *hot* rumor (`make_hot`).
-//! 2. In each cycle, a node contacts random peers (`on_cycle`, `initiate`):
-//!    * **Push:** an infective node sends its hot rumors (`offer`).
-//!    * **Pull:** every node sends `Ask`, and the peer replies with its hot rumors (`on_ask`).
+//! 2. A timer divides time into *cycles*. In each, a node contacts random peers (`contact_peers`):
+//!    * **Push:** an infective node sends its hot rumors (`send_rumors`).
+//!    * **Pull:** every node sends `Pull`, and the peer replies with its hot rumors (`on_pull`).
 //!    * **Push-pull:** each contact does both.
 //! 3. **The node loses interest** in the rumor, and is then *removed*. With *feedback*, a contact
 //!    counts against the rumor only if the peer replies that it already had it (`on_feedback`).
@@ -12,21 +12,26 @@
 //!    * **Coin:** with probability 1/k at each contact that counts (`count_contact`).
 //!    * **Counter**, the default with k = 3: after k cycles in which contacts counted against the
 //!      rumor. By default, a peer that lacked it resets the count (`stays_hot`).
+//!    * **Linked**, for a node with few peers: once all of them are known to have the rumor.
 //!
 //! A rumor can die out before it has reached every node. A larger k misses fewer nodes, and sends
-//! more copies. Lines marked "Extension" serve optional variants and safeguards, and a first
-//! reading can skip them.
+//! more copies. The source is Demers et al. 1987, section 1.4.
+//! `protocol.rs` passes the timer and the messages to the functions in this file.
 
 use crate::config::{Config, Exchange, Stop};
 use crate::connection_limit::Calls;
 use crate::credit::Credit;
-use crate::event::{Counters, Event, Timer};
+use crate::event::{Counters, Event};
 use crate::hot::Hot;
 use crate::message::Message;
-use bruit_data_structures::{Invalid, Set};
-use bruit_proto::{Change, Context, MAX_PER_TURN, Origin, PeerId, Peers, Protocol, Rng};
+use bruit_data_structures::Set;
+use bruit_proto::{Context, MAX_PER_TURN, Origin, PeerId, Peers, Rng};
 use smallvec::SmallVec;
 use std::sync::Arc;
+
+/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of
+/// [`MAX_PER_TURN`], the limit on the messages and events of one handler call. The rest wait.
+pub(crate) const MAX_RUMORS_PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
 
 /// Rumor mongering over the items of `S`.
 ///
@@ -41,11 +46,11 @@ pub struct Rumor<S: Set> {
     pub(crate) hot: SmallVec<[Hot<S::Id>; 1]>,
     /// The number of the current cycle.
     pub(crate) cycle: u32,
-    is_cycle_scheduled: bool,
+    pub(crate) is_cycle_scheduled: bool,
     pub(crate) counters: Counters,
-    /// Extension: flow control.
-    credit: Credit,
-    /// Extension: present only under a connection limit.
+    /// The number of rumors that may be sent before a reply arrives.
+    pub(crate) credit: Credit,
+    /// The contacts of this cycle, if their number is limited.
     pub(crate) calls: Option<Box<Calls>>,
 }
 
@@ -63,27 +68,22 @@ impl<S: Set> Rumor<S> {
     }
 
     /// Handles a rumor that a peer has sent, by push or in reply to a pull.
-    fn on_rumor(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
+    pub(crate) fn on_rumor(&mut self, cx: Cx<'_, '_, S>, from: Origin, item: S::Item, hop: u8) {
         let id = S::id(&item);
         let was_susceptible = self.set.insert(item.clone());
         if was_susceptible {
             cx.notify(Event::News { item, via: from.peer, hop });
             self.make_hot(cx, id, hop);
         }
-        let mut is_new = was_susceptible;
-        if let Some(hot) = self.hot.iter_mut().find(|hot| hot.id == id) {
-            // A duplicate in the cycle of infection still counts as useful, because a cycle is one
-            // step of the epidemic, and the node was susceptible when that step began.
-            is_new |= hot.received_in == self.cycle;
-            hot.add_holder(from.peer, self.config.stop, cx.peers); // Extension: `Stop::Linked`.
-        }
-        if is_new {
+        // A duplicate in the cycle of infection still counts as new, because a cycle is one step of
+        // the epidemic, and the node was susceptible when that step began.
+        let was_new = was_susceptible
+            || self.hot.iter().any(|hot| hot.id == id && hot.received_in == self.cycle);
+        if was_new {
             self.counters.news += 1;
         }
-        // The feedback shows the sender whether its contact was useful. Extension: with
-        // `minimize`, the nodes have already compared ids, which serves as the feedback.
-        if self.config.stop.needs_feedback() && !self.config.minimize {
-            cx.reply(from.path, Message::Heard(id, is_new));
+        if self.config.sends_feedback() {
+            cx.reply(from.path, Message::Feedback { id, was_new });
         }
     }
 
@@ -102,72 +102,55 @@ impl<S: Set> Rumor<S> {
 
 // Step 2: in each cycle, the node pushes to random peers, pulls from them, or does both.
 impl<S: Set> Rumor<S> {
-    /// Ends the last cycle, and makes the contacts of the next one.
-    fn on_cycle(&mut self, cx: Cx<'_, '_, S>) {
-        self.lose_interest(cx);
-        self.cycle = self.cycle.wrapping_add(1);
-        self.reset_calls(); // Extension: the connection limit applies per cycle.
+    /// Returns whether the node makes contacts. Only an infective node has something to push, but
+    /// every node pulls.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.hot.is_empty() || self.config.exchange.pulls()
+    }
 
-        // Only an infective node has something to push, but every node pulls.
-        let is_infective = !self.hot.is_empty();
-        if is_infective || self.config.exchange.pulls() {
-            self.schedule_cycle(cx);
-            self.flood(cx); // Extension: `Exchange::PushThenPull`.
-            // The partners are drawn at random: one per cycle by default, as in Demers et al.
-            for peer in self.partners(cx, self.config.contacts) {
-                match self.config.connections {
-                    None => self.initiate(cx, peer),
-                    Some(_) => self.call(cx, peer), // Extension: the peer must accept first.
-                }
-            }
+    /// Makes the contacts of one cycle with random peers. By default there is one, as in the paper.
+    pub(crate) fn contact_peers(&mut self, cx: Cx<'_, '_, S>) {
+        for peer in self.partners(cx, self.config.contacts) {
+            self.contact(cx, peer);
         }
     }
 
-    /// Contacts a peer: sends it the hot rumors (push), asks for the peer's (pull), or does both.
-    pub(crate) fn initiate(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
-        let send = |cx: Cx<'_, '_, S>, message| cx.send(peer, message);
-        match self.config.exchange {
-            Exchange::Push => self.offer(cx, peer, send),
-            Exchange::Pull | Exchange::PushThenPull { .. } => send(cx, Message::Ask),
-            Exchange::PushPull => {
-                self.offer(cx, peer, send);
-                send(cx, Message::Ask);
-            }
+    /// Sends a peer the hot rumors (push), asks for the peer's (pull), or does both.
+    pub(crate) fn contact(&mut self, cx: Cx<'_, '_, S>, peer: PeerId) {
+        if matches!(self.config.exchange, Exchange::Push | Exchange::PushPull) {
+            self.send_rumors(cx, peer, |cx, message| cx.send(peer, message));
+        }
+        if self.config.exchange.pulls() {
+            cx.send(peer, Message::Pull);
         }
     }
 
     /// Answers a pull with the hot rumors.
-    fn on_ask(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
+    pub(crate) fn on_pull(&mut self, cx: Cx<'_, '_, S>, from: Origin) {
         let peer = from.peer.unwrap_or_default();
-        self.offer(cx, peer, |cx, message| cx.reply(from.path, message));
+        self.send_rumors(cx, peer, |cx, message| cx.reply(from.path, message));
     }
 
-    /// Sends a peer the rumors that were hot before this cycle, except those it is known to have.
-    fn offer(
+    /// Sends a peer the rumors that were hot before this cycle or, with `minimize`, their ids.
+    fn send_rumors(
         &mut self,
         cx: Cx<'_, '_, S>,
         peer: PeerId,
         send: impl Fn(Cx<'_, '_, S>, Message<S::Id, S::Item>),
     ) {
+        if self.config.minimize {
+            return self.offer_ids(cx, peer, send);
+        }
         let stop = self.config.stop;
-        let is_blind = !stop.needs_feedback();
         let mut removed = Vec::new();
-        let newest_first = self.hot.iter_mut().rev();
-        let due = newest_first.filter(|hot| hot.received_in != self.cycle && !hot.is_held_by(peer));
-        for (index, hot) in due.take(MAX_RUMORS_PER_CONTACT).enumerate() {
-            hot.unanswered += 1; // Extension: a rumor that gets no feedback is eventually dropped.
-            if !self.credit.try_spend(index, is_blind) {
-                continue; // Extension: flow control withholds the rumor, which stays unanswered.
-            }
-            if self.config.minimize {
-                hot.offer_id(peer, |message| send(cx, message)); // Extension: the id goes first.
-            } else if let Some(item) = self.set.get(hot.id) {
-                self.counters.told += 1;
-                send(cx, Message::Tell(item, hot.hop.saturating_add(1)));
-                // Without feedback, every copy counts against the rumor.
-                if is_blind && hot.count_contact(stop, cx.rng) == Interest::Lost {
-                    removed.push(hot.id);
-                }
+        for i in self.select_rumors(peer) {
+            let hot = &mut self.hot[i];
+            let Some(item) = self.set.get(hot.id) else { continue };
+            self.counters.told += 1;
+            send(cx, Message::Rumor { item, hop: hot.hop.saturating_add(1) });
+            // Without feedback, every copy counts against the rumor.
+            if !stop.needs_feedback() && hot.count_contact(stop, cx.rng) == Interest::Lost {
+                removed.push(hot.id);
             }
         }
         for id in removed {
@@ -180,11 +163,9 @@ impl<S: Set> Rumor<S> {
 impl<S: Set> Rumor<S> {
     /// Handles a peer's reply to a rumor. The contact counts against the rumor if the peer already
     /// had it.
-    fn on_feedback(&mut self, cx: Cx<'_, '_, S>, from: Origin, id: S::Id, was_new: bool) {
+    pub(crate) fn on_feedback(&mut self, cx: Cx<'_, '_, S>, id: S::Id, was_new: bool) {
         let stop = self.config.stop;
         let Some(hot) = self.hot_mut(id) else { return };
-        hot.unanswered = 0; // Extension: feedback still arrives, so the rumor is deliverable.
-        hot.add_holder(from.peer, stop, cx.peers); // Extension: `Stop::Linked`.
         if was_new {
             hot.had_useful_contact = true;
         } else if hot.count_contact(stop, cx.rng) == Interest::Lost {
@@ -192,8 +173,8 @@ impl<S: Set> Rumor<S> {
         }
     }
 
-    /// Stops spreading the rumors that do not stay hot at the end of a cycle.
-    fn lose_interest(&mut self, cx: Cx<'_, '_, S>) {
+    /// Ends a cycle, and stops spreading the rumors that do not stay hot.
+    pub(crate) fn end_cycle(&mut self, cx: Cx<'_, '_, S>) {
         let mut removed = 0;
         self.hot.retain_mut(|hot| {
             if removed == MAX_RUMORS_PER_CYCLE || hot.stays_hot(&self.config, cx.peers) {
@@ -203,6 +184,7 @@ impl<S: Set> Rumor<S> {
             cx.notify(Event::Removed(hot.id));
             false
         });
+        self.cycle = self.cycle.wrapping_add(1);
     }
 
     /// Stops spreading a rumor. The node keeps the item, so it cannot be infected again.
@@ -219,7 +201,7 @@ enum Interest {
     Lost,
 }
 
-// The two rules of step 3: the coin and the counter.
+// The rules of step 3.
 impl<Id> Hot<Id> {
     /// Counts a contact against the rumor. A coin is flipped at once, whereas a counter advances at
     /// the end of the cycle.
@@ -234,7 +216,7 @@ impl<Id> Hot<Id> {
     /// Applies the outcome of the finished cycle's contacts. Returns `true` if the rumor stays hot.
     fn stays_hot(&mut self, config: &Config, peers: &dyn Peers) -> bool {
         if self.is_undeliverable(config) {
-            return false; // Extension: no peer has replied for many cycles.
+            return false; // No peer has replied for many cycles.
         }
         let had_useful_contact = std::mem::take(&mut self.had_useful_contact);
         let had_counted_contact = std::mem::take(&mut self.had_counted_contact);
@@ -249,127 +231,7 @@ impl<Id> Hot<Id> {
             }
             // The coin was already flipped at each contact.
             Stop::Coin { .. } => true,
-            // Extension: the rumor stays hot until all peers are known to have it.
             Stop::Linked => !self.is_held_by_all(peers),
         }
-    }
-}
-
-impl<S: Set> Protocol for Rumor<S> {
-    type Message = Message<S::Id, S::Item>;
-    type Timer = Timer;
-    type Event = Event<S::Id, S::Item>;
-
-    fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        if self.config.exchange.pulls() {
-            self.schedule_cycle(cx);
-        }
-    }
-
-    fn on_timer(&mut self, cx: &mut Context<'_, Self>, Timer::Cycle: Timer) {
-        self.is_cycle_scheduled = false;
-        self.on_cycle(cx);
-    }
-
-    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        self.credit.earn(&message); // Extension: flow control.
-        match message {
-            Message::Tell(item, hop) => self.on_rumor(cx, from, item, hop),
-            Message::Ask => self.on_ask(cx, from),
-            Message::Heard(id, was_new) => self.on_feedback(cx, from, id, was_new),
-            // Extension: minimization.
-            Message::Have(id, counter) => self.on_have(cx, from, id, counter),
-            Message::Known(id, counter) => self.compare(id, counter),
-            Message::Want(id) => self.on_want(cx, from, id),
-            // Extension: the connection limit.
-            Message::Call => self.on_call(cx, from),
-            Message::Accept => self.on_accept(cx, from),
-            Message::Busy => self.on_busy(cx, from),
-        }
-    }
-
-    fn on_peer(&mut self, _: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        if matches!(change, Change::Down | Change::Left) {
-            for hot in self.hot.iter_mut() {
-                hot.forget(peer);
-            }
-        }
-    }
-}
-
-/// The maximum number of rumors sent or offered per contact, newest first. This limits the reply to
-/// any pull to a few packets.
-pub(crate) const MAX_RUMORS_PER_CONTACT: usize = 64;
-
-/// The maximum number of rumors removed, and of copies flooded, per cycle: together half of
-/// [`MAX_PER_TURN`], the limit on the messages and events of one handler call. The rest wait.
-pub(crate) const MAX_RUMORS_PER_CYCLE: usize = MAX_PER_TURN as usize / 4;
-
-// Construction, accessors and helpers.
-impl<S: Set> Rumor<S> {
-    /// Creates a node that initially holds the items in `set`.
-    ///
-    /// # Errors
-    /// If `config` is invalid.
-    pub fn new(config: Arc<Config>, set: S) -> Result<Self, Invalid> {
-        config.check()?;
-        Ok(Rumor {
-            set,
-            hot: SmallVec::new(),
-            cycle: 0,
-            is_cycle_scheduled: false,
-            counters: Counters::default(),
-            credit: Credit::FULL,
-            calls: config.connections.map(|_| Box::default()),
-            config,
-        })
-    }
-
-    /// Returns the node's items.
-    pub fn set(&self) -> &S {
-        &self.set
-    }
-
-    /// Returns the node's items for modification by their owner. Items inserted this way are not
-    /// spread.
-    pub fn set_mut(&mut self) -> &mut S {
-        &mut self.set
-    }
-
-    /// Returns `true` if the node is *infective* for `id`. If not, it is *removed* if it
-    /// [has](Set::has) the item, and *susceptible* otherwise.
-    pub fn is_hot(&self, id: S::Id) -> bool {
-        self.hot.iter().any(|hot| hot.id == id)
-    }
-
-    /// Returns the ids of the hot rumors, oldest first.
-    pub fn hot_ids(&self) -> impl Iterator<Item = S::Id> {
-        self.hot.iter().map(|hot| hot.id)
-    }
-
-    /// Returns `true` if no rumor is hot.
-    pub fn is_quiet(&self) -> bool {
-        self.hot.is_empty()
-    }
-
-    /// Returns the number of hot rumors.
-    pub fn hot(&self) -> usize {
-        self.hot.len()
-    }
-
-    /// Returns the cumulative counters.
-    pub fn counters(&self) -> Counters {
-        self.counters
-    }
-
-    pub(crate) fn schedule_cycle(&mut self, cx: Cx<'_, '_, S>) {
-        if !self.is_cycle_scheduled {
-            self.is_cycle_scheduled = true;
-            cx.set(Timer::Cycle, self.config.every);
-        }
-    }
-
-    pub(crate) fn hot_mut(&mut self, id: S::Id) -> Option<&mut Hot<S::Id>> {
-        self.hot.iter_mut().find(|hot| hot.id == id)
     }
 }

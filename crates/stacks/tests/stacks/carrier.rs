@@ -155,9 +155,9 @@ fn samples() -> Vec<Message> {
     let parcel = CarriedEvent { event: Arc::new(event), age: Duration::from_millis(7) };
     let key = Key { origin: id.origin, generation: 5 };
     let rumors = [
-        rumor::Message::Tell(parcel.clone(), 1),
-        rumor::Message::Heard(stamp, true),
-        rumor::Message::Ask,
+        rumor::Message::Rumor { item: parcel.clone(), hop: 1 },
+        rumor::Message::Feedback { id: stamp, was_new: true },
+        rumor::Message::Pull,
     ];
     let mail =
         [mail::Message::Item { item: parcel.clone(), wants_ack: true }, mail::Message::Ack(stamp)];

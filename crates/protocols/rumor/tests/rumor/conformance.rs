@@ -8,12 +8,13 @@ use bruit_rumor::{Config, Exchange, Message as Msg, Stop};
 fn samples() -> Vec<Message> {
     let id = Number(300);
     vec![
-        Msg::Tell(id, 3),
-        Msg::Heard(id, true),
-        Msg::Heard(id, false),
-        Msg::Ask,
-        Msg::Have(id, 2),
-        Msg::Known(id, u32::MAX),
+        Msg::Rumor { item: id, hop: 3 },
+        Msg::Feedback { id, was_new: true },
+        Msg::Feedback { id, was_new: false },
+        Msg::Pull,
+        Msg::Offer { id, counter: 2 },
+        Msg::Known { id, counter: None },
+        Msg::Known { id, counter: Some(2) },
         Msg::Want(id),
         Msg::Call,
         Msg::Accept,

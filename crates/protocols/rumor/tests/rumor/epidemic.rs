@@ -148,8 +148,8 @@ fn node_contacts_the_configured_number_of_peers() {
 #[test]
 fn oldest_rumor_is_dropped_at_capacity() {
     let mut net = cluster(2, 1, &Config { capacity: 2, ..Config::default() });
-    deliver(&mut net, 2, Msg::Tell(Number(2), 1));
-    deliver(&mut net, 2, Msg::Tell(Number(3), 1));
+    deliver(&mut net, 2, Msg::Rumor { item: Number(2), hop: 1 });
+    deliver(&mut net, 2, Msg::Rumor { item: Number(3), hop: 1 });
     let node = net.site(1);
     assert_eq!([1, 2, 3].map(|id| node.is_hot(Number(id))), [false, true, true]);
     assert_eq!((node.set().len(), node.counters().dropped), (3, 1));

@@ -44,7 +44,7 @@ impl Fast for Rumor<Items> {
         self.is_hot(id)
     }
     fn carries_item(message: &rumor::Message<Id, Item>) -> bool {
-        matches!(message, rumor::Message::Tell(..))
+        matches!(message, rumor::Message::Rumor { .. })
     }
     fn items_sent(&self) -> u64 {
         self.counters().told

@@ -67,8 +67,8 @@ pub fn rumor(config: &rumor::Config, setup: Setup) -> Waste {
     // `One` has no encoding, so model the sizes: a byte for the tag, a version if the message names
     // the item, a byte for the hop.
     cycles.measure_bytes_with(|message| match message {
-        rumor::Message::Tell(..) => ID_MESSAGE_BYTES + 1,
-        rumor::Message::Ask
+        rumor::Message::Rumor { .. } => ID_MESSAGE_BYTES + 1,
+        rumor::Message::Pull
         | rumor::Message::Call
         | rumor::Message::Accept
         | rumor::Message::Busy => 1,

@@ -25,14 +25,14 @@ pub(super) fn forwarded_item() -> usize {
 
 /// Returns the size of a rumor message. Its [`Wire::size`] would allocate a buffer each time.
 pub(super) fn rumor<I, T>(message: &rumor::Message<I, T>) -> usize {
-    use rumor::Message::{Accept, Ask, Busy, Call, Have, Heard, Known, Tell, Want};
+    use rumor::Message::{Accept, Busy, Call, Feedback, Known, Offer, Pull, Rumor, Want};
+    let with_counter = |n: u32| TAG_SIZE + the_item().version.size() + varint_size(n.into());
     match message {
-        Tell(..) => forwarded_item(),
-        Heard(..) | Want(_) => TAG_SIZE + the_item().version.size(),
-        Have(_, counter) | Known(_, counter) => {
-            TAG_SIZE + the_item().version.size() + varint_size(u64::from(*counter))
-        }
-        Ask | Call | Accept | Busy => TAG_SIZE,
+        Rumor { .. } => forwarded_item(),
+        Feedback { .. } | Want(_) => TAG_SIZE + the_item().version.size(),
+        Offer { counter, .. } | Known { counter: Some(counter), .. } => with_counter(*counter),
+        Known { counter: None, .. } => with_counter(u32::MAX),
+        Pull | Call | Accept | Busy => TAG_SIZE,
     }
 }
 

@@ -33,12 +33,12 @@ pub enum PacketKind {
 
 impl PacketKind {
     pub(super) fn of_rumor<I, T>(message: &bruit_rumor::Message<I, T>) -> Self {
-        use bruit_rumor::Message::{Accept, Ask, Busy, Call, Have, Heard, Known, Tell, Want};
+        use bruit_rumor::Message::{Accept, Busy, Call, Feedback, Known, Offer, Pull, Rumor, Want};
         match message {
-            Tell(..) => Self::Update,
-            Ask | Want(_) | Call => Self::Request,
-            Heard(..) | Known(..) | Accept => Self::Ack,
-            Have(..) => Self::Digest,
+            Rumor { .. } => Self::Update,
+            Pull | Want(_) | Call => Self::Request,
+            Feedback { .. } | Known { .. } | Accept => Self::Ack,
+            Offer { .. } => Self::Digest,
             Busy => Self::Nak,
         }
     }

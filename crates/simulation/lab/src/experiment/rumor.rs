@@ -113,7 +113,7 @@ impl Subject for RumorMongering {
         State::of(rumor.set().has(()), rumor.is_hot(()))
     }
     fn is_send(message: &Message<(), ()>) -> bool {
-        matches!(message, Message::Tell(..))
+        matches!(message, Message::Rumor { .. })
     }
     fn message_size(message: &Message<(), ()>) -> usize {
         message_size::rumor(message)

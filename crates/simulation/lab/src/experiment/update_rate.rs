@@ -45,7 +45,7 @@ impl RumorMongering {
             let is_draining = Rc::clone(&is_draining);
             move |_, _, message| {
                 // In a steady stream, the polls after the span would belong to later updates.
-                if !(is_draining.get() && matches!(message, Message::Ask)) {
+                if !(is_draining.get() && matches!(message, Message::Pull)) {
                     *counts.borrow_mut().entry(PacketKind::of_rumor(message)).or_default() += 1.0;
                 }
             }

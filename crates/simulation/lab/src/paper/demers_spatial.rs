@@ -75,8 +75,8 @@ pub fn run_subnets<O: Overlay>(overlay: O, nets: Subnets, seed: u64) -> SubnetRe
     let through = Rc::new(RefCell::new(0_u64));
     let routers = through.clone();
     epidemic.cycles().tap(move |from, to, message| {
-        // Each contact contains exactly one `Ask`, so only those are counted.
-        let crosses = nets.of(from) != nets.of(to) && matches!(message, bruit_rumor::Message::Ask);
+        // Each contact contains exactly one `Pull`, so only those are counted.
+        let crosses = nets.of(from) != nets.of(to) && matches!(message, bruit_rumor::Message::Pull);
         *routers.borrow_mut() += 2 * u64::from(crosses);
     });
     while epidemic.informed() < u64::from(nets.n) {

@@ -63,9 +63,12 @@ mod backed {
                 node.write(cx, item(site.into(), site.into()))
             },
             arbitrary: &|rng| match rng.below(3) {
-                0 => Message::Fast(rumor::Message::Tell(item(u64::from(rng.below(50)), 9), 1)),
+                0 => Message::Fast(rumor::Message::Rumor {
+                    item: item(u64::from(rng.below(50)), 9),
+                    hop: 1,
+                }),
                 1 => Message::Backup(antientropy::Message::Give(item(u64::from(rng.below(50)), 8))),
-                _ => Message::Fast(rumor::Message::Ask),
+                _ => Message::Fast(rumor::Message::Pull),
             },
             timers: 2,
             holds: &|node| node.fast.hot(),

@@ -36,15 +36,16 @@ fn lost_copies_count_and_unsent_ones_do_not() {
 
 #[test]
 fn rumor_sizes_match_the_encoding() {
-    fn all<I: Copy, T>(id: I, item: T) -> [Message<I, T>; 9] {
-        use Message::{Accept, Ask, Busy, Call, Have, Heard, Known, Tell, Want};
+    fn all<I: Copy, T>(id: I, item: T) -> [Message<I, T>; 10] {
+        use Message::{Accept, Busy, Call, Feedback, Known, Offer, Pull, Rumor, Want};
         [
-            Tell(item, 3),
-            Heard(id, true),
-            Have(id, 1),
-            Known(id, u32::MAX),
+            Rumor { item, hop: 3 },
+            Feedback { id, was_new: true },
+            Offer { id, counter: 1 },
+            Known { id, counter: None },
+            Known { id, counter: Some(2) },
             Want(id),
-            Ask,
+            Pull,
             Call,
             Accept,
             Busy,
