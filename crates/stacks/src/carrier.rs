@@ -288,7 +288,7 @@ impl Message {
     pub fn parcel(&self) -> Option<(&CarriedEvent, u8)> {
         match self {
             Message::Rumor(rumor::Message::Rumor { item: parcel, hop })
-            | Message::Plumtree(plumtree::Message::Gossip(parcel, hop))
+            | Message::Plumtree(plumtree::Message::Gossip { item: parcel, hop })
             | Message::Tree(
                 tree::Message::Data { hop, item: parcel, .. }
                 | tree::Message::Repair { hop, item: parcel, .. },
@@ -425,7 +425,7 @@ impl Notation for Message {
             Message::Tree(tree::Message::Data { .. }) => "tree",
             Message::Tree(tree::Message::Repair { .. }) => "tree.repair",
             Message::Tree(_) => "tree.control",
-            Message::Plumtree(plumtree::Message::Gossip(..)) => "plumtree",
+            Message::Plumtree(plumtree::Message::Gossip { .. }) => "plumtree",
             Message::Plumtree(_) => "plumtree.control",
         }
     }

@@ -38,5 +38,5 @@ mod plumtree;
 
 pub use bruit_data_structures::Invalid;
 pub use config::Config;
-pub use message::Message;
+pub use message::{Announcement, Message};
 pub use plumtree::{Counters, Event, Plumtree, Timer};

@@ -1,4 +1,5 @@
 use crate::config::Config;
+use crate::message::Announcement;
 use bruit_proto::{PeerId, Time};
 use smallvec::SmallVec;
 
@@ -66,7 +67,7 @@ impl<Id: Copy + PartialEq> Missing<Id> {
 
     /// Returns the requests that are due, and reschedules each item for `retry_at` until all its
     /// peers have had [`ROUNDS`] tries.
-    pub(crate) fn due(&mut self, now: Time, retry_at: Time) -> Vec<(PeerId, (Id, u8))> {
+    pub(crate) fn due(&mut self, now: Time, retry_at: Time) -> Vec<(PeerId, Announcement<Id>)> {
         let mut requests = Vec::new();
         self.0.retain_mut(|entry| {
             if entry.due > now {
@@ -77,7 +78,7 @@ impl<Id: Copy + PartialEq> Missing<Id> {
             }
             let next = entry.from.remove(0);
             entry.from.push(next);
-            requests.push((next.0, (entry.id, next.1)));
+            requests.push((next.0, Announcement { id: entry.id, hop: next.1 }));
             entry.due = retry_at;
             entry.attempts += 1;
             true

@@ -1,5 +1,5 @@
 use crate::config::Config;
-use crate::message::Message;
+use crate::message::{Announcement, Message};
 use crate::missing::Missing;
 use bruit_data_structures::{Invalid, Set};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol, Time, mix};
@@ -151,7 +151,7 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     /// others.
     fn forward(&mut self, cx: Cx<'_, '_, S>, item: &S::Item, via: Option<PeerId>, hop: u8) {
         for peer in links(cx.peers).filter(|peer| Some(*peer) != via && !self.lazy.contains(peer)) {
-            cx.send(peer, Message::Gossip(item.clone(), hop));
+            cx.send(peer, Message::Gossip { item: item.clone(), hop });
             self.counters.data += 1;
         }
         self.to_announce.push((S::id(item), hop, via));
@@ -165,10 +165,10 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
     fn announce(&mut self, cx: Cx<'_, '_, S>) {
         let to_announce = std::mem::take(&mut self.to_announce);
         for peer in links(cx.peers).filter(|peer| self.lazy.contains(peer)) {
-            let ids: Vec<(S::Id, u8)> = to_announce
+            let ids: Vec<Announcement<S::Id>> = to_announce
                 .iter()
                 .filter(|entry| entry.2 != Some(peer))
-                .map(|entry| (entry.0, entry.1))
+                .map(|entry| Announcement { id: entry.0, hop: entry.1 })
                 .collect();
             if !ids.is_empty() {
                 self.counters.announcements += 1;
@@ -239,16 +239,16 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         cx.reply(from.path, Message::Prune);
     }
 
-    fn graft(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, ids: Vec<(S::Id, u8)>) {
+    fn graft(&mut self, cx: Cx<'_, '_, S>, peer: PeerId, ids: Vec<Announcement<S::Id>>) {
         self.make_eager(peer);
         self.counters.grafts += 1;
         cx.send(peer, Message::Graft(ids));
     }
 
-    fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<(S::Id, u8)>) {
+    fn on_have(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<Announcement<S::Id>>) {
         let Some(peer) = from.peer.filter(|peer| cx.peers.contains(*peer)) else { return };
         let due = cx.now + self.config.graft;
-        for (id, hop) in ids {
+        for Announcement { id, hop } in ids {
             if !self.set.has(id) && !self.missing.announce(id, peer, hop, due) {
                 self.counters.dropped += 1;
             }
@@ -264,7 +264,7 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
 
     /// Requests announced items that have not arrived, batched by peer.
     fn on_missing(&mut self, cx: Cx<'_, '_, S>) {
-        let mut requests: BTreeMap<PeerId, Vec<(S::Id, u8)>> = BTreeMap::new();
+        let mut requests: BTreeMap<PeerId, Vec<Announcement<S::Id>>> = BTreeMap::new();
         for (peer, entry) in self.missing.due(cx.now, cx.now + self.config.graft_retry) {
             requests.entry(peer).or_default().push(entry);
         }
@@ -276,12 +276,13 @@ impl<S: Set<Id: Hash>> Plumtree<S> {
         self.set_graft_timer(cx);
     }
 
-    fn on_graft(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<(S::Id, u8)>) {
+    fn on_graft(&mut self, cx: Cx<'_, '_, S>, from: Origin, ids: Vec<Announcement<S::Id>>) {
         let Some(peer) = from.peer.filter(|peer| cx.peers.is_member(*peer)) else { return };
         self.make_eager(peer);
-        for (item, hop) in ids.into_iter().filter_map(|(id, hop)| Some((self.set.get(id)?, hop))) {
+        for Announcement { id, hop } in ids {
+            let Some(item) = self.set.get(id) else { continue };
             self.counters.data += 1;
-            cx.reply(from.path, Message::Gossip(item, hop));
+            cx.reply(from.path, Message::Gossip { item, hop });
         }
     }
 }
@@ -317,7 +318,7 @@ impl<S: Set<Id: Hash>> Protocol for Plumtree<S> {
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
         match message {
-            Message::Gossip(item, hop) => self.on_gossip(cx, from, item, hop),
+            Message::Gossip { item, hop } => self.on_gossip(cx, from, item, hop),
             Message::Have(ids) => self.on_have(cx, from, ids),
             Message::Graft(ids) => self.on_graft(cx, from, ids),
             Message::Prune => {

@@ -1,12 +1,12 @@
 //! The conformance tests that every protocol must pass.
 
 use crate::common::{Message, Node, Number, node};
-use bruit_plumtree::Config;
+use bruit_plumtree::{Announcement, Config};
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::{Context, PeerId};
 
 fn samples() -> Vec<Message> {
-    let ids = |n: u64| (0..n).map(|i| (Number(300 + i), i as u8)).collect();
+    let ids = |n: u64| (0..n).map(|i| Announcement { id: Number(300 + i), hop: i as u8 }).collect();
     let messages = vec![
         Message::Have(ids(1)),
         Message::Have(ids(48)),
@@ -15,7 +15,11 @@ fn samples() -> Vec<Message> {
     ];
     messages
         .into_iter()
-        .chain([Message::Gossip(Number(300), 3), Message::Gossip(Number(7), 255), Message::Prune])
+        .chain([
+            Message::Gossip { item: Number(300), hop: 3 },
+            Message::Gossip { item: Number(7), hop: 255 },
+            Message::Prune,
+        ])
         .collect()
 }
 

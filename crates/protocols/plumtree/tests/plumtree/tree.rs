@@ -2,7 +2,7 @@
 //! large clusters.
 
 use crate::common::{Cluster, Message, Number};
-use bruit_plumtree::{Config, Event};
+use bruit_plumtree::{Announcement, Config, Event};
 use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -83,8 +83,11 @@ fn deliver(cluster: &mut Cluster, peer: u64, message: Message) -> (bool, bool) {
 fn long_path_is_shortened() {
     let mut cluster = Cluster::new(6, 1);
     deliver(&mut cluster, 3, Message::Prune);
-    deliver(&mut cluster, 3, Message::Have(vec![(Number(2), 2)]));
-    assert_eq!(deliver(&mut cluster, 2, Message::Gossip(Number(2), 20)), (false, true));
+    deliver(&mut cluster, 3, Message::Have(vec![Announcement { id: Number(2), hop: 2 }]));
+    assert_eq!(
+        deliver(&mut cluster, 2, Message::Gossip { item: Number(2), hop: 20 }),
+        (false, true)
+    );
 }
 
 /// The two items arrive first over different links. If both pruned, neither link would stay eager.
@@ -92,7 +95,7 @@ fn long_path_is_shortened() {
 fn concurrent_items_leave_one_link_eager() {
     for number in 0..20 {
         let mut cluster = Cluster::new(6, 1);
-        let [one, other] = [0, 1].map(|i| Message::Gossip(Number(2 * number + i), 3));
+        let [one, other] = [0, 1].map(|i| Message::Gossip { item: Number(2 * number + i), hop: 3 });
         deliver(&mut cluster, 2, one.clone());
         deliver(&mut cluster, 3, other.clone());
         deliver(&mut cluster, 3, one);
@@ -136,7 +139,8 @@ fn bogus_announcements_have_bounded_cost() {
     let mut cluster = Cluster::new(6, 1);
     cluster.publish(1, 1, SECOND);
     for flood in 0..1_000 {
-        let ids = (0..40).map(|k| (Number(1_000 + flood * 40 + k), 1)).collect();
+        let ids =
+            (0..40).map(|k| Announcement { id: Number(1_000 + flood * 40 + k), hop: 1 }).collect();
         let from = Origin { peer: Some(PeerId(2)), path: Path::new(2, None) };
         cluster.net.turn(1, |node, cx| node.on_message(cx, from, Message::Have(ids)));
         assert!(cluster.net.site(1).tracked_entries() <= Config::MAX_UNCONFIRMED + 5);
