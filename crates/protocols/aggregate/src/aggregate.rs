@@ -1,7 +1,7 @@
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::gauge::{GaugeFn, Gauges, Refused};
-use crate::message::{Ask, Message};
+use crate::message::{Message, Request};
 use crate::query::Query;
 use crate::replies::Reply;
 use crate::standing_query::StandingQuery;
@@ -251,21 +251,26 @@ impl Aggregate {
         true
     }
 
-    fn on_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, ask: Ask) {
-        if self.answer_retry(cx, peer, &ask, None) || !self.make_room(cx.now) {
+    fn on_request(&mut self, cx: Cx<'_, '_>, peer: PeerId, request: Request) {
+        if self.answer_retry(cx, peer, &request, None) || !self.make_room(cx.now) {
             return;
         }
-        let wait = ask.kept.as_ref().map_or(0, |round| round.due);
+        let wait = request.round.as_ref().map_or(0, |round| round.due);
         let due = cx.now + Duration::from_millis(wait.into()).min(MAX_WAIT);
-        let deadline = due + Duration::from_millis(ask.within.into()).min(MAX_WAIT);
-        let root = ask.below.map_or(self.task_cx.me, |below| below.root);
-        let mut task =
-            Task::new(Requester::Peer(peer, ask.id), ask.question, root, cx.now, (due, deadline));
-        if let Some(round) = ask.kept {
+        let deadline = due + Duration::from_millis(request.timeout_ms.into()).min(MAX_WAIT);
+        let root = request.subtree.map_or(self.task_cx.me, |below| below.root);
+        let mut task = Task::new(
+            Requester::Peer(peer, request.id),
+            request.query,
+            root,
+            cx.now,
+            (due, deadline),
+        );
+        if let Some(round) = request.round {
             self.on_round(cx, &task.query, &round);
             task.round = Some(round);
         }
-        if let Some(below) = ask.below {
+        if let Some(below) = request.subtree {
             let last = below.last.0.wrapping_sub(root.0);
             let table = SpanningTree {
                 peers: cx.peers,
@@ -429,7 +434,7 @@ impl Protocol for Aggregate {
         });
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
-            if !matches!(message, Message::Report(..)) {
+            if !matches!(message, Message::Report { .. }) {
                 return cx.reject(from, "aggregate query on a stream");
             }
         }
@@ -437,15 +442,15 @@ impl Protocol for Aggregate {
         let Some(peer) = peer else { return self.counters.strangers += 1 };
         self.task_cx.mark_responsive(peer);
         match message {
-            Message::Ask(ask) => self.on_request(cx, peer, ask),
-            Message::Report(id, totals) => self.on_report(cx, from, (peer, id), &totals),
-            Message::Heard(id) => {
+            Message::Request(request) => self.on_request(cx, peer, request),
+            Message::Report { id, totals } => self.on_report(cx, from, (peer, id), &totals),
+            Message::Ack { id } => {
                 for task in self.tasks.iter_mut() {
                     task.on_ack(cx.now, &mut self.task_cx, (peer, id));
                 }
             }
-            Message::Keep(query) => self.on_renewal(cx, query),
-            Message::Wave(wave, ask) => self.on_wave(cx, peer, wave, ask),
+            Message::Subscribe(query) => self.on_renewal(cx, query),
+            Message::Wave { wave, request } => self.on_wave(cx, peer, wave, request),
         }
         self.flush(cx);
     }

@@ -41,7 +41,7 @@ pub use bruit_data_structures::{Breach, Schema};
 pub use config::Config;
 pub use counters::Counters;
 pub use gauge::{GaugeFn, MAX_GAUGES, MAX_NAME, Refused};
-pub use message::{Ask, Message, Round, Subtree, Wave};
+pub use message::{Message, Request, Round, Subtree, Wave};
 pub use query::{MAX_TOP, Query};
 pub use sketch::{MAX_SKETCH, QuantileSketch};
 pub use standing_query::MAX_STANDING_QUERIES;

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 /// A request for a report on one node, or on the ring segment that starts at that node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Ask {
+pub struct Request {
     /// The request id, chosen by the sender and echoed in the report.
     pub id: u32,
     /// The time allowed for the report, in milliseconds after the gauges are due to be read.
-    pub within: u32,
+    pub timeout_ms: u32,
     /// The query to evaluate.
-    pub question: Arc<Query>,
+    pub query: Arc<Query>,
     /// The members that the receiver must query in turn, or `None` if it reports only on itself.
-    pub below: Option<Subtree>,
+    pub subtree: Option<Subtree>,
     /// The current round, if this is a standing query.
-    pub kept: Option<Round>,
+    pub round: Option<Round>,
 }
 
 /// The ring segment that the receiver of a request queries on the sender's behalf.
@@ -59,71 +59,85 @@ pub struct Round {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
     /// A request that travels down the tree.
-    Ask(Ask),
-    /// The report for the request with this id. It is sent in a datagram, or on a dedicated stream
-    /// if it is too large.
-    Report(u32, Arc<Totals>),
-    /// Acknowledges that the request with this id was received and is still being processed.
-    Heard(u32),
+    Request(Request),
+    /// Answers a request. It is sent in a datagram, or on a dedicated stream if it is too large.
+    Report {
+        /// The id of the request.
+        id: u32,
+        /// The values of the nodes that the request covers.
+        totals: Arc<Totals>,
+    },
+    /// Acknowledges that a request was received and is still being processed.
+    Ack {
+        /// The id of the request.
+        id: u32,
+    },
     /// Starts or renews a standing query, with the receiver as its coordinator.
-    Keep(Arc<Query>),
+    Subscribe(Arc<Query>),
     /// A request to a neighbour, which forwards it to its other neighbours.
-    Wave(Wave, Ask),
+    Wave {
+        /// Identifies the query among all its copies.
+        wave: Wave,
+        /// The request.
+        request: Request,
+    },
 }
 
-const ASK: u8 = 108;
+const REQUEST: u8 = 108;
 const REPORT: u8 = 109;
-const HEARD: u8 = 110;
-const KEEP: u8 = 111;
+const ACK: u8 = 110;
+const SUBSCRIBE: u8 = 111;
 const WAVE: u8 = 112;
 
-const BELOW: u8 = 1;
-const KEPT: u8 = 2;
+const SUBTREE: u8 = 1;
+const ROUND: u8 = 2;
 const FOUND: u8 = 4;
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Ask(ask) => {
-                out.push(ASK);
-                ask.encode(out);
+            Message::Request(request) => {
+                out.push(REQUEST);
+                request.encode(out);
             }
-            Message::Report(id, totals) => {
+            Message::Report { id, totals } => {
                 out.push(REPORT);
                 put_varint(out, (*id).into());
                 totals.encode(out);
             }
-            Message::Heard(id) => {
-                out.push(HEARD);
+            Message::Ack { id } => {
+                out.push(ACK);
                 put_varint(out, (*id).into());
             }
-            Message::Keep(query) => {
-                out.push(KEEP);
+            Message::Subscribe(query) => {
+                out.push(SUBSCRIBE);
                 query.encode(out);
             }
-            Message::Wave(wave, ask) => {
+            Message::Wave { wave, request } => {
                 out.push(WAVE);
                 out.extend_from_slice(&wave.origin.0.to_be_bytes());
                 out.extend_from_slice(&wave.number.to_be_bytes());
                 put_varint(out, wave.left.into());
-                ask.encode(out);
+                request.encode(out);
             }
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
-            ASK => Message::Ask(Ask::decode(input)?),
-            REPORT => Message::Report(number(input)?, Arc::new(Totals::decode(input)?)),
-            HEARD => Message::Heard(number(input)?),
-            KEEP => Message::Keep(Arc::new(Query::decode(input)?)),
+            REQUEST => Message::Request(Request::decode(input)?),
+            REPORT => {
+                Message::Report { id: number(input)?, totals: Arc::new(Totals::decode(input)?) }
+            }
+            ACK => Message::Ack { id: number(input)? },
+            SUBSCRIBE => Message::Subscribe(Arc::new(Query::decode(input)?)),
             WAVE => {
                 let wave = Wave {
                     origin: PeerId(input.u64()?),
                     number: input.u32()?,
                     left: number(input)?,
                 };
-                Message::Wave(wave, Ask::decode(input)?)
+                Message::Wave { wave, request: Request::decode(input)? }
             }
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -131,11 +145,11 @@ impl Wire for Message {
 
     fn size(&self) -> usize {
         1 + match self {
-            Message::Ask(ask) => ask.size(),
-            Message::Report(id, totals) => varint_size((*id).into()) + totals.size(),
-            Message::Heard(id) => varint_size((*id).into()),
-            Message::Keep(query) => query.size(),
-            Message::Wave(wave, ask) => 12 + varint_size(wave.left.into()) + ask.size(),
+            Message::Request(request) => request.size(),
+            Message::Report { id, totals } => varint_size((*id).into()) + totals.size(),
+            Message::Ack { id } => varint_size((*id).into()),
+            Message::Subscribe(query) => query.size(),
+            Message::Wave { wave, request } => 12 + varint_size(wave.left.into()) + request.size(),
         }
     }
 }
@@ -144,25 +158,25 @@ fn number(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
 }
 
-impl Ask {
+impl Request {
     fn encode(&self, out: &mut Vec<u8>) {
-        let found = self.kept.as_ref().and_then(|round| round.found.as_ref());
+        let found = self.round.as_ref().and_then(|round| round.found.as_ref());
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
         out.push(
-            flag(self.below.is_some(), BELOW)
-                | flag(self.kept.is_some(), KEPT)
+            flag(self.subtree.is_some(), SUBTREE)
+                | flag(self.round.is_some(), ROUND)
                 | flag(found.is_some(), FOUND),
         );
         put_varint(out, self.id.into());
-        put_varint(out, self.within.into());
-        self.question.encode(out);
-        if let Some(below) = &self.below {
+        put_varint(out, self.timeout_ms.into());
+        self.query.encode(out);
+        if let Some(below) = &self.subtree {
             out.extend_from_slice(&below.root.0.to_be_bytes());
             out.extend_from_slice(&below.last.0.to_be_bytes());
             put_varint(out, below.count.into());
             out.extend_from_slice(&below.digest.to_be_bytes());
         }
-        if let Some(round) = &self.kept {
+        if let Some(round) = &self.round {
             put_varint(out, round.number.into());
             put_varint(out, round.due.into());
             out.push(round.lease);
@@ -172,22 +186,22 @@ impl Ask {
         }
     }
 
-    fn decode(input: &mut Reader<'_>) -> Result<Ask, Malformed> {
+    fn decode(input: &mut Reader<'_>) -> Result<Request, Malformed> {
         let flags = input.u8()?;
-        if flags & !(BELOW | KEPT | FOUND) != 0 || flags & (KEPT | FOUND) == FOUND {
+        if flags & !(SUBTREE | ROUND | FOUND) != 0 || flags & (ROUND | FOUND) == FOUND {
             return Err(Malformed("unknown aggregate query format"));
         }
         let id = number(input)?;
-        let within = number(input)?;
+        let timeout_ms = number(input)?;
         let query = Arc::new(Query::decode(input)?);
-        let below = if flags & BELOW == 0 {
+        let subtree = if flags & SUBTREE == 0 {
             None
         } else {
             let root = PeerId(input.u64()?);
             let last = PeerId(input.u64()?);
             Some(Subtree { root, last, count: take_node_count(input)?, digest: input.u32()? })
         };
-        let kept = if flags & KEPT == 0 {
+        let round = if flags & ROUND == 0 {
             None
         } else {
             Some(Round {
@@ -201,7 +215,7 @@ impl Ask {
                 },
             })
         };
-        Ok(Ask { id, within, question: query, below, kept })
+        Ok(Request { id, timeout_ms, query, subtree, round })
     }
 
     fn size(&self) -> usize {
@@ -213,39 +227,39 @@ impl Ask {
                 + round.found.as_ref().map_or(0, |found| found.size())
         };
         1 + varint(self.id)
-            + varint(self.within)
-            + self.question.size()
-            + self.below.map_or(0, |below| 20 + varint(below.count))
-            + self.kept.as_ref().map_or(0, round)
+            + varint(self.timeout_ms)
+            + self.query.size()
+            + self.subtree.map_or(0, |below| 20 + varint(below.count))
+            + self.round.as_ref().map_or(0, round)
     }
 }
 
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
-            Message::Ask(_) => "aggregate.ask",
-            Message::Report(..) => "aggregate.report",
-            Message::Heard(_) => "aggregate.heard",
-            Message::Keep(_) => "aggregate.keep",
-            Message::Wave(..) => "aggregate.wave",
+            Message::Request(_) => "aggregate.request",
+            Message::Report { .. } => "aggregate.report",
+            Message::Ack { .. } => "aggregate.ack",
+            Message::Subscribe(_) => "aggregate.subscribe",
+            Message::Wave { .. } => "aggregate.wave",
         }
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
         let of = |query: &Query| query.gauge().map_or("names".into(), |number| number.to_string());
-        let asked = |ask: &Ask| {
-            let below = ask.below.map_or(String::new(), |below| {
+        let asked = |request: &Request| {
+            let below = request.subtree.map_or(String::new(), |below| {
                 format!(", and {} up to {}", below.count, name(below.last))
             });
-            let round = ask
-                .kept
+            let round = request
+                .round
                 .as_ref()
                 .map_or(String::new(), |round| format!(", round {}", round.number));
-            format!("ask {}: {}{below}{round}", ask.id, of(&ask.question))
+            format!("request {}: {}{below}{round}", request.id, of(&request.query))
         };
         match self {
-            Message::Ask(ask) => asked(ask),
-            Message::Report(id, totals) => {
+            Message::Request(request) => asked(request),
+            Message::Report { id, totals } => {
                 format!(
                     "report {id}: {} of {} nodes, sum {}",
                     totals.count,
@@ -253,10 +267,10 @@ impl Notation for Message {
                     totals.sum
                 )
             }
-            Message::Heard(id) => format!("heard {id}"),
-            Message::Keep(query) => format!("keep {}", of(query)),
-            Message::Wave(wave, ask) => {
-                format!("{}, for {} and its neighbours", asked(ask), name(wave.origin))
+            Message::Ack { id } => format!("ack {id}"),
+            Message::Subscribe(query) => format!("subscribe {}", of(query)),
+            Message::Wave { wave, request } => {
+                format!("{}, for {} and its neighbours", asked(request), name(wave.origin))
             }
         }
     }

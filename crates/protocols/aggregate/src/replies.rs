@@ -4,7 +4,7 @@
 //! it.
 
 use crate::aggregate::{Aggregate, Cx};
-use crate::message::{Ask, Message, Wave};
+use crate::message::{Message, Request, Wave};
 use crate::query::Query;
 use crate::task::Task;
 use crate::totals::Totals;
@@ -58,10 +58,10 @@ impl Reply {
 
     /// Returns `true` if this is the report for the request. A restarted peer of release 0.1.0
     /// reuses its ids, so the query is compared too.
-    fn answers(&self, peer: PeerId, ask: &Ask, wave: Option<&Wave>) -> bool {
+    fn answers(&self, peer: PeerId, request: &Request, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);
-        (self.peer, self.id) == (peer, ask.id)
-            && self.query == ask.question
+        (self.peer, self.id) == (peer, request.id)
+            && self.query == request.query
             && self.wave.as_ref().map(number) == wave.map(number)
     }
 }
@@ -82,14 +82,14 @@ impl Aggregate {
         &mut self,
         cx: Cx<'_, '_>,
         peer: PeerId,
-        ask: &Ask,
+        request: &Request,
         wave: Option<&Wave>,
     ) -> bool {
-        if let Some(task) = self.tasks.iter_mut().find(|task| task.serves(peer, ask.id)) {
+        if let Some(task) = self.tasks.iter_mut().find(|task| task.serves(peer, request.id)) {
             task.requested = task.requested.max(cx.now);
-            self.task_cx.send(cx, peer, Message::Heard(ask.id));
+            self.task_cx.send(cx, peer, Message::Ack { id: request.id });
         } else if let Some(i) =
-            self.replies.iter().rposition(|reply| reply.answers(peer, ask, wave))
+            self.replies.iter().rposition(|reply| reply.answers(peer, request, wave))
         {
             self.send_reply(cx, i);
         } else {
@@ -100,9 +100,9 @@ impl Aggregate {
 
     fn send_reply(&mut self, cx: Cx<'_, '_>, i: usize) {
         let reply = &mut self.replies[i];
-        let report = Message::Report(reply.id, reply.totals.clone());
+        let report = Message::Report { id: reply.id, totals: reply.totals.clone() };
         if reply.stream.is_some() {
-            self.task_cx.send(cx, reply.peer, Message::Heard(reply.id));
+            self.task_cx.send(cx, reply.peer, Message::Ack { id: reply.id });
         } else if report.size() <= MAX_DATAGRAM_REPORT {
             self.task_cx.send(cx, reply.peer, report);
         } else {
@@ -121,7 +121,10 @@ impl Aggregate {
                 // If the report was evicted or does not fit, the stream ends empty and the peer
                 // retries.
                 if let Some(reply) = reply {
-                    let _ = cx.write(stream, Message::Report(reply.id, reply.totals.clone()));
+                    let _ = cx.write(
+                        stream,
+                        Message::Report { id: reply.id, totals: reply.totals.clone() },
+                    );
                 }
                 cx.close(stream);
             }

@@ -140,7 +140,7 @@ impl Aggregate {
             // If this node was also acting as coordinator, it stops.
             self.abandon(hash);
             if is_subscribed && should_renew(cx, round.lease) {
-                self.task_cx.send(cx, coordinator, Message::Keep(query.clone()));
+                self.task_cx.send(cx, coordinator, Message::Subscribe(query.clone()));
             }
         }
         self.apply_round(cx, i, round);
@@ -206,7 +206,7 @@ impl Aggregate {
             } else if is_subscribed && next_action.is_none_or(|next_action| next_action <= cx.now) {
                 self.standing[i].next_action = Some(cx.now + ROUND_INTERVAL);
                 let query = self.standing[i].query.clone();
-                self.task_cx.send(cx, coordinator, Message::Keep(query));
+                self.task_cx.send(cx, coordinator, Message::Subscribe(query));
             }
         }
     }

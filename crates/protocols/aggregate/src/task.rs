@@ -5,7 +5,7 @@ mod context;
 pub(crate) use context::{MIN_ROUND_TIMEOUT, TaskContext};
 
 use crate::aggregate::{Cx, sorted_peers};
-use crate::message::{Ask, Message, Round, Subtree, Wave};
+use crate::message::{Message, Request, Round, Subtree, Wave};
 use crate::query::Query;
 use crate::totals::Totals;
 use bruit_data_structures::{Backoff, Segment, SpanningTree};
@@ -254,18 +254,19 @@ impl Task {
         let wait = self.due.since(cx.now).saturating_sub(task_cx.round_trip / 2);
         let within = self.time_for_peer(task_cx, self.deadline.since(cx.now.max(self.due)));
         let round = self.round.clone().map(|round| Round { due: wait.as_millis() as u32, ..round });
-        let ask = Ask {
+        let sent = Request {
             id: request.id,
-            within: within.as_millis() as u32,
-            question: self.query.clone(),
-            below,
-            kept: round,
+            timeout_ms: within.as_millis() as u32,
+            query: self.query.clone(),
+            subtree: below,
+            round,
         };
         let message = match self.wave {
-            Some((wave, end)) => {
-                Message::Wave(Wave { left: end.since(cx.now).as_millis() as u32, ..wave }, ask)
-            }
-            None => Message::Ask(ask),
+            Some((wave, end)) => Message::Wave {
+                wave: Wave { left: end.since(cx.now).as_millis() as u32, ..wave },
+                request: sent,
+            },
+            None => Message::Request(sent),
         };
         task_cx.send(cx, request.peer, message);
     }

@@ -6,7 +6,7 @@
 //! however many paths lead to it.
 
 use crate::aggregate::{Aggregate, Cx, MAX_WAIT, sorted_peers};
-use crate::message::{Ask, Message, Round, Wave};
+use crate::message::{Message, Request, Round, Wave};
 use crate::overload::Refusals;
 use crate::query::Query;
 use crate::seen::{Seen, SeenWaves};
@@ -76,11 +76,11 @@ impl Aggregate {
         }
     }
 
-    pub(crate) fn on_wave(&mut self, cx: Cx<'_, '_>, peer: PeerId, wave: Wave, ask: Ask) {
-        if self.answer_retry(cx, peer, &ask, Some(&wave)) {
+    pub(crate) fn on_wave(&mut self, cx: Cx<'_, '_>, peer: PeerId, wave: Wave, request: Request) {
+        if self.answer_retry(cx, peer, &request, Some(&wave)) {
             return;
         }
-        let empty = Message::Report(ask.id, Arc::default());
+        let empty = Message::Report { id: request.id, totals: Arc::default() };
         // A node with full membership is queried by its own members.
         let Some(Waves { seen, refusals, .. }) = &mut self.waves else {
             return self.task_cx.send(cx, peer, empty);
@@ -109,10 +109,11 @@ impl Aggregate {
             Seen::No => {}
         }
         let after = |millis: u32| cx.now + Duration::from_millis(millis.into()).min(MAX_WAIT);
-        let deadline = after(ask.within);
+        let deadline = after(request.timeout_ms);
         let end = after(wave.left);
         // Each hop shortens the time for the report, so a wave that stops at zero cannot circulate.
-        let is_barred = seen.is_full() || ask.within == 0 || refusals.is_too_late(cx.now, &wave);
+        let is_barred =
+            seen.is_full() || request.timeout_ms == 0 || refusals.is_too_late(cx.now, &wave);
         self.counters.refused += u64::from(is_barred);
         if is_barred || !self.make_room(cx.now) {
             if let Some(waves) = &mut self.waves {
@@ -120,22 +121,22 @@ impl Aggregate {
             }
             return;
         }
-        if ask
-            .kept
+        if request
+            .round
             .as_ref()
-            .is_some_and(|round| !self.joins_round(cx, (wave.origin, end), &ask.question, round))
+            .is_some_and(|round| !self.joins_round(cx, (wave.origin, end), &request.query, round))
         {
             return self.task_cx.send(cx, peer, empty);
         }
         let mut task = Task::new(
-            Requester::Peer(peer, ask.id),
-            ask.question,
+            Requester::Peer(peer, request.id),
+            request.query,
             self.task_cx.me,
             cx.now,
             (cx.now, deadline),
         );
         task.wave = Some((wave, end));
-        task.round = ask.kept;
+        task.round = request.round;
         if let Some(waves) = &mut self.waves {
             waves.seen.insert(&wave, end);
             task.earlier_senders = waves.refusals.take(&wave);

@@ -116,7 +116,7 @@ pub struct Message {
     /// The sender's ring version.
     pub version: Version,
     /// Whether the receiver should reply with its own version.
-    pub asks: bool,
+    pub is_request: bool,
 }
 
 const REPORT_TAG: u8 = 116;
@@ -124,7 +124,7 @@ const REQUEST_TAG: u8 = 117;
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
-        out.push(if self.asks { REQUEST_TAG } else { REPORT_TAG });
+        out.push(if self.is_request { REQUEST_TAG } else { REPORT_TAG });
         out.extend(self.version.slots.to_be_bytes());
         out.push(u8::from(self.version.on_crash == OnCrash::Hold));
         out.extend(self.version.hash.to_be_bytes());
@@ -138,7 +138,7 @@ impl Wire for Message {
             .ok_or(Malformed("unknown ring setting"))?;
         Ok(Message {
             version: Version { slots, on_crash, hash: input.u64()? },
-            asks: tag == REQUEST_TAG,
+            is_request: tag == REQUEST_TAG,
         })
     }
 }
@@ -149,13 +149,13 @@ impl Notation for Message {
     }
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
-        format!("ring {:016x}{}", self.version.hash, if self.asks { "?" } else { "" })
+        format!("ring {:016x}{}", self.version.hash, if self.is_request { "?" } else { "" })
     }
 }
 
 /// The timer for polling members whose rings differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ask;
+pub struct PollTimer;
 
 /// The protocol that compares the local ring with those of other members.
 #[derive(Debug, Default)]
@@ -179,7 +179,7 @@ impl Agreement {
     /// Sends a datagram that requests a member's ring version.
     pub fn request_version(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if let Some(version) = self.local {
-            cx.send(peer, Message { version, asks: true });
+            cx.send(peer, Message { version, is_request: true });
         }
     }
 
@@ -198,14 +198,14 @@ impl Agreement {
 
     fn schedule_poll(&mut self, cx: &mut Context<'_, Self>) {
         if !std::mem::replace(&mut self.is_poll_scheduled, true) {
-            cx.set(Ask, INTERVAL);
+            cx.set(PollTimer, INTERVAL);
         }
     }
 }
 
 impl Protocol for Agreement {
     type Message = Message;
-    type Timer = Ask;
+    type Timer = PollTimer;
     type Event = Infallible;
 
     fn on_start(&mut self, _: &mut Context<'_, Self>) {}
@@ -214,15 +214,15 @@ impl Protocol for Agreement {
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
-        Message { version, asks }: Message,
+        Message { version, is_request }: Message,
     ) {
         if let Some(stream) = from.path.stream() {
             cx.close(stream);
             return cx.reject(from, "ring version on a stream");
         }
         let Some(local) = self.local else { return };
-        if asks {
-            cx.reply(from.path, Message { version: local, asks: false });
+        if is_request {
+            cx.reply(from.path, Message { version: local, is_request: false });
         }
         let Some(report) = from.peer.and_then(|peer| self.reports.get_mut(&peer)) else { return };
         let since = report.and_then(|last| last.differs).map_or(cx.now, |(_, since)| since);
@@ -233,7 +233,7 @@ impl Protocol for Agreement {
         }
     }
 
-    fn on_timer(&mut self, cx: &mut Context<'_, Self>, _: Ask) {
+    fn on_timer(&mut self, cx: &mut Context<'_, Self>, _: PollTimer) {
         self.is_poll_scheduled = false;
         let mut differing: Vec<_> =
             self.reports().filter_map(|(peer, report)| Some((report.differs?.1, peer))).collect();
@@ -248,7 +248,7 @@ impl Protocol for Agreement {
         if let (Outlet::Packet(peer), Some(version)) = (to, self.local)
             && cx.now >= self.next_piggyback
             && self.reports.contains_key(&peer)
-            && room.offer(Message { version, asks: false }).is_ok()
+            && room.offer(Message { version, is_request: false }).is_ok()
         {
             self.next_piggyback = cx.now + INTERVAL;
         }

@@ -99,7 +99,7 @@ pub enum Timer {
     /// Periodic checks are due.
     Tick,
     /// A drain has reached its deadline.
-    Drained,
+    DrainDeadline,
     /// The disk has not confirmed a command in time.
     StoreTimeout,
 }
@@ -235,8 +235,8 @@ impl Control {
             None
         };
         match drain {
-            Some(duration) => cx.set(Timer::Drained, duration),
-            None => cx.cancel(Timer::Drained),
+            Some(duration) => cx.set(Timer::DrainDeadline, duration),
+            None => cx.cancel(Timer::DrainDeadline),
         }
         self.role.wanted = status;
         self.drain = drain.map(|duration| (cx.wall, duration));
@@ -350,7 +350,7 @@ impl Protocol for Control {
                     (self.role.wanted, self.drain, self.needs_store) =
                         (RingStatus::Left, None, true)
                 }
-                remaining => cx.set(Timer::Drained, remaining),
+                remaining => cx.set(Timer::DrainDeadline, remaining),
             }
         }
         if self.needs_store {
@@ -372,7 +372,7 @@ impl Protocol for Control {
                 }
                 cx.set(Timer::Tick, TICK_INTERVAL);
             }
-            Timer::Drained => _ = self.command(cx, RingStatus::Left, None),
+            Timer::DrainDeadline => _ = self.command(cx, RingStatus::Left, None),
             Timer::StoreTimeout => self.is_blocked = false,
         }
     }

@@ -418,7 +418,7 @@ impl Asker {
             let (transfer, message, earlier_attempts, due) = if turn.is_cancelled {
                 let (earlier_attempts, deadline, due) = turn.send_cancel();
                 (
-                    Transfer::Cancel(member, ltime),
+                    Transfer::Cancel { member, ltime },
                     Direct::Cancel { id, deadline },
                     earlier_attempts,
                     due,
@@ -436,7 +436,7 @@ impl Asker {
                 };
                 let message =
                     Direct::Request { session, round_trip_ms: turn.round_trip_ms, request };
-                (Transfer::Request(member, ltime), message, earlier_attempts, due)
+                (Transfer::Request { member, ltime }, message, earlier_attempts, due)
             };
             cx.notify(Event::Send(Outgoing::new(
                 transfer,
@@ -454,8 +454,8 @@ impl Asker {
 
     fn set_timer(&self, cx: &mut Context<'_, Queries>) {
         match self.schedule.next() {
-            Some(due) => cx.set(Timer::Ask, due.max(self.next_batch).since(cx.now)),
-            None => cx.cancel(Timer::Ask),
+            Some(due) => cx.set(Timer::Asker, due.max(self.next_batch).since(cx.now)),
+            None => cx.cancel(Timer::Asker),
         }
     }
 }

@@ -95,9 +95,9 @@ pub struct Queries {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// A probe or a deadline of this node's queries is due.
-    Ask,
+    Asker,
     /// An answer is due to be sent again, or to be given up.
-    Answer,
+    Responder,
 }
 
 /// An event of [`Queries`]. The enclosing stack carries out the first two, and passes the others to
@@ -267,16 +267,16 @@ impl Queries {
     /// Handles the result of an [`Event::Send`].
     pub fn on_sent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer, delivery: Delivery) {
         match transfer {
-            Transfer::Request(..)
+            Transfer::Request { .. }
                 if delivery == Delivery::Unknown
                     && mutant("an unacknowledged request counts as unsent") =>
             {
                 self.on_unsent(cx, transfer);
             }
-            Transfer::Request(member, ltime) => {
+            Transfer::Request { member, ltime } => {
                 self.asker.on_sent(cx, &mut self.counters, (member, ltime), delivery)
             }
-            Transfer::Cancel(member, ltime) => {
+            Transfer::Cancel { member, ltime } => {
                 self.asker.on_cancel_sent(cx, &mut self.counters, (member, ltime), delivery)
             }
             Transfer::Answer(id) => self.responder.on_sent(cx, &mut self.counters, id, delivery),
@@ -287,10 +287,10 @@ impl Queries {
     /// because no connection was made.
     pub fn on_unsent(&mut self, cx: &mut Context<'_, Self>, transfer: Transfer) {
         match transfer {
-            Transfer::Request(member, ltime) => {
+            Transfer::Request { member, ltime } => {
                 self.asker.on_unsent(cx, &mut self.counters, (member, ltime))
             }
-            Transfer::Cancel(..) | Transfer::Answer(_) => {
+            Transfer::Cancel { .. } | Transfer::Answer(_) => {
                 self.on_sent(cx, transfer, Delivery::Unknown)
             }
         }
@@ -339,8 +339,8 @@ impl Protocol for Queries {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Ask => self.asker.on_timer(cx, &mut self.counters),
-            Timer::Answer => self.responder.on_timer(cx, &mut self.counters),
+            Timer::Asker => self.asker.on_timer(cx, &mut self.counters),
+            Timer::Responder => self.responder.on_timer(cx, &mut self.counters),
         }
     }
 }

@@ -174,8 +174,8 @@ impl Responder {
             self.in_flight += 1;
         }
         match self.schedule.next() {
-            Some(due) => cx.set(Timer::Answer, due.since(cx.now)),
-            None => cx.cancel(Timer::Answer),
+            Some(due) => cx.set(Timer::Responder, due.since(cx.now)),
+            None => cx.cancel(Timer::Responder),
         }
     }
 }

@@ -58,10 +58,20 @@ impl Outgoing {
 /// The purpose of an [`Outgoing`] message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transfer {
-    /// The request to a member, for this node's query with this [`ltime`](QueryId::ltime).
-    Request(PeerId, u64),
-    /// The cancellation of that request.
-    Cancel(PeerId, u64),
+    /// The request for a query of this node.
+    Request {
+        /// The receiver.
+        member: PeerId,
+        /// The query's [`ltime`](QueryId::ltime).
+        ltime: u64,
+    },
+    /// The cancellation of such a request.
+    Cancel {
+        /// The receiver.
+        member: PeerId,
+        /// The query's [`ltime`](QueryId::ltime).
+        ltime: u64,
+    },
     /// This node's answer to a query.
     Answer(QueryId),
 }

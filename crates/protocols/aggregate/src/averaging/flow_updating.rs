@@ -13,8 +13,8 @@ const MAX_NEIGHBOURS: usize = 32;
 /// live neighbour is dropped about once in a thousand times, and is restored by its next message.
 const MAX_UNANSWERED: u8 = 7;
 
-const ASK: u8 = 0;
-const ANSWER: u8 = 1;
+const REQUEST: u8 = 0;
+const REPLY: u8 = 1;
 
 /// The state of Flow Updating: the cumulative flow from a node to each of its neighbours.
 ///
@@ -43,14 +43,17 @@ struct Link {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Flow {
     /// A request. The receiver moves to the mean of both estimates and replies.
-    Ask {
+    Request {
         /// The cumulative flow from the sender to the receiver.
         flow: f64,
         /// The sender's estimate.
         estimate: f64,
     },
-    /// A reply with the updated flow.
-    Answer(f64),
+    /// The reply to a request.
+    Reply {
+        /// The updated flow from the sender to the receiver.
+        flow: f64,
+    },
 }
 
 impl Flows {
@@ -85,7 +88,7 @@ impl Method for Flows {
         {
             let candidate = peers.one(rng, &|peer| links.iter().any(|link| link.peer == peer));
             if let Some(peer) = candidate {
-                return Some((peer, Flow::Ask { flow: 0.0, estimate }));
+                return Some((peer, Flow::Request { flow: 0.0, estimate }));
             }
         }
         let link = self.links.first_mut()?;
@@ -93,7 +96,7 @@ impl Method for Flows {
         let peer = link.peer;
         let flow = link.flow;
         self.links.rotate_left(1);
-        Some((peer, Flow::Ask { flow, estimate }))
+        Some((peer, Flow::Request { flow, estimate }))
     }
 
     fn hear(
@@ -107,13 +110,13 @@ impl Method for Flows {
         if self.links.len() == MAX_NEIGHBOURS {
             return Ok(None);
         }
-        let (Flow::Ask { flow, .. } | Flow::Answer(flow)) = message;
+        let (Flow::Request { flow, .. } | Flow::Reply { flow }) = message;
         self.links.push(Link { peer, flow: -flow, unanswered: 0 });
-        let Flow::Ask { estimate, .. } = message else { return Ok(None) };
+        let Flow::Request { estimate, .. } = message else { return Ok(None) };
         let delta = (self.estimate(value) - estimate) / 2.0;
         let link = self.links.last_mut().expect("the link was just pushed");
         link.flow += delta;
-        Ok(Some(Flow::Answer(link.flow)))
+        Ok(Some(Flow::Reply { flow: link.flow }))
     }
 
     fn forget(&mut self, peer: PeerId) {
@@ -124,13 +127,13 @@ impl Method for Flows {
 impl Wire for Flow {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Flow::Ask { flow, estimate } => {
-                out.push(ASK);
+            Flow::Request { flow, estimate } => {
+                out.push(REQUEST);
                 put(out, *flow);
                 put(out, *estimate);
             }
-            Flow::Answer(flow) => {
-                out.push(ANSWER);
+            Flow::Reply { flow } => {
+                out.push(REPLY);
                 put(out, *flow);
             }
         }
@@ -138,8 +141,8 @@ impl Wire for Flow {
 
     fn decode(input: &mut Reader<'_>) -> Result<Flow, Malformed> {
         match input.u8()? {
-            ASK => Ok(Flow::Ask { flow: number(input)?, estimate: number(input)? }),
-            ANSWER => number(input).map(Flow::Answer),
+            REQUEST => Ok(Flow::Request { flow: number(input)?, estimate: number(input)? }),
+            REPLY => Ok(Flow::Reply { flow: number(input)? }),
             _ => Err(Malformed("unknown flow-updating message")),
         }
     }

@@ -16,11 +16,17 @@ pub struct Exchange(f64);
 /// The two messages of an exchange.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Half {
-    /// The request, with the sender's estimate.
-    Push(f64),
-    /// The reply, with the delta that moves the requester to the mean. The sender has already
-    /// applied the opposite delta.
-    Pull(f64),
+    /// The request.
+    Push {
+        /// The sender's estimate.
+        estimate: f64,
+    },
+    /// The reply.
+    Pull {
+        /// The change that moves the requester to the mean. The sender has already applied the
+        /// opposite one.
+        delta: f64,
+    },
 }
 
 impl Method for Exchange {
@@ -35,7 +41,7 @@ impl Method for Exchange {
     }
 
     fn open(&mut self, _: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Half)> {
-        Some((peers.one(rng, &|_| false)?, Half::Push(self.0)))
+        Some((peers.one(rng, &|_| false)?, Half::Push { estimate: self.0 }))
     }
 
     fn hear(
@@ -45,22 +51,22 @@ impl Method for Exchange {
         message: Half,
     ) -> Result<Option<Half>, &'static str> {
         let delta = match message {
-            Half::Push(theirs) => (theirs - self.0) / 2.0,
-            Half::Pull(delta) => delta,
+            Half::Push { estimate: theirs } => (theirs - self.0) / 2.0,
+            Half::Pull { delta } => delta,
         };
         if (self.0 + delta).abs() > MAX_ACCEPTED {
             return Err("estimate out of range");
         }
         self.0 += delta;
-        Ok(matches!(message, Half::Push(_)).then_some(Half::Pull(-delta)))
+        Ok(matches!(message, Half::Push { .. }).then_some(Half::Pull { delta: -delta }))
     }
 }
 
 impl Wire for Half {
     fn encode(&self, out: &mut Vec<u8>) {
         let (tag, number) = match self {
-            Half::Push(estimate) => (PUSH, estimate),
-            Half::Pull(delta) => (PULL, delta),
+            Half::Push { estimate } => (PUSH, estimate),
+            Half::Pull { delta } => (PULL, delta),
         };
         out.push(tag);
         put(out, *number);
@@ -68,8 +74,8 @@ impl Wire for Half {
 
     fn decode(input: &mut Reader<'_>) -> Result<Half, Malformed> {
         match input.u8()? {
-            PUSH => number(input).map(Half::Push),
-            PULL => number(input).map(Half::Pull),
+            PUSH => Ok(Half::Push { estimate: number(input)? }),
+            PULL => Ok(Half::Pull { delta: number(input)? }),
             _ => Err(Malformed("unknown push-pull message")),
         }
     }

@@ -54,8 +54,13 @@ fn every_method_passes_conformance_tests() {
         0,
         |_| 0,
     );
-    check_conformance::<Exchange>(&[Half::Push(7.25), Half::Pull(-MAX_VALUE)], 0, |_| 0);
-    let flows = [Flow::Ask { flow: 2.5, estimate: MAX_VALUE }, Flow::Answer(-1e3 * MAX_VALUE)];
+    check_conformance::<Exchange>(
+        &[Half::Push { estimate: 7.25 }, Half::Pull { delta: -MAX_VALUE }],
+        0,
+        |_| 0,
+    );
+    let flows =
+        [Flow::Request { flow: 2.5, estimate: MAX_VALUE }, Flow::Reply { flow: -1e3 * MAX_VALUE }];
     check_conformance::<Flows>(&flows, 32, Flows::len);
 }
 

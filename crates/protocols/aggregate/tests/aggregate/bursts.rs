@@ -1,7 +1,7 @@
 //! Waves during and after a burst of queries.
 
 use crate::common::{Cluster, load, millis, node};
-use bruit_aggregate::{Aggregate, Answer, Ask, Event, Message, Totals, Wave};
+use bruit_aggregate::{Aggregate, Answer, Event, Message, Request, Totals, Wave};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 use std::sync::Arc;
@@ -82,7 +82,12 @@ fn nodes_known_to_be_counted_are_not_missing() {
     for (site, missing) in [(2, [1, 3, 9]), (3, [1, 2, 9])] {
         let totals =
             Totals { answered: 1, missing: missing.map(PeerId).into(), ..Totals::default() };
-        deliver(&mut cluster, site, 1, Message::Report(id + site - 1, Arc::new(totals)));
+        deliver(
+            &mut cluster,
+            site,
+            1,
+            Message::Report { id: id + site - 1, totals: Arc::new(totals) },
+        );
     }
     let totals = answers(&mut cluster, 1).remove(0).totals;
     assert_eq!((totals.answered, totals.missing), (3, vec![PeerId(9)]));
@@ -93,8 +98,14 @@ fn node_abandoned_by_a_neighbour_does_not_join_later() {
     let mut cluster = Cluster::of_neighbours(3, 1);
     let wave = Wave { origin: PeerId(9), number: 1, left: 2000 };
     for (from, within) in [(2, 0), (3, 1000)] {
-        let ask = Ask { id: 1, within, question: Arc::new(load()), below: None, kept: None };
-        deliver(&mut cluster, from, 1, Message::Wave(wave, ask));
+        let ask = Request {
+            id: 1,
+            timeout_ms: within,
+            query: Arc::new(load()),
+            subtree: None,
+            round: None,
+        };
+        deliver(&mut cluster, from, 1, Message::Wave { wave, request: ask });
     }
     assert_eq!(cluster.h.site(1).counters().sent, 0);
 }

@@ -2,7 +2,7 @@
 
 use crate::common::{self, load, millis, node};
 use bruit_aggregate::{
-    Aggregate, Ask, Config, Message, Query, Round, Sample, Subtree, Totals, Wave,
+    Aggregate, Config, Message, Query, Request, Round, Sample, Subtree, Totals, Wave,
 };
 use bruit_data_structures::Filter;
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
@@ -28,15 +28,27 @@ fn samples() -> Vec<Message> {
     let web = load().within(Filter::parse(["role=web"]).unwrap());
     let below = Some(Subtree { root: PeerId(1), last: PeerId(4), count: 1, digest: 7 });
     let ask = |query: Query, below, kept| {
-        Message::Ask(Ask { id: 300, within: 1500, question: Arc::new(query), below, kept })
+        Message::Request(Request {
+            id: 300,
+            timeout_ms: 1500,
+            query: Arc::new(query),
+            subtree: below,
+            round: kept,
+        })
     };
     let round = |found| Some(Round { number: 2, due: 900, lease: 9, found });
     let wave = |query, kept| {
         let wave = Wave { origin: PeerId(9), number: 7, left: 1600 };
-        Message::Wave(
+        Message::Wave {
             wave,
-            Ask { id: 301, within: 1400, question: Arc::new(query), below: None, kept },
-        )
+            request: Request {
+                id: 301,
+                timeout_ms: 1400,
+                query: Arc::new(query),
+                subtree: None,
+                round: kept,
+            },
+        }
     };
     let one = Totals { answered: 1, ..Totals::default() };
     let listed = Totals {
@@ -50,19 +62,19 @@ fn samples() -> Vec<Message> {
         ask(load(), below, round(None)),
         ask(load(), None, round(Some(Arc::new(totals())))),
         ask(Query::names(), below, None),
-        Message::Report(1, Arc::new(totals())),
-        Message::Report(2, Arc::new(one.clone())),
-        Message::Report(3, Arc::new(Totals { answered: 0, outside: 1, ..one })),
-        Message::Report(u32::MAX, Arc::new(listed)),
-        Message::Heard(5),
-        Message::Keep(Arc::new(load())),
+        Message::Report { id: 1, totals: Arc::new(totals()) },
+        Message::Report { id: 2, totals: Arc::new(one.clone()) },
+        Message::Report { id: 3, totals: Arc::new(Totals { answered: 0, outside: 1, ..one }) },
+        Message::Report { id: u32::MAX, totals: Arc::new(listed) },
+        Message::Ack { id: 5 },
+        Message::Subscribe(Arc::new(load())),
         wave(load(), None),
         wave(load(), round(Some(Arc::new(totals())))),
-        Message::Report(
-            4,
-            Arc::new(Totals { called: [(PeerId(2), "two".into())].into(), ..totals() }),
-        ),
-        Message::Report(5, Arc::default()),
+        Message::Report {
+            id: 4,
+            totals: Arc::new(Totals { called: [(PeerId(2), "two".into())].into(), ..totals() }),
+        },
+        Message::Report { id: 5, totals: Arc::default() },
     ]
 }
 
@@ -149,7 +161,7 @@ fn inconsistent_reports_are_rejected() {
                 node,
                 cx,
                 origin,
-                Message::Report(id, Arc::new(totals)),
+                Message::Report { id, totals: Arc::new(totals) },
             )
         });
         cluster.h.rejected(1).last().copied()

@@ -32,7 +32,7 @@ fn persistent_difference_is_reported_until_it_is_resolved() {
 
 #[test]
 fn passes_conformance_tests() {
-    let samples = [true, false].map(|asks| Message { version: OURS, asks });
+    let samples = [true, false].map(|is_request| Message { version: OURS, is_request });
     round_trips(&samples);
     corrupted_round_trips(&samples);
     ConformanceTest {

@@ -74,8 +74,8 @@ impl Subject for TreeAggregation {
     }
     fn kind(message: &Message) -> PacketKind {
         match message {
-            Message::Report(..) => PacketKind::Update,
-            Message::Heard(_) => PacketKind::Ack,
+            Message::Report { .. } => PacketKind::Update,
+            Message::Ack { .. } => PacketKind::Ack,
             _ => PacketKind::Request,
         }
     }
