@@ -14,63 +14,47 @@ pub const MAX_NAME: usize = 64;
 const MAX_VALUE: f64 = 1e300;
 
 /// The reason why a call was refused. A refused call changes nothing.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refused {
     /// The gauge name is invalid. A name must be 1 to [`MAX_NAME`] bytes without whitespace or
     /// control characters.
+    #[error("invalid gauge name {0:?}: must be 1 to {MAX_NAME} bytes without spaces")]
     Name(String),
     /// The node already has [`MAX_GAUGES`] gauges.
+    #[error("the limit of {MAX_GAUGES} gauges per node is reached: remove one first")]
     Full,
     /// The value is NaN or infinite, or its magnitude exceeds 1e300.
+    #[error("{}", describe_value(*.0))]
     Value(f64),
     /// The value violates the gauge's schema.
+    #[error("the value {0}")]
     Breach(Breach),
     /// The local node has no gauge with this name.
+    #[error("gauge {0:?} not found on this node")]
     Unknown(String),
     /// The limit on concurrent [one-off](crate::MAX_QUERIES) or
     /// [standing](crate::MAX_STANDING_QUERIES) queries is reached.
+    #[error(
+        "the limit of {} concurrent queries is reached: wait for one to end",
+        crate::MAX_QUERIES
+    )]
     Busy,
     /// The requested top-k length exceeds [`MAX_TOP`](crate::MAX_TOP).
+    #[error("cannot list the top {0} nodes: the limit is {max}", max = crate::MAX_TOP)]
     Top(usize),
     /// A standing query cannot include quantiles, a top-k list or gauge names. Such results are too
     /// large to send to every node each second.
+    #[error("a standing query cannot include quantiles or lists: use a one-off query")]
     Long,
 }
 
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Name(name) => write!(
-                f,
-                "invalid gauge name {name:?}: must be 1 to {MAX_NAME} bytes without spaces"
-            ),
-            Refused::Full => {
-                write!(f, "the limit of {MAX_GAUGES} gauges per node is reached: remove one first")
-            }
-            Refused::Value(value) if value.is_finite() => {
-                write!(f, "gauge value {value:e} is too large: the limit is 1e300")
-            }
-            Refused::Value(value) => {
-                write!(f, "invalid gauge value {value}: must be a finite number")
-            }
-            Refused::Breach(breach) => write!(f, "the value {breach}"),
-            Refused::Unknown(name) => write!(f, "gauge {name:?} not found on this node"),
-            Refused::Busy => write!(
-                f,
-                "the limit of {} concurrent queries is reached: wait for one to end",
-                crate::MAX_QUERIES
-            ),
-            Refused::Top(n) => {
-                write!(f, "cannot list the top {n} nodes: the limit is {}", crate::MAX_TOP)
-            }
-            Refused::Long => f.write_str(
-                "a standing query cannot include quantiles or lists: use a one-off query",
-            ),
-        }
+fn describe_value(value: f64) -> String {
+    if value.is_finite() {
+        format!("gauge value {value:e} is too large: the limit is 1e300")
+    } else {
+        format!("invalid gauge value {value}: must be a finite number")
     }
 }
-
-impl std::error::Error for Refused {}
 
 /// Validates a gauge name.
 ///

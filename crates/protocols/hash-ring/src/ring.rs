@@ -367,21 +367,12 @@ impl fmt::Debug for Ring {
 }
 
 /// The error for a ring with more members than slots, in which some members would own nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "too many ring members: {members}; the ring has {SLOTS} slots and supports at most that many \
+     members"
+)]
 pub struct TooMany {
     /// The number of members.
     pub members: usize,
 }
-
-impl fmt::Display for TooMany {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "too many ring members: {}; the ring has {SLOTS} slots and supports at most that many \
-             members",
-            self.members
-        )
-    }
-}
-
-impl std::error::Error for TooMany {}

@@ -3,7 +3,6 @@
 use crate::{DEFAULT_TIMEOUT, MAX_NAME, MAX_PAYLOAD, MAX_QUERIES, MAX_TIMEOUT};
 use bruit_data_structures::{BadFilter, Filter};
 use bruit_proto::{Duration, PeerId, Record};
-use std::fmt;
 
 /// A member that a query selects.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -164,80 +163,46 @@ pub fn check_name(name: &str) -> Result<(), InvalidQuery> {
 }
 
 /// The reason why a query was not started.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidQuery {
     /// The name's size in bytes, which is zero or exceeds [`MAX_NAME`].
+    #[error("invalid query name: {0} bytes; use 1 to {MAX_NAME}")]
     Name(usize),
     /// The payload's size in bytes, which exceeds [`MAX_PAYLOAD`].
+    #[error("payload is too large: {0} bytes; send at most {MAX_PAYLOAD}")]
     PayloadTooLarge(usize),
     /// The timeout, which is zero or exceeds [`MAX_TIMEOUT`].
+    #[error("invalid timeout {0:?}: use more than zero and at most {MAX_TIMEOUT:?}")]
     Timeout(Duration),
     /// The parallelism is zero.
+    #[error("invalid parallelism 0: use at least 1")]
     ZeroParallelism,
     /// A name glob or tag filter is invalid.
-    Filter(BadFilter),
+    #[error(transparent)]
+    Filter(#[from] BadFilter),
     /// No live member matches.
+    #[error("no live member matches the query{}", describe_dead(.down))]
     NoMatch {
         /// The names of the failed members that match.
         down: Vec<String>,
     },
     /// The node has partial membership, so it does not know all members.
+    #[error("queries need full membership, and this node has partial membership")]
     PartialMembership,
     /// [`MAX_QUERIES`] other queries of this node are in progress.
+    #[error("too many queries in progress (limit {MAX_QUERIES}); wait for one to complete")]
     TooManyQueries,
     /// The node has not found its cluster or is cut off from it, so it does not know all members.
+    #[error("this node is not in contact with its cluster, so it cannot select members")]
     NoCluster,
 }
 
-impl From<BadFilter> for InvalidQuery {
-    fn from(error: BadFilter) -> InvalidQuery {
-        InvalidQuery::Filter(error)
+/// Returns the end of the message of [`InvalidQuery::NoMatch`].
+fn describe_dead(down: &[String]) -> String {
+    match down {
+        [] => String::new(),
+        [name] => format!(": {name} matches but is dead"),
+        [name, others @ ..] => format!(": {name} and {} more match but are dead", others.len()),
     }
 }
-
-impl fmt::Display for InvalidQuery {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            InvalidQuery::Name(size) => {
-                write!(f, "invalid query name: {size} bytes; use 1 to {MAX_NAME}")
-            }
-            InvalidQuery::PayloadTooLarge(size) => {
-                write!(f, "payload is too large: {size} bytes; send at most {MAX_PAYLOAD}")
-            }
-            InvalidQuery::Timeout(timeout) => {
-                write!(
-                    f,
-                    "invalid timeout {timeout:?}: use more than zero and at most {MAX_TIMEOUT:?}"
-                )
-            }
-            InvalidQuery::ZeroParallelism => f.write_str("invalid parallelism 0: use at least 1"),
-            InvalidQuery::Filter(error) => error.fmt(f),
-            InvalidQuery::NoMatch { down } => match &down[..] {
-                [] => f.write_str("no live member matches the query"),
-                [name] => write!(f, "no live member matches the query: {name} matches but is dead"),
-                [name, others @ ..] => {
-                    write!(
-                        f,
-                        "no live member matches the query: {name} and {} more match but are dead",
-                        others.len()
-                    )
-                }
-            },
-            InvalidQuery::PartialMembership => {
-                f.write_str("queries need full membership, and this node has partial membership")
-            }
-            InvalidQuery::NoCluster => f.write_str(
-                "this node is not in contact with its cluster, so it cannot select members",
-            ),
-            InvalidQuery::TooManyQueries => {
-                write!(
-                    f,
-                    "too many queries in progress (limit {MAX_QUERIES}); wait for one to complete"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for InvalidQuery {}
