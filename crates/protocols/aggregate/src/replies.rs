@@ -56,8 +56,8 @@ impl Reply {
         self.wave.is_some_and(|own| (own.origin, own.number) == (wave.origin, wave.number))
     }
 
-    /// Returns `true` if this is the report for the request. A restarted peer of release 0.1.0
-    /// reuses its ids, so the query is compared too.
+    /// Returns `true` if this is the report for the request. A restarted peer may draw ids that its
+    /// predecessor used, so the query is compared too.
     fn answers(&self, peer: PeerId, request: &Request, wave: Option<&Wave>) -> bool {
         let number = |wave: &Wave| (wave.origin, wave.number);
         (self.peer, self.id) == (peer, request.id)

@@ -6,8 +6,8 @@ use crate::message::Wave;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
-/// The maximum number of runs, at 48 bytes each. Earlier releases number their waves at random, so
-/// each wave takes a run.
+/// The maximum number of runs, at 48 bytes each. Each recent origin takes one, and another for
+/// each gap in the numbers that have reached this node.
 const MAX_RUNS: usize = 1024;
 
 /// How long a wave is remembered after its end. Its remaining time is relative, so a copy that was
