@@ -35,16 +35,9 @@ pub(super) struct SerfCredentials {
 }
 
 /// None of the hosts has an address.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(super) struct Unresolved(String);
-
-impl std::fmt::Display for Unresolved {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Unresolved {}
 
 pub(super) async fn prepare(options: &ObserveOptions) -> Result<(Cluster, Client)> {
     let cluster = async |hosts: &[String], default_nodes: usize| {

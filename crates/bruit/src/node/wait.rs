@@ -28,16 +28,9 @@ pub enum Coverage {
 }
 
 /// The error from parsing an invalid [`Coverage`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected `all`, a number of members, or a percentage of at most 100%")]
 pub struct ParseCoverageError;
-
-impl fmt::Display for ParseCoverageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("expected `all`, a number of members, or a percentage of at most 100%")
-    }
-}
-
-impl std::error::Error for ParseCoverageError {}
 
 /// Writes the format that [`FromStr`] parses.
 impl fmt::Display for Coverage {

@@ -1,5 +1,4 @@
 use bruit_proto::{Malformed, Reader, Tags, put_bytes, varint_size};
-use std::fmt;
 
 /// Selects the nodes that an event or query addresses, by name and tags. A node must match *all*
 /// conditions, and an empty filter matches every node.
@@ -21,33 +20,18 @@ pub struct Filter {
 const NODE: u8 = 0x08;
 
 /// The error for an invalid [`Filter`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadFilter {
     /// The term is not of the form `key=glob`.
+    #[error("invalid filter {0:?}: expected key=glob")]
     Term(String),
     /// The number of terms exceeds [`Filter::MAX_TERMS`].
+    #[error("filter has too many terms: {0}; use at most {max}", max = Filter::MAX_TERMS)]
     Terms(usize),
     /// The total size of the keys and globs exceeds [`Filter::MAX_BYTES`].
+    #[error("filter is too long: {0} bytes; shorten it to at most {max}", max = Filter::MAX_BYTES)]
     Bytes(usize),
 }
-
-impl fmt::Display for BadFilter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadFilter::Term(term) => write!(f, "invalid filter {term:?}: expected key=glob"),
-            BadFilter::Terms(n) => {
-                write!(f, "filter has too many terms: {n}; use at most {}", Filter::MAX_TERMS)
-            }
-            BadFilter::Bytes(n) => write!(
-                f,
-                "filter is too long: {n} bytes; shorten it to at most {}",
-                Filter::MAX_BYTES
-            ),
-        }
-    }
-}
-
-impl std::error::Error for BadFilter {}
 
 impl Filter {
     /// The maximum number of terms: 4.

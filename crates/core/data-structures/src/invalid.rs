@@ -1,7 +1,6 @@
-use std::fmt;
-
 /// The error for a setting that is out of range. The message names the setting and its limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Invalid(pub &'static str);
 
 impl Invalid {
@@ -13,11 +12,3 @@ impl Invalid {
         if condition { Ok(()) } else { Err(Invalid(message)) }
     }
 }
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl std::error::Error for Invalid {}

@@ -1,7 +1,7 @@
 //! The on-disk format: magic, records and changes. The crate documentation shows the layout.
 
 use bruit_proto::{Batch, Malformed, Reader, put_bytes, put_varint};
-use std::{fmt, io};
+use std::io;
 
 /// The first bytes of a log. The number is [`FORMAT`].
 pub const MAGIC: &[u8] = b"bruit 1\n";
@@ -36,13 +36,16 @@ const START: u8 = 2;
 /// The error returned for a file written by a later version, which this version would misread.
 ///
 /// The message is meant to follow the file's name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}, and this version reads up to format {MAX_FORMAT}")]
 pub struct UnsupportedFormat(Cause);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Cause {
+    #[error("has format {0}")]
     Format(u32),
     /// The offset of a record that cannot be decoded.
+    #[error("has a record at byte {0} that cannot be decoded")]
     Record(usize),
 }
 
@@ -53,25 +56,6 @@ impl UnsupportedFormat {
         UnsupportedFormat(Cause::Record(at))
     }
 }
-
-impl fmt::Display for UnsupportedFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Cause::Format(found) => {
-                write!(f, "has format {found}, and this version reads up to format {MAX_FORMAT}")
-            }
-            Cause::Record(at) => {
-                write!(
-                    f,
-                    "has a record at byte {at} that cannot be decoded, and this version reads \
-                     up to format {MAX_FORMAT}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for UnsupportedFormat {}
 
 impl From<UnsupportedFormat> for io::Error {
     fn from(error: UnsupportedFormat) -> io::Error {

@@ -60,35 +60,21 @@ impl Key {
 pub struct KeyRing(Arc<[Arc<Key>]>);
 
 /// The error for an invalid key file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadKeys {
     /// The file contains no key.
+    #[error("no key found; add a line with 32 bytes in hex or base64")]
     Empty,
     /// The file contains more than [`KeyRing::MAX`] keys.
+    #[error("more than {} keys; remove the unused ones", KeyRing::MAX)]
     TooMany,
     /// This line, counted from 1, is not a key of 64 hex or 44 base64 characters.
+    #[error("line {0} is not a valid key: expected 32 bytes as 64 hex or 44 base64 characters")]
     Line(usize),
     /// This line, counted from 1, repeats an earlier key.
+    #[error("line {0} repeats an earlier key")]
     Twice(usize),
 }
-
-impl fmt::Display for BadKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadKeys::Empty => write!(f, "no key found; add a line with 32 bytes in hex or base64"),
-            BadKeys::TooMany => {
-                write!(f, "more than {} keys; remove the unused ones", KeyRing::MAX)
-            }
-            BadKeys::Line(n) => write!(
-                f,
-                "line {n} is not a valid key: expected 32 bytes as 64 hex or 44 base64 characters"
-            ),
-            BadKeys::Twice(n) => write!(f, "line {n} repeats an earlier key"),
-        }
-    }
-}
-
-impl std::error::Error for BadKeys {}
 
 impl KeyRing {
     /// The maximum number of keys. A rotation needs two, and each key that matches a packet's five

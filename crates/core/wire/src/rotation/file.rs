@@ -3,7 +3,6 @@
 use super::keys::Keys;
 use super::status::{Proposal, format_ids, parse_ids};
 use crate::{KeyId, KeyRing};
-use std::fmt;
 use zeroize::Zeroizing;
 
 const HEADER: &str = "# bruit key ring ";
@@ -14,16 +13,9 @@ const CHECKSUM: &str = "# crc32c=";
 const KEY_SIZE: usize = 80;
 
 /// The reason why stored keys cannot be read. It never includes the file's contents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Damaged(&'static str);
-
-impl fmt::Display for Damaged {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl std::error::Error for Damaged {}
 
 impl Keys {
     /// Returns the contents of the file.
