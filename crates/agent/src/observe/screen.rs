@@ -3,6 +3,7 @@
 
 use super::render;
 use crate::output;
+use crate::text::wrap;
 use bruit_observe::{NamedMember, Report, Status};
 use console::{Term, truncate_str};
 use std::collections::BTreeSet;
@@ -34,7 +35,7 @@ pub(super) fn draw(report: &Report) {
 /// Returns at most `height` lines, with the members that need attention first.
 fn fit(report: &Report, height: usize, width: usize) -> Vec<String> {
     let wrapped =
-        |lines: Vec<String>| lines.iter().flat_map(|line| wrap(line, width)).collect::<Vec<_>>();
+        |lines: Vec<String>| lines.iter().flat_map(|line| wrap(line, width, 4)).collect::<Vec<_>>();
     let disagreements = shorten(wrapped(render::disagreements(report)), height / 3);
     let mut lines =
         render::join([wrapped(render::summary(report)), disagreements, render::events(report)]);
@@ -63,23 +64,6 @@ fn shorten(mut lines: Vec<String>, limit: usize) -> Vec<String> {
     if lines.len() > limit {
         lines.truncate(limit.saturating_sub(1));
         lines.push("... and more; --once lists all".into());
-    }
-    lines
-}
-
-/// Breaks a line at spaces, and indents its continuation.
-fn wrap(line: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![String::new()];
-    for word in line.split_inclusive(' ') {
-        match lines.last_mut() {
-            Some(last)
-                if last.trim().is_empty()
-                    || last.chars().count() + word.chars().count() <= width =>
-            {
-                last.push_str(word)
-            }
-            _ => lines.push(format!("    {word}")),
-        }
     }
     lines
 }

@@ -1,4 +1,26 @@
-//! Text for a terminal: tables, and the escaping of what other nodes sent.
+//! Text for a terminal: tables, paragraphs, and the escaping of what other nodes sent.
+
+use textwrap::core::Word;
+use textwrap::{Options, WordSeparator, WordSplitter};
+
+/// Breaks `text` at spaces into lines of at most `width` columns. Further lines are indented by
+/// `hang` more than the first. A text without spaces, such as a list of settings, breaks at commas.
+pub fn wrap(text: &str, width: usize, hang: usize) -> Vec<String> {
+    let words = text.trim_start_matches(' ');
+    let margin = &text[..text.len() - words.len()];
+    let indent = " ".repeat(margin.len() + hang);
+    let separator = if words.contains(' ') {
+        WordSeparator::AsciiSpace
+    } else {
+        WordSeparator::Custom(|line| Box::new(line.split_inclusive(',').map(Word::from)))
+    };
+    let options = Options::new(width)
+        .initial_indent(margin)
+        .subsequent_indent(&indent)
+        .word_separator(separator)
+        .word_splitter(WordSplitter::NoHyphenation);
+    textwrap::wrap(words, options).into_iter().map(Into::into).collect()
+}
 
 /// Returns whether `c` is a control character, or has Unicode's property `Bidi_Control`.
 fn needs_escape(c: char) -> bool {
@@ -145,5 +167,20 @@ mod tests {
             sanitize("é\u{1b}[2J\u{9b}\n\u{202e}שלום"),
             "é\\u{1b}[2J\\u{9b}\\n\\u{202e}שלום"
         );
+    }
+
+    #[test]
+    fn lines_break_at_spaces_then_at_commas_then_anywhere() {
+        assert_eq!(wrap(" ab cd ef", 6, 2), [" ab cd", "   ef"]);
+        assert_eq!(wrap("a=1,éééééé", 5, 0), ["a=1,", "ééééé", "é"]);
+        assert_eq!(wrap("of 1,000 --dry-run", 7, 0), ["of", "1,000", "--dry-r", "un"]);
+    }
+
+    #[test]
+    fn wrapping_keeps_inner_spacing_and_counts_columns() {
+        assert_eq!(wrap("alive 3  dead 21", 16, 0), ["alive 3  dead 21"]);
+        assert_eq!(wrap("alive 3  dead 21", 10, 0), ["alive 3", "dead 21"]);
+        assert_eq!(wrap("a → b ≈ c", 9, 0), ["a → b ≈ c"]);
+        assert_eq!(wrap("a b", 0, 0), ["a", "b"]);
     }
 }

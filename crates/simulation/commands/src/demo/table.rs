@@ -7,6 +7,7 @@ use super::player::StartSignals;
 use super::stage::CurrentScene;
 use super::status_counts::{StatusCounts, is_observer};
 use super::text;
+use crate::text::wrap;
 use anyhow::Result;
 use bruit_api::demo::SceneResult;
 use bruit_dashboard::{Observer, RunState, Watched};
@@ -273,7 +274,7 @@ impl Table {
     /// describes the selected node.
     fn scene(&self, width: usize) -> (&'static str, Vec<Line<'static>>) {
         let styled = |line: &str, style: Style| {
-            text::wrap(line, width).into_iter().map(move |part| Line::styled(part, style))
+            wrap(line, width, 0).into_iter().map(move |part| Line::styled(part, style))
         };
         let plain = |lines: Vec<String>| {
             lines.iter().flat_map(|line| styled(line, Style::new())).collect::<Vec<_>>()
@@ -317,7 +318,7 @@ impl Table {
         let mut lines = Vec::new();
         for (at, message) in &self.log {
             let time = format!("{:>6.1} s  ", at.as_secs_f64());
-            let parts = text::wrap(message, usize::from(area.width).saturating_sub(2 + time.len()));
+            let parts = wrap(message, usize::from(area.width).saturating_sub(2 + time.len()), 0);
             for (i, part) in parts.iter().enumerate() {
                 lines.push(Line::from(format!(
                     "{:width$}{part}",

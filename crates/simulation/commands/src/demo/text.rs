@@ -60,22 +60,6 @@ pub(super) fn result_line(scene: &SceneResult) -> String {
     )
 }
 
-/// Breaks `text` at spaces into lines of at most `width` characters. A longer word gets a line of
-/// its own.
-pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + word.chars().count() < width => {
-                line.extend([" ", word])
-            }
-            _ if word.is_empty() => {}
-            _ => lines.push(word.into()),
-        }
-    }
-    lines
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -86,15 +70,5 @@ mod tests {
             [0.0, 0.4126, 4.25, 174.5, 4_120.0].map(duration),
             ["0 ms", "413 µs", "4.3 ms", "175 ms", "4.1 s"]
         );
-    }
-
-    #[test]
-    fn wrapping_keeps_every_word_and_inner_spacing() {
-        assert_eq!(
-            wrap("alive 3  dead 21 unbreakable", 10),
-            ["alive 3 ", "dead 21", "unbreakable"]
-        );
-        assert_eq!(wrap("alive 3  dead 21", 16), ["alive 3  dead 21"]);
-        assert_eq!(wrap("a b", 0), ["a", "b"]);
     }
 }

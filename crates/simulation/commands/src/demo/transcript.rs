@@ -2,8 +2,9 @@
 
 use super::scenes::Caption;
 use super::stage::Played;
-use super::text::{duration, result_line, wrap};
+use super::text::{duration, result_line};
 use crate::cli::{DemoOptions, Format};
+use crate::text::wrap;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
 
@@ -85,11 +86,11 @@ impl Transcript {
 
 fn paragraph(Played { result, has_reached_goal, narration }: &Played) -> String {
     let time = duration(result.ms as f64);
-    let mut lines = wrap(narration, WIDTH);
+    let mut lines = wrap(narration, WIDTH, 0);
     if !has_reached_goal {
         lines.push(format!("The demo gave up after {time}."));
     } else if !narration.contains(&format!(" {time}")) {
-        lines.extend(wrap(&format!("Time until {}: {time}.", result.goal), WIDTH));
+        lines.extend(wrap(&format!("Time until {}: {time}.", result.goal), WIDTH, 0));
     }
     format!("  {}", lines.join("\n  "))
 }

@@ -1,6 +1,6 @@
 //! Numbers, paragraphs and tables for the lab's results, within 100 columns.
 
-use crate::text::{Align, Table, print_lines};
+use crate::text::{Align, Table, print_lines, wrap};
 
 /// The maximum width of a line. Command lines are exempt, so that they can be copied.
 pub(super) const WIDTH: usize = 100;
@@ -30,24 +30,6 @@ pub(super) fn number(value: f64, digits: usize) -> String {
 pub(super) fn percent(fraction: f64, digits: usize) -> String {
     let text = number(fraction * 100.0, digits);
     if text == "100" && fraction < 1.0 - 1e-8 { percent(fraction, digits + 1) } else { text + "%" }
-}
-
-/// Breaks `text` into lines of at most `width` characters, at spaces or commas where possible.
-/// Further lines are indented by `hang` more than the first.
-pub(super) fn wrap(text: &str, width: usize, hang: usize) -> Vec<String> {
-    let mut rest = text.trim_start();
-    let margin = text.len() - rest.len();
-    let mut indent = margin;
-    let mut lines = Vec::new();
-    while let Some((limit, next)) = rest.char_indices().nth(width - indent) {
-        let space = rest[..limit + next.len_utf8()].rfind(' ');
-        let end = space.or(rest[..limit].rfind(',').map(|comma| comma + 1)).unwrap_or(limit);
-        lines.push(" ".repeat(indent) + rest[..end].trim_end());
-        rest = rest[end..].trim_start();
-        indent = margin + hang;
-    }
-    lines.push(" ".repeat(indent) + rest);
-    lines
 }
 
 /// Returns the lines of a list item, which are indented after the first.
@@ -111,11 +93,5 @@ mod tests {
             [0.1702, 1e-6, 0.99999, 1.0].map(|fraction| percent(fraction, DIGITS)),
             ["17%", "0.0001%", "99.999%", "100%"]
         );
-    }
-
-    #[test]
-    fn lines_break_at_spaces_then_at_commas_then_anywhere() {
-        assert_eq!(wrap(" ab cd ef", 6, 2), [" ab cd", "   ef"]);
-        assert_eq!(wrap("a=1,éééééé", 5, 0), ["a=1,", "ééééé", "é"]);
     }
 }

@@ -3,7 +3,7 @@
 use crate::cli::{Format, PaperOptions, Papers};
 use crate::lab::{layout, verdicts};
 use crate::output::{self, progress, threads};
-use crate::text::print_lines;
+use crate::text::{print_lines, wrap};
 use anyhow::Result;
 use bruit_daemon::process::cpu_of_thread;
 use bruit_lab::paper::catalog::{Entry, PAPERS, Run};
@@ -157,7 +157,7 @@ fn list(format: Format) {
     for Entry { name, about, .. } in PAPERS {
         match format {
             Format::Json => output::json(&json!({ "paper": name, "about": about })),
-            Format::Text => print_lines(&layout::wrap(
+            Format::Text => print_lines(&wrap(
                 &format!("{name:<NAME_WIDTH$}{about}"),
                 layout::WIDTH,
                 NAME_WIDTH,
