@@ -15,8 +15,8 @@ fn encodings_and_spellings_of_the_settings_are_accepted() {
         filter = ["member-join", "user"]
         command = ["echo", 5, 1.10]
         queue = "1_000"
-        Timeout = "5 Minutes"
-        max-age = "1H"
+        Timeout = "5 minutes"
+        max-age = "1h"
         skipLate = "true"
         [Handlers.word]
         filter = "member-join"

@@ -97,7 +97,7 @@ impl<'a> Item<'a> {
 
     /// Returns a duration.
     pub fn duration(self) -> Result<Duration, String> {
-        parse_duration(&mut self.texts(Shape::Text, "a duration")?).map_err(|why| self.error(why))
+        parse_duration(&self.texts(Shape::Text, "a duration")?).map_err(|why| self.error(why))
     }
 
     /// Returns a boolean, which may be quoted or be a word such as `yes`.

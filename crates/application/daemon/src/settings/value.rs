@@ -85,30 +85,17 @@ pub(crate) fn normalize_number(text: &str) -> String {
 }
 
 /// Parses a duration, which must include a unit.
-pub(crate) fn parse_duration(texts: &mut [String]) -> Result<Duration, Invalid> {
-    let input = first_text(texts).trim().to_owned();
-    // Try the original case first, because `M` (months) differs from `m` (minutes). No other unit
-    // depends on case.
-    let (duration, text) = match humantime::parse_duration(&input) {
-        Ok(duration) => (duration, input),
-        Err(why) => match humantime::parse_duration(&input.to_lowercase()) {
-            Ok(duration) => (duration, input.to_lowercase()),
-            Err(_) => {
-                let help = match input.parse::<f64>() {
-                    Ok(_) => format!(
-                        "add a unit: {input}s for seconds, {input}ms for milliseconds, {input}m \
-                         for minutes"
-                    ),
-                    Err(_) => "expected a duration such as 10s or 1m".into(),
-                };
-                return Err(Invalid { message: format!("`{input}`: {why}"), help: Some(help) });
-            }
-        },
-    };
-    for input in texts.iter_mut().take(1) {
-        *input = text.clone();
-    }
-    Ok(duration)
+pub(crate) fn parse_duration(texts: &[String]) -> Result<Duration, Invalid> {
+    let input = first_text(texts).trim();
+    humantime::parse_duration(input).map_err(|why| {
+        let help = match input.parse::<f64>() {
+            Ok(_) => format!(
+                "add a unit: {input}s for seconds, {input}ms for milliseconds, {input}m for minutes"
+            ),
+            Err(_) => "expected a duration such as 10s or 1m".into(),
+        };
+        Invalid { message: format!("`{input}`: {why}"), help: Some(help) }
+    })
 }
 
 #[cfg(test)]
@@ -117,25 +104,20 @@ mod tests {
 
     #[test]
     fn duration_accepts_common_spellings() {
-        for (text, ms, canonical) in [
-            ("5 s", 5000, "5 s"),
-            ("5sec", 5000, "5sec"),
-            ("1m30s", 90_000, "1m30s"),
-            ("500ms", 500, "500ms"),
-            ("1.5s", 1500, "1.5s"),
-            (" 5 Seconds", 5000, "5 seconds"),
-            ("5S", 5000, "5s"),
-            ("0", 0, "0"),
+        let parse = |text: &str| parse_duration(&[text.into()]).map_err(|why| why.to_string());
+        for (text, ms) in [
+            ("5 s", 5000),
+            ("5sec", 5000),
+            ("1m30s", 90_000),
+            ("500ms", 500),
+            ("1.5s", 1500),
+            (" 5 seconds", 5000),
+            ("0", 0),
         ] {
-            let mut texts = [text.to_owned()];
-            assert_eq!(
-                parse_duration(&mut texts).unwrap_or_else(|e| panic!("{text}: {e}")),
-                Duration::from_millis(ms),
-                "{text}"
-            );
-            assert_eq!(texts, [canonical]);
+            assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        let why = parse_duration(&mut ["10".to_owned()]).expect_err("no unit").to_string();
+        assert!(parse("5S").is_err_and(|why| why.contains("such as 10s")));
+        let why = parse("10").expect_err("no unit");
         assert!(why.contains("10s for seconds") && why.contains("10m for minutes"), "{why}");
     }
 

@@ -101,7 +101,7 @@ fn domain(texts: &mut Vec<String>) -> Result<Name, Invalid> {
     }
 }
 
-fn ttl(texts: &mut [String]) -> Result<u32, Invalid> {
+fn ttl(texts: &[String]) -> Result<u32, Invalid> {
     let ttl = parse_duration(texts)?;
     if ttl.subsec_nanos() != 0 || ttl > MAX_TTL {
         let message = format!("`{}` is not a valid DNS TTL", first_text(texts));
@@ -137,10 +137,7 @@ mod tests {
 
     #[test]
     fn ttl_is_whole_seconds() {
-        assert_eq!(
-            ["0", "1m", "1d"].map(|text| ttl(&mut [text.into()]).expect(text)),
-            [0, 60, 86_400]
-        );
-        assert!(["500ms", "25h", "5"].iter().all(|text| ttl(&mut [text.to_string()]).is_err()));
+        assert_eq!(["0", "1m", "1d"].map(|text| ttl(&[text.into()]).expect(text)), [0, 60, 86_400]);
+        assert!(["500ms", "25h", "5"].iter().all(|text| ttl(&[text.to_string()]).is_err()));
     }
 }

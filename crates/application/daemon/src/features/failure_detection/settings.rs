@@ -34,7 +34,7 @@ pub(super) struct Tolerances {
     pub(super) outage: Option<Duration>,
 }
 
-fn tolerance(texts: &mut [String], max: Duration) -> Result<Duration, Invalid> {
+fn tolerance(texts: &[String], max: Duration) -> Result<Duration, Invalid> {
     let time = parse_duration(texts)?;
     if time > max {
         Err(invalid(format!("`{}` exceeds the limit of 1 hour", texts[0])))

@@ -32,7 +32,7 @@ pub fn write(changes: &[Change]) -> Result<Write, String> {
         };
         if let Some(ttl) = &change.ttl {
             write = write.ttl(
-                parse_duration(&mut [ttl.clone()])
+                parse_duration(std::slice::from_ref(ttl))
                     .map_err(|why| with_key(format!("ttl: {why}")))?,
             );
         }
@@ -99,7 +99,7 @@ mod tests {
             assert!(why.contains(part), "{line}: {why}");
         }
         for line in [
-            r#"{"key":"a","value":"1","ttl":"30 S","if":"NONE"}"#,
+            r#"{"key":"a","value":"1","ttl":"30 s","if":"NONE"}"#,
             r#"{"key":"a","delete":true,"if":"\"1a-2\""}"#,
         ] {
             assert!(read(line).is_ok(), "{line}");

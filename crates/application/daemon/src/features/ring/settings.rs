@@ -112,7 +112,7 @@ pub(crate) struct RingSettings {
 /// The maximum value of the forwarder's timeouts.
 const MAX_TIMEOUT: Duration = Duration::from_secs(366 * 86_400);
 
-fn timeout(texts: &mut [String]) -> Result<Duration, Invalid> {
+fn timeout(texts: &[String]) -> Result<Duration, Invalid> {
     let timeout = parse_duration(texts)?;
     if timeout.is_zero() || timeout > MAX_TIMEOUT {
         let message = format!("the timeout {timeout:?} is out of range");

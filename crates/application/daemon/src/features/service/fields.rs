@@ -170,7 +170,7 @@ fn pair(text: &str) -> Result<(String, String), Invalid> {
 
 fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Invalid> {
     let millis = || {
-        parse_duration(&mut [text.to_owned()])
+        parse_duration(&[text.to_owned()])
             .map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
     };
     let count = || number(&mut [text.to_owned()], "a positive integer").map(Some);

@@ -166,7 +166,7 @@ impl ServiceSettings {
     }
 }
 
-fn stale_time(texts: &mut [String]) -> Result<Duration, Invalid> {
+fn stale_time(texts: &[String]) -> Result<Duration, Invalid> {
     let time = parse_duration(texts)?;
     if time > MAX_STALE_TIME {
         Err(invalid(format!("`{}` exceeds the limit of 7 days", texts[0])))

@@ -26,7 +26,7 @@ const DELETE_DEADLINE: Duration = Duration::from_secs(58);
 
 pub(super) fn duration(name: &str, text: Option<String>) -> Result<Option<Duration>, Problem> {
     text.map(|text| {
-        parse_duration(&mut [text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))
+        parse_duration(&[text]).map_err(|why| Problem::bad_request(format!("{name}: {why}")))
     })
     .transpose()
 }
