@@ -70,8 +70,12 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     }
     let keys = options.key_file.as_deref().map(bruit::read_keys).transpose()?;
     let mut skips = Skips::new();
-    let (found, mut errors) =
-        if pcap::is_pcap(&input) { pcap::read(&input, &mut skips) } else { hex::read(&input) };
+    let (found, mut errors) = if pcap::is_pcap(&input) {
+        pcap::read(&input, &mut skips)
+    } else {
+        let text = bruit::text::decode(&input).context("it is not a pcap file");
+        hex::read(&text.context(UnusableFile::new("read", &options.file))?)
+    };
     let mut reader = Reader::new(keys, options, &found);
     let mut decoded_count = 0;
     for one in &found {

@@ -168,10 +168,7 @@ pub mod lifecycle {
     pub use bruit_stacks::lifecycle::{Bootstrap, InitRefusal, Obstacle, Phase, Status, Wait};
 }
 
-// The hidden items serve the agent and the tests, and may change in any release.
 pub use bruit_disk_log::Damage;
-#[doc(hidden)]
-pub use bruit_node::text;
 pub use bruit_node::{
     BadKeys, Counters, Direction, Dropped, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY,
     Tally as EncryptionStats, Tapped, TransportCounters,
@@ -244,3 +241,5 @@ pub use types::error::{CallError, JoinError, KeyFileError, StartError, Stopped};
 pub use types::event::Event;
 #[doc(hidden)]
 pub use types::exposition;
+#[doc(hidden)]
+pub use types::text;

@@ -6,5 +6,6 @@ pub(crate) mod error;
 pub(crate) mod event;
 pub mod exposition;
 pub mod protocols;
+pub mod text;
 #[cfg(feature = "kv")]
 pub(crate) mod write;

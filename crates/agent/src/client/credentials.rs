@@ -3,7 +3,7 @@
 use super::Failure;
 use crate::cli::CredentialOptions;
 use bruit_daemon::BAD_CONFIG;
-use bruit_daemon::settings::{TOKEN_PREFIX, read_text};
+use bruit_daemon::settings::{TOKEN_PREFIX, read_pem, read_text};
 use hyper::header::HeaderValue;
 use rustls::pki_types::CertificateDer;
 use std::ffi::OsString;
@@ -64,7 +64,7 @@ pub(super) fn trusted_certificates() -> Result<Vec<CertificateDer<'static>>, Fai
     let Some(path) = ca_file() else { return Ok(Vec::new()) };
     let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
     if last.is_empty() || path.is_file() {
-        match read_text(&path)
+        match read_pem(&path)
             .map_err(|error| error.to_string())
             .and_then(|text| Ok(bruit_tls::pem_certificates(&text)?))
         {

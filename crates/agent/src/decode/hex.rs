@@ -3,13 +3,10 @@
 
 use super::{Datagram, InputError, Position};
 
-pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
-    let text: String =
-        bruit::text::chars(input).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
-    let line_end = if text.contains('\n') { '\n' } else { '\r' };
+pub(super) fn read(text: &str) -> (Vec<Datagram>, Vec<InputError>) {
     let mut found = Vec::new();
     let mut errors = Vec::new();
-    for (i, line) in text.split(line_end).enumerate() {
+    for (i, line) in text.lines().enumerate() {
         let at = Position::Line(i + 1);
         match bytes(line) {
             Ok(bytes) if bytes.is_empty() => {}
@@ -22,9 +19,6 @@ pub(super) fn read(input: &[u8]) -> (Vec<Datagram>, Vec<InputError>) {
 
 fn bytes(line: &str) -> Result<Vec<u8>, String> {
     let code = line.split('#').next().unwrap_or_default();
-    if code.contains(char::REPLACEMENT_CHARACTER) {
-        return Err("neither a pcap file nor hex: the line is not valid UTF-8".into());
-    }
     let mut bytes = Vec::new();
     let mut half = None;
     for (column, c) in code.chars().enumerate().filter(|(_, c)| !c.is_whitespace() && *c != ':') {
@@ -47,7 +41,7 @@ mod tests {
 
     #[test]
     fn valid_lines_are_parsed_and_invalid_ones_are_reported() {
-        let (found, errors) = read(b"102d 0b0a # a ping\n\n10:2d\r\n10zz\n102\n\xff\xfe");
+        let (found, errors) = read("102d 0b0a # a ping\n\n10:2d\r\n10zz\n102\n");
         let lines: Vec<_> = found.iter().map(|one| (one.at, one.bytes.as_slice())).collect();
         assert_eq!(
             lines,
@@ -57,7 +51,7 @@ mod tests {
             ]
         );
         let places: Vec<Position> = errors.iter().map(|x| x.0).collect();
-        assert_eq!(places, [Position::Line(4), Position::Line(5), Position::Line(6)]);
+        assert_eq!(places, [Position::Line(4), Position::Line(5)]);
         assert!(errors[0].1.contains("column 3: 'z'") && errors[1].1.contains("odd"), "{errors:?}");
     }
 }

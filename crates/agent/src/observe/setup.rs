@@ -4,7 +4,7 @@ use crate::cli::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 use crate::files::UnusableFile;
 use crate::output::usage_error;
 use anyhow::{Context, Result, anyhow, ensure};
-use bruit_daemon::settings::read_text;
+use bruit_daemon::settings::{read_pem, read_text};
 use bruit_observe::cassandra::{self, Exchange, TlsFiles};
 use bruit_observe::{MAX_NODES, serf};
 use futures_util::future::join_all;
@@ -136,7 +136,8 @@ async fn cassandra_client(
     if let (Some(cert), Some(key), Some(ca)) =
         (&options.tls_cert, &options.tls_key, &options.tls_ca)
     {
-        config.tls = Some(TlsFiles { cert: cert.clone(), key: key.clone(), ca: ca.clone() });
+        config.tls =
+            Some(TlsFiles { cert: cert.clone(), key: key.clone(), ca: ca.clone(), read: read_pem });
     }
     Ok(Client::Cassandra(cassandra::Client::bind(config, first_node).await?, exchanges))
 }

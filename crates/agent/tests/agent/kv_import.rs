@@ -43,8 +43,6 @@ pub(crate) fn encodings(text: &str) -> Vec<Vec<u8>> {
         windows.clone().into(),
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
-        utf16(text, u16::to_le_bytes),
-        utf16(text, u16::to_be_bytes),
     ]
 }
 
@@ -134,9 +132,8 @@ fn invalid_input_is_reported_and_never_imported_as_base64() {
         (br#"[{"key":"k","flags":0}]"#, "missing field `value`"),
         (br#"{"header":{},"events":[]}"#, "unexpected member"),
         (b"[\n{\"key\":\"k\",\"flags\":0,\"value\":\"ZG", "line 2, entry 1: the input ends"),
-        (b"{\"key\":\"gr\xF6\xDFe\",\"value\":\"\"}", "not valid UTF-8"),
-        (b"\xFF\xFE{\0\0\xD8\"\0", "unpaired surrogate"),
-        (b"\x1F\x8B\x08\0", "compressed"),
+        (b"{\"key\":\"gr\xF6\xDFe\",\"value\":\"\"}", "not valid text"),
+        (b"\xFF\xFE{\0\0\xD8\"\0", "not valid text"),
         (b"/app/host\ndb1\n", "-w json"),
         (huge.as_bytes(), "longer than"),
     ] {

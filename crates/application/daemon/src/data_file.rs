@@ -1,6 +1,5 @@
 //! Small JSON files in the data directory, which are replaced atomically.
 
-use bruit::text::Text;
 use bruit::{Node, SmallFiles};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,13 +10,8 @@ use tokio::sync::Mutex;
 /// Reads a file, which blocks. A missing file has the default value.
 pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> {
     match std::fs::read(path) {
-        Ok(bytes) => match Text::read(&bytes) {
-            Text { text, invalid_offsets } if invalid_offsets.is_empty() => {
-                serde_json::from_str(&text)
-                    .map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
-            }
-            _ => Err(io::Error::new(ErrorKind::InvalidData, "it is not valid UTF-8 or UTF-16")),
-        },
+        Ok(bytes) => serde_json::from_str(&bruit::text::decode(&bytes)?)
+            .map_err(|error| io::Error::new(ErrorKind::InvalidData, error)),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             Ok(T::default())
         }

@@ -36,7 +36,7 @@ pub use secrets::{TOKEN_PREFIX, redact};
 pub(crate) use setting::{Setting, Shape, Tables};
 pub(crate) use startable::unusable_socket;
 pub(crate) use table::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, SETTINGS, word};
-pub use text::read_text;
+pub use text::{read_pem, read_text};
 pub(crate) use value::{normalize_number, parse_duration};
 
 use crate::features::FEATURES;

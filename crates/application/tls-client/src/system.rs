@@ -2,7 +2,6 @@
 
 use crate::pem::pem_certificates;
 use crate::store::Store;
-use bruit_data_structures::text::Text;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use std::path::{Path, PathBuf};
@@ -85,9 +84,11 @@ impl System {
     }
 }
 
-/// Adds the certificates of a file. Other programs share it, so a bad section spoils no other.
+/// Adds the certificates of a file. Other programs share it, so a bad section spoils no other,
+/// and as for them, the text between the sections may have any encoding.
 fn read_file(path: &Path, certificates: &mut Vec<CertificateDer<'static>>) -> Result<(), String> {
-    let text = Text::read(&fs::read(path).map_err(|error| error.to_string())?).text;
+    let bytes = fs::read(path).map_err(|error| error.to_string())?;
+    let text = String::from_utf8_lossy(&bytes);
     match pem_certificates(&text) {
         Ok(all) => certificates.extend(all),
         Err(cause) => {

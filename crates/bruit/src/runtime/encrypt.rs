@@ -4,12 +4,14 @@ use crate::runtime::driver::Stack;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::platform::{BoxFuture, Platform};
 use crate::types::error::{CallError, KeyFileError, StartError};
+use crate::types::text;
 use bruit_node::{EncryptionConfig, EntropySource, KeyRing, Mode};
 use std::fs::File;
 use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use zeroize::Zeroizing;
 
 /// The maximum size of a key file in bytes: enough for eight keys and a page of comments.
 const MAX_KEY_FILE_SIZE: u64 = 16 << 10;
@@ -125,16 +127,21 @@ impl Keys {
 /// Reads an encryption key file. The first key encrypts; any key can decrypt.
 ///
 /// The file has one 32-byte key per line, in hex or base64. Empty lines and comments starting with
-/// `#` are ignored. Only the parsed keys are retained in memory.
+/// `#` are ignored. It is UTF-8, or UTF-16 with a byte order mark. Only the parsed keys are
+/// retained in memory.
 ///
 /// # Errors
 /// Returns a [`KeyFileError`] that names the file and the line number, but never the line's
 /// contents.
 pub fn read_keys(path: impl AsRef<Path>) -> Result<KeyRing, KeyFileError> {
     let path = path.as_ref();
-    let mut bytes = Vec::with_capacity(MAX_KEY_FILE_SIZE as usize + 1);
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_KEY_FILE_SIZE + 1).read_to_end(&mut bytes));
-    read.map_err(|source| KeyFileError::Unreadable { path: path.into(), source })?;
-    KeyRing::read(bytes).map_err(|source| KeyFileError::Bad { path: path.into(), source })
+    // Allocate once, because reallocating would leave copies of the keys in memory.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_KEY_FILE_SIZE as usize + 1));
+    let text = File::open(path)
+        .and_then(|file| file.take(MAX_KEY_FILE_SIZE + 1).read_to_end(&mut bytes))
+        .and_then(|_| text::decode(&bytes))
+        .map_err(|source| KeyFileError::Unreadable { path: path.into(), source })?;
+    // This erases the decoded text.
+    KeyRing::read(text.into_owned().into_bytes())
+        .map_err(|source| KeyFileError::Bad { path: path.into(), source })
 }

@@ -222,7 +222,7 @@ impl StartError {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyFileError {
-    /// The file cannot be read.
+    /// The file cannot be read, or is not valid text.
     #[error("cannot read key file {path:?}: {source}")]
     Unreadable {
         /// The path of the key file.

@@ -95,9 +95,7 @@ impl KeyRing {
     pub fn parse(text: &str) -> Result<KeyRing, BadKeys> {
         let mut keys: Vec<Arc<Key>> = Vec::new();
         let text = text.trim_start_matches('\u{feff}');
-        // Lines end with LF or CR LF. A file without any LF uses CR.
-        let end = if text.contains('\n') { '\n' } else { '\r' };
-        for (i, line) in text.split(end).enumerate() {
+        for (i, line) in text.lines().enumerate() {
             let encoded = line.split('#').next().unwrap_or_default().trim();
             if encoded.is_empty() {
                 continue;
@@ -111,22 +109,15 @@ impl KeyRing {
         if keys.is_empty() { Err(BadKeys::Empty) } else { Ok(KeyRing(keys.into())) }
     }
 
-    /// Decodes and [parses](KeyRing::parse) the bytes of a key file, then zeroes them. The file may
-    /// be UTF-8 or UTF-16, with or without a byte order mark. Invalid characters are tolerated in
-    /// comments.
+    /// [Parses](KeyRing::parse) the bytes of a key file in UTF-8, then zeroes them.
     ///
     /// # Errors
     /// [`BadKeys`], as for [`parse`](KeyRing::parse).
     pub fn read(file: Vec<u8>) -> Result<KeyRing, BadKeys> {
         let file = Zeroizing::new(file);
-        // Allocate once, because reallocating would leave copies of the keys in memory. One input
-        // byte yields at most three.
-        let mut text = Zeroizing::new(String::with_capacity(3 * file.len()));
-        text.extend(
-            bruit_data_structures::text::chars(&file)
-                .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)),
-        );
-        KeyRing::parse(&text)
+        KeyRing::parse(str::from_utf8(&file).map_err(|error| {
+            BadKeys::Line(file[..error.valid_up_to()].split(|byte| *byte == b'\n').count())
+        })?)
     }
 
     /// Formats the keys as a key file. This is the only way to get unencrypted key bytes, and the
@@ -314,27 +305,15 @@ mod tests {
     }
 
     #[test]
-    fn key_file_accepts_common_encodings_and_line_endings() {
+    fn key_file_accepts_a_byte_order_mark_and_cr_lf() {
         let text = format!("# caf\u{e9}\n{HEX_KEY}\n{}\n", "ff".repeat(32));
         let ids =
             |file: &[u8]| KeyRing::read(file.to_vec()).map(|ring| ring.ids().collect::<Vec<_>>());
-        let wide = |bytes: fn(u16) -> [u8; 2]| {
-            format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect::<Vec<u8>>()
-        };
-        let latin: Vec<u8> = text.chars().map(|c| c as u8).collect();
-        for (encoding, file) in [
-            ("a byte order mark", format!("\u{feff}{text}").into_bytes()),
-            ("UTF-16", wide(u16::to_le_bytes)),
-            ("UTF-16, big-endian", wide(u16::to_be_bytes)),
-            ("UTF-16 without a byte order mark", wide(u16::to_le_bytes).split_off(2)),
-            ("Latin-1", latin),
-            ("CR LF", text.replace('\n', "\r\n").into_bytes()),
-            ("CR", text.replace('\n', "\r").into_bytes()),
-        ] {
-            assert_eq!(ids(&file), ids(text.as_bytes()), "{encoding}");
+        for file in [format!("\u{feff}{text}"), text.replace('\n', "\r\n")] {
+            assert_eq!(ids(file.as_bytes()), ids(text.as_bytes()), "{file:?}");
         }
         assert_eq!(ids(BASE64_KEY.trim_end_matches('=').as_bytes()), ids(HEX_KEY.as_bytes()));
-        assert_eq!(ids(format!("{HEX_KEY}\r# old\rno key").as_bytes()), Err(BadKeys::Line(3)));
+        assert_eq!(ids(format!("{HEX_KEY}\r\n# old\r\nno key").as_bytes()), Err(BadKeys::Line(3)));
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be
 //! written, with all earlier entries written.
 
-mod encoding;
 mod formats;
 mod scanner;
 
@@ -17,7 +16,7 @@ use formats::Converter;
 use scanner::{Position, Scanner};
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 /// The maximum size of a batch as JSON, in bytes. The agent accepts 8 MiB per request.
@@ -92,9 +91,8 @@ pub(super) async fn run(
         (name, Box::new(opened), size)
     };
     let progress = Progress::new("changes imported", size);
-    let mut scanner = Scanner::new(
-        encoding::utf8(progress.track(source)).map_err(|e| unreadable(&name, &e, ""))?,
-    );
+    let text = bruit::text::Reader::new(BufReader::new(progress.track(source)));
+    let mut scanner = Scanner::new(BufReader::new(text));
     let mut import = Import { agent, ack, name, written: 0, progress };
     let mut converter = Converter::new(conversions);
     let mut batch = Batch::default();

@@ -2,10 +2,12 @@
 
 use super::{Site, assert_contains};
 use crate::kv_import::encodings;
-use crate::machine::{Machine, assert_exit};
+use crate::machine::{Machine, assert_exit, assert_stderr};
+
+const ENCODINGS: &str = "UTF-8, or as UTF-16 with a byte order mark";
 
 #[test]
-fn every_kind_of_file_is_read_in_every_encoding() {
+fn every_kind_of_file_is_read_in_every_encoding_and_refused_in_latin_1() {
     let site = Site::new(&[("root", "admin")]);
     let _agent = site.start();
     site.machine.key("cluster.key");
@@ -47,7 +49,27 @@ fn every_kind_of_file_is_read_in_every_encoding() {
             site.write(name, contents);
             assert_contains(&site.run(command, code), output);
         }
+        site.write(name, [b"\xFCber\n", original.as_bytes()].concat());
+        let refusal = site.run(command, 78);
+        for part in [name, "line 1", "not valid text", ENCODINGS] {
+            assert_contains(&refusal, part);
+        }
         site.write(name, original);
+    }
+}
+
+#[test]
+fn a_service_file_in_latin_1_is_refused() {
+    let machine = Machine::new();
+    std::fs::create_dir(machine.path("d")).unwrap();
+    for (name, contents) in [
+        ("d/web.json", &b"{\"service\": {\"name\": \"web\",\n\"tags\": [\"Z\xFCrich\"]}}"[..]),
+        ("d/web.toml", b"[services.web]\ntags = ['Z\xFCrich']\nport = 80\n"),
+    ] {
+        let path = machine.write(name, contents);
+        let out = machine.bruit(&["config", "validate", "--services-dir", &machine.path("d")]);
+        assert_stderr(&out, 78, &[name, "line 2 is not valid text", ENCODINGS]);
+        std::fs::remove_file(path).unwrap();
     }
 }
 

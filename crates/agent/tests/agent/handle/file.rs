@@ -25,7 +25,7 @@ fn encodings_and_spellings_of_the_settings_are_accepted() {
         skip_late = "no"
     "#;
     let utf16 = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [text.as_bytes().to_vec(), utf16, latin1(text)] {
+    for bytes in [text.as_bytes().to_vec(), utf16] {
         machine.write("handle.out", "");
         let path = machine.write("handlers.toml", bytes);
         let handler = Process::handle(&machine, &["--file", &path], &[]);
@@ -38,7 +38,7 @@ fn encodings_and_spellings_of_the_settings_are_accepted() {
 fn ambiguous_and_invalid_values_are_refused_with_their_line() {
     let machine = Machine::new();
     for (fields, cause) in [
-        ("command = ['echo', 'Jürgen']", "line 3: a character is not UTF-8"),
+        ("command = ['echo', 'Jürgen']", "line 3 is not valid text"),
         ("command = ['echo', 0x10]", "line 3: command: expected a list of strings, each in quotes"),
         ("command = 'echo a'", "without a shell"),
         ("command = 'true'\nqueue = 'many'", "line 4: queue: `many` is not a whole number"),

@@ -71,7 +71,7 @@ fn a_yaml_file_may_be_utf_16_but_not_binary() {
     );
     assert_exit(&machine.bruit(&["observe", &file, "--once", "--nodes", "1"]), 0);
     fs::write(&file, b"\x1f\x8b\x08 compressed").unwrap();
-    assert_stderr(&machine.bruit(&["observe", &file, "--once"]), 78, &["it is not a text file"]);
+    assert_stderr(&machine.bruit(&["observe", &file, "--once"]), 78, &["is not valid text"]);
 }
 
 #[test]

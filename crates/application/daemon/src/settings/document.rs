@@ -2,8 +2,8 @@
 //! settings accept.
 
 use super::Shape;
-use super::file::{is_in_key_or_value, texts};
-use super::text::{Text, read_bytes};
+use super::file::texts;
+use super::text::read_text;
 use super::value::{number, parse_duration, same_name, word};
 use std::fmt::Display;
 use std::path::Path;
@@ -19,13 +19,8 @@ pub fn read<T>(
     path: &Path,
     convert: impl FnOnce(Item<'_>) -> Result<T, String>,
 ) -> Result<T, String> {
-    let Text { text, invalid_offsets } =
-        Text::read(&read_bytes(path).map_err(|error| error.to_string())?);
+    let text = read_text(path).map_err(|error| error.to_string())?;
     let table = DeTable::parse(&text).map_err(|error| error.to_string().trim_end().to_owned())?;
-    if let Some(at) = invalid_offsets.iter().find(|at| is_in_key_or_value(table.get_ref(), **at)) {
-        let line = line_at(&text, *at);
-        return Err(format!("line {line}: a character is not UTF-8: save the file as UTF-8"));
-    }
     let value = Spanned::new(table.span(), DeValue::Table(table.into_inner()));
     convert(Item { source: &text, key: "", value: &value })
 }

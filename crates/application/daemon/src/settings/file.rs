@@ -3,7 +3,7 @@
 use super::advice::{misplaced_entry, remedy, unknown};
 use super::fault::{Fault, Faults, Location};
 use super::secrets::{find_private_key, without_header_values};
-use super::text::{Text, read_bytes};
+use super::text::read_text;
 use super::value::{normalize_number, same_name, tag};
 use super::{Layer, Origin, SETTINGS, Setting, Shape, Tables, Value};
 use std::ops::Range;
@@ -15,11 +15,12 @@ use toml::de::{DeTable, DeValue};
 /// (`had_settings`), an empty file is an error.
 pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Layer {
     let name = path.display().to_string();
-    let (message, help) = match read_bytes(path) {
+    let (message, help) = match read_text(path) {
         Err(error) => (format!("cannot read the file: {error}"), None),
-        Ok(bytes) => {
-            let text = Text::read(&bytes);
-            if !(had_settings && text.is_blank()) {
+        Ok(text) => {
+            // A write to a full disk can leave a file empty or zero-filled.
+            let is_blank = text.chars().all(|c| c.is_whitespace() || c == '\0');
+            if !(had_settings && is_blank) {
                 return parse(&name, &text, faults);
             }
             let help = "restore the file: a full disk or a failed template may have truncated it; \
@@ -34,7 +35,7 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
     Vec::new()
 }
 
-fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults) -> Layer {
+fn parse(path: &str, text: &str, faults: &mut Faults) -> Layer {
     let (table, errors) = DeTable::parse_recoverable(text);
     let shown = &without_header_values(text);
     let locate = |span: Range<usize>| Location::span(path, shown, span);
@@ -50,44 +51,16 @@ fn parse(path: &str, Text { text, invalid_offsets }: &Text, faults: &mut Faults)
         });
         return Vec::new();
     }
-    let not_utf8 = |at| Fault {
-        message: "this character is not UTF-8".into(),
-        at,
-        help: Some("save the file as UTF-8".into()),
-    };
-    // Invalid bytes in a comment are harmless.
-    if let Some(at) = invalid_offsets.iter().find(|at| is_in_key_or_value(table.get_ref(), **at)) {
-        faults.add(not_utf8(locate(*at..*at + 1)));
-    }
-    let lines: Vec<usize> = invalid_offsets.iter().map(|at| locate(*at..*at).line()).collect();
     for error in &errors {
         let span = error.span().unwrap_or(0..0);
         let help = remedy(shown, span.start);
-        let at = locate(span);
-        let invalid = lines.contains(&at.line()).then(|| not_utf8(at.clone()));
-        faults.add(invalid.unwrap_or_else(|| Fault {
-            message: error.message().replace('\n', ", "),
-            at,
-            help,
-        }));
+        faults.add(Fault { message: error.message().replace('\n', ", "), at: locate(span), help });
     }
     let mut parser =
         Parser { path, text, shown, is_valid_toml: errors.is_empty(), faults, layer: Vec::new() };
     parser.table("", table.get_ref());
     parser.layer.sort_by_key(|(_, value)| value.at.line());
     parser.layer
-}
-
-/// Returns whether the byte at offset `at` is part of a key or value, rather than of a comment.
-pub(super) fn is_in_key_or_value(table: &DeTable<'_>, at: usize) -> bool {
-    fn in_value(value: &Spanned<DeValue<'_>>, at: usize) -> bool {
-        match value.get_ref() {
-            DeValue::Table(all) => is_in_key_or_value(all, at),
-            DeValue::Array(all) => all.iter().any(|item| in_value(item, at)),
-            _ => value.span().contains(&at),
-        }
-    }
-    table.iter().any(|(word, value)| word.span().contains(&at) || in_value(value, at))
 }
 
 /// Converts a parsed TOML document to a layer of settings, and collects the errors.
@@ -361,7 +334,7 @@ mod tests {
 
     fn read(text: &[u8]) -> (Vec<(&'static str, String)>, String) {
         let mut faults = Faults::default();
-        let layer = parse("f.toml", &Text::read(text), &mut faults);
+        let layer = parse("f.toml", str::from_utf8(text).unwrap(), &mut faults);
         (
             layer.into_iter().map(|(key, value)| (key.name, value.texts.join(" "))).collect(),
             faults.to_string(),
@@ -511,18 +484,5 @@ mod tests {
         assert_rejects(b"```toml\nlog = \"info\"\n```\n", &["remove this line"]);
         assert_rejects("log = “info”\n".as_bytes(), &["f.toml:1:", "typographic quotes"]);
         assert_rejects("log\u{a0}= \"info\"\n".as_bytes(), &["f.toml:1:", "a non-ASCII space"]);
-    }
-
-    #[test]
-    fn invalid_utf8_is_an_error_except_in_comments() {
-        assert_eq!(
-            read(b"# f\xFCr alle\njoin = [ # f\xFCr\n]\nlog = \"info\"\n").1,
-            "0 errors in the settings"
-        );
-        assert_rejects(
-            b"[tags]\ncity = \"Z\xFCrich\"\n",
-            &["f.toml:2:10", "save the file as UTF-8", "1 error"],
-        );
-        assert_rejects(b"z\xFCrich = 1\n", &["f.toml:1:", "save the file as UTF-8"]);
     }
 }

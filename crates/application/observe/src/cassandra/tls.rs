@@ -1,16 +1,16 @@
 //! Mutual TLS between the client and the nodes.
 
 use super::BindError;
-use bruit_data_structures::text::Text;
 use bruit_tls::{Verifier, crypto_provider, pem_certificates, pem_private_key};
 use rustls::{Error, ServerConfig};
 use std::fmt::Display;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The PEM files for a cluster with internode encryption.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct TlsFiles {
     /// Our certificate chain, which the nodes must trust.
     pub cert: PathBuf,
@@ -18,6 +18,19 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// The certificates that the nodes' own are checked against.
     pub ca: PathBuf,
+    /// Reads and decodes one of these files.
+    pub read: fn(&Path) -> io::Result<String>,
+}
+
+impl TlsFiles {
+    fn parse<T>(
+        &self,
+        path: &Path,
+        parse: fn(&str) -> Result<T, &'static str>,
+    ) -> Result<T, BindError> {
+        let text = (self.read)(path).map_err(|error| file_error(path, error))?;
+        parse(&text).map_err(|why| file_error(path, why))
+    }
 }
 
 /// The TLS configuration for both directions.
@@ -29,11 +42,11 @@ pub(super) struct Tls {
 
 impl Tls {
     pub(super) fn load(files: &TlsFiles) -> Result<Tls, BindError> {
-        let chain = read_pem(&files.cert, pem_certificates)?;
-        let key = read_pem(&files.key, pem_private_key)?;
+        let chain = files.parse(&files.cert, pem_certificates)?;
+        let key = files.parse(&files.key, pem_private_key)?;
         // Cassandra checks names only with `require_endpoint_verification`, so nodes rarely have
         // their addresses in certificates.
-        let verifier = Verifier::for_any_name(read_pem(&files.ca, pem_certificates)?);
+        let verifier = Verifier::for_any_name(files.parse(&files.ca, pem_certificates)?);
         let configure = || -> Result<Tls, Error> {
             let client = Arc::clone(&verifier)
                 .client()
@@ -54,12 +67,6 @@ impl Tls {
             _ => file_error(&files.key, error),
         })
     }
-}
-
-fn read_pem<T>(path: &Path, parse: fn(&str) -> Result<T, &'static str>) -> Result<T, BindError> {
-    let text = Text::read(&std::fs::read(path).map_err(|error| file_error(path, error))?).text;
-    let hint = if text.contains("-----BEGIN ") { "" } else { "; a keystore must be converted" };
-    parse(&text).map_err(|why| file_error(path, format!("{why}{hint}")))
 }
 
 fn file_error(path: &Path, reason: impl Display) -> BindError {

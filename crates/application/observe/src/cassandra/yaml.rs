@@ -49,7 +49,7 @@ pub enum YamlError {
 impl Yaml {
     /// Reads the text of a `cassandra.yaml` of Cassandra 4.0 to 5.0.
     pub fn parse(text: &str) -> Result<Yaml, YamlError> {
-        let settings = scalars(text.trim_start_matches('\u{feff}'))?;
+        let settings = scalars(text)?;
         let get =
             |path: &str| settings.get(path).map(String::as_str).filter(|value| !value.is_empty());
         let port = match get("storage_port") {

@@ -55,13 +55,12 @@ pub enum KeyringError {
 impl Keyring {
     /// Parses base64 keys, one per line, or a keyring file, which is a JSON array of them.
     ///
-    /// Also accepts an agent's JSON configuration, with the key in `encrypt` or `encrypt_key`. A
-    /// byte order mark, blank lines, `#` comments, quotes and missing padding are ignored.
+    /// Also accepts an agent's JSON configuration, with the key in `encrypt` or `encrypt_key`.
+    /// Blank lines, `#` comments, quotes and missing padding are ignored.
     ///
     /// # Errors
     /// Returns a [`KeyringError`] if there is no key, or if any key is invalid.
     pub fn parse(text: &str) -> Result<Keyring, KeyringError> {
-        let text = text.trim_start_matches('\u{feff}');
         let encoded = if text.trim_start().starts_with(['[', '{']) {
             json_keys(text)?
         } else {

@@ -5,10 +5,10 @@ mod findings;
 mod lifecycle;
 
 use crate::cli::{Campaign, CheckOptions, Format, ReplayOptions};
+use crate::files::UnusableFile;
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
-use bruit::text::Text;
 use bruit_lab::case::Case;
 use bruit_lab::check::{self, Failure, Report, Verdict};
 use bruit_lab::lifecycle::fleet::Plan;
@@ -232,7 +232,7 @@ enum Stored {
 
 fn read(file: &Path) -> Result<Stored> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
-    let text = &Text::read(&bytes).text;
+    let text = &bruit::text::decode(&bytes).context(UnusableFile::new("read", file))?;
     let stored = if Plan::is_plan(text) {
         Plan::parse(text).map(Stored::Fleet)
     } else {

@@ -69,7 +69,9 @@ fn read(argument: &str) -> Result<EdgeList> {
     };
     let path = pinned.map_or(argument, |(path, _)| path);
     let parse = || {
-        let list = EdgeList::parse(path, &contents(path)?).map_err(|cause| anyhow!(cause))?;
+        let bytes = contents(path)?;
+        let list =
+            EdgeList::parse(path, &bruit::text::decode(&bytes)?).map_err(|cause| anyhow!(cause))?;
         if let Some((_, expected)) = pinned {
             ensure!(
                 list.checksum() == expected,

@@ -42,22 +42,20 @@ impl EdgeList {
 
     /// Parses the contents of a file. `path` is used only to refer to it.
     ///
-    /// The text is UTF-8 or UTF-16. The first two fields of a line name the ends of an edge, and
-    /// may be quoted. They are separated by a comma, a semicolon, a tab or spaces. Further fields,
-    /// comments, a header and duplicate edges are ignored. A self-loop declares its node, but adds
-    /// no link.
+    /// The first two fields of a line name the ends of an edge, and may be quoted. They are
+    /// separated by a comma, a semicolon, a tab or spaces. Further fields, comments, a header and
+    /// duplicate edges are ignored. A self-loop declares its node, but adds no link.
     ///
     /// # Errors
     /// Returns an error that names the line and the cause, or the limit that the file exceeds.
-    pub fn parse(path: &str, bytes: &[u8]) -> Result<EdgeList, String> {
-        if bytes.len() > EdgeList::MAX_BYTES {
+    pub fn parse(path: &str, text: &str) -> Result<EdgeList, String> {
+        if text.len() > EdgeList::MAX_BYTES {
             return Err(format!(
                 "the file is larger than the limit of {} MiB",
                 EdgeList::MAX_BYTES >> 20
             ));
         }
-        let text = fields::decode(bytes)?;
-        let (Edges { numbers, mut edges }, header_line) = Edges::read(&text)?;
+        let (Edges { numbers, mut edges }, header_line) = Edges::read(text)?;
         if numbers.len() < 2 {
             return Err(format!(
                 "a topology needs at least 2 nodes, but the file has {}",

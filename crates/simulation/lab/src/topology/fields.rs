@@ -17,28 +17,13 @@ pub(super) enum Separator {
     Semicolon,
 }
 
-/// Decodes UTF-8 or UTF-16, with or without a byte order mark.
-pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    bruit_data_structures::text::decode(bytes).map_err(|valid_prefix| {
-        format!(
-            "line {}: the text is neither UTF-8 nor UTF-16: save the file as UTF-8",
-            all_lines(&valid_prefix).count()
-        )
-    })
-}
-
-/// Splits at CRLF, LF or CR.
-fn all_lines(text: &str) -> impl Iterator<Item = &str> {
-    text.split("\r\n").flat_map(|part| part.split(['\n', '\r']))
-}
-
 /// Returns the lines that are neither empty nor comments, with their numbers. `sep=` is a directive
 /// for spreadsheets.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let is_comment = |line: &str| {
         ["#", "%", "//", "sep="].iter().any(|start| line.trim_start().starts_with(start))
     };
-    let lines = all_lines(text).map(|line| line.trim_start_matches('\u{feff}').trim_end());
+    let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim_end());
     (1..)
         .zip(lines)
         .filter(move |(_, line)| !line.chars().all(|c| matches!(c, ',' | ';')) && !is_comment(line))

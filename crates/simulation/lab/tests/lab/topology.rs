@@ -21,7 +21,7 @@ fn setup(text: &str) -> Setup {
 fn on_file(protocol: &str, path: &str, text: &str) -> Setup {
     let mut setup = setup(protocol);
     setup.set_topology(Topology::File(Arc::new(
-        EdgeList::parse(path, text.as_bytes()).expect("valid edge list"),
+        EdgeList::parse(path, text).expect("valid edge list"),
     )));
     setup
 }

@@ -60,8 +60,7 @@ impl Converter {
     }
 
     pub(super) fn change(&mut self, container: Container, entry: &[u8]) -> Result<Change, String> {
-        let entry = std::str::from_utf8(entry)
-            .map_err(|_| "the entry is not valid UTF-8: save the file as UTF-8 or UTF-16")?;
+        let entry = std::str::from_utf8(entry).map_err(|error| error.to_string())?;
         let origin: Origin = parse(entry, "invalid JSON")?;
         if container == Container::Etcd
             || origin.create_revision.is_some()

@@ -2,7 +2,7 @@
 //! settings error.
 
 use super::settings::AccessSettings;
-use crate::settings::{Fault, Values, fault, read_text};
+use crate::settings::{Fault, Values, fault, read_pem};
 use bruit_http::{BadCertificate, Certificate};
 use std::path::Path;
 
@@ -37,8 +37,13 @@ pub(super) fn read(
                 "save them in a file that only the agent's user can read",
             ));
         }
-        read_text(path).map_err(|error| {
-            unusable(setting, path, error.to_string(), "the agent's user must be able to read it")
+        read_pem(path).map_err(|error| {
+            unusable(
+                setting,
+                path,
+                error.to_string(),
+                "it must be a PEM file that the agent's user can read",
+            )
         })
     };
     let certificate = Certificate::from_pem(&text("tls_cert", chain)?, &text("tls_key", key)?)

@@ -27,6 +27,7 @@ fn files() -> (TempDir, TlsFiles) {
         cert,
         key: write("key.pem", key.serialize_pem()),
         ca: write("ca.pem", authority.pem()),
+        read: |path| std::fs::read_to_string(path),
     };
     (dir, files)
 }
@@ -95,19 +96,6 @@ async fn tls_in_only_one_direction_is_reported() {
         error(&mut with, "connected back without TLS"),
         error(&mut without, "connected back with TLS")
     );
-}
-
-#[tokio::test]
-async fn files_may_be_utf_16() {
-    let (_dir, files) = files();
-    for path in [&files.cert, &files.key, &files.ca] {
-        let text = std::fs::read_to_string(path).unwrap();
-        std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
-            .unwrap();
-    }
-    Client::bind(Config { tls: Some(files), ports: 0..=0, ..Config::new("test") }, endpoint(1))
-        .await
-        .unwrap();
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ fn the_stock_file_is_read_however_it_is_saved() {
         requires_tls: false,
     };
     assert_eq!(Yaml::parse(STOCK).unwrap(), expected);
-    assert_eq!(Yaml::parse(&format!("\u{feff}{}", STOCK.replace('\n', "\r\n"))).unwrap(), expected);
+    assert_eq!(Yaml::parse(&STOCK.replace('\n', "\r\n")).unwrap(), expected);
 }
 
 #[test]

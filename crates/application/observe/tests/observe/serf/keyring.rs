@@ -8,11 +8,11 @@ fn keys_are_found_however_the_file_was_saved() {
     let (right, other) = (key(16), key(24));
     for text in [
         right.clone(),
-        format!("\u{feff}{right}\r\n"),
+        format!("{right}\r\n"),
         format!("# staging\n\n  {other}  # old\n\"{right}\"\n"),
         right.trim_end_matches('=').to_owned(),
         format!("[\"{other}\",\"{right}\"]"),
-        format!("\u{feff}\r\n[\r\n  \"{right}\"\r\n]\r\n"),
+        format!("\r\n[\r\n  \"{right}\"\r\n]\r\n"),
         format!("{{\"datacenter\": \"dc1\", \"encrypt\": \"{right}\"}}"),
         format!("{{\"encrypt_key\": \"{right}\"}}"),
     ] {

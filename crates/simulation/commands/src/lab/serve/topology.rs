@@ -27,7 +27,8 @@ pub(super) fn parse(name: &str, body: &[u8]) -> Result<Option<Topology>, String>
             Err("the edge list is empty: choose a file with one edge per line".into())
         }
         (FROM_BODY, _) => {
-            let list = EdgeList::parse(PATH, body)?;
+            let text = bruit::text::decode(body).map_err(|error| error.to_string())?;
+            let list = EdgeList::parse(PATH, &text)?;
             check_size("nodes", list.graph().nodes() as usize, MAX_DETAILED_NODES as usize)?;
             check_size("links", list.graph().links(), MAX_LINKS)?;
             Ok(Some(Topology::File(Arc::new(list))))

@@ -7,7 +7,6 @@
 mod spreadsheet;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use bruit::text::{self, Text};
 use bruit_lab::sweep::{Row, Shard, Sweep};
 use bruit_lab::topology::LinkSummary;
 use serde::ser::Serializer;
@@ -117,15 +116,11 @@ impl Table {
     }
 }
 
-/// Decodes UTF-8, UTF-16, or else Latin-1. Only the user's own columns can be outside ASCII.
 fn decode(bytes: &[u8]) -> Result<Cow<'_, str>> {
     if matches!(bytes, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]) {
         bail!("it is a workbook or an archive: save it as CSV");
     }
-    Ok(text::decode(bytes).unwrap_or_else(|_| match text::detect_utf16(bytes) {
-        Some(_) => Text::read(bytes).text.into(),
-        None => bytes.iter().copied().map(char::from).collect(),
-    }))
+    Ok(bruit::text::decode(bytes)?)
 }
 
 fn parse_json_lines(text: &str) -> Result<Table> {
