@@ -176,7 +176,7 @@ impl Node {
 
     /// The longest wait of [`event_wait`](Node::event_wait). Members stop reporting deliveries
     /// after one minute.
-    pub const EVENT_WAIT_MAX: Duration = Events::<bruit_stacks::events::Relay>::COVERED_FOR;
+    pub const EVENT_WAIT_MAX: Duration = Events::COVERED_FOR;
 }
 
 fn addressed(full: &Full, group: &Filter, coverage: Coverage) -> Addressed {

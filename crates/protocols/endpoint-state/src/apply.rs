@@ -9,7 +9,6 @@ use crate::event::Event;
 use crate::fetch::Fetches;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack2, Message};
-use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::table::{Effect, Entry, KeyChanges};
 use crate::tree::Tree;
@@ -18,7 +17,7 @@ use crate::value::{Key, Value};
 use bruit_data_structures::Hlc;
 use bruit_proto::{Context, Origin, PeerId, Time, Wall};
 
-impl<S: Spread> State<S> {
+impl State {
     /// Applies a delta, and returns whether it was new. A new delta is pushed on if `push` is set,
     /// and otherwise forwarded along the tree. Missing versions are added to `gaps`.
     pub(crate) fn apply_delta(
@@ -131,7 +130,7 @@ impl<S: Spread> State<S> {
             Effect::Duplicate => {
                 self.counters.same += 1;
                 self.reconsider_retirement(cx, delta);
-                self.spread.again(node, self.cluster_size(cx));
+                self.spread.on_duplicate(node, self.cluster_size(cx));
                 return false;
             }
             Effect::Gap(version) => {

@@ -6,7 +6,6 @@
 
 use crate::delta::Delta;
 use crate::message::{Ack, Message};
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Origin, PeerId, Time};
 use std::collections::BTreeMap;
@@ -26,7 +25,7 @@ struct Request {
     retry_at: Time,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Queues or completes a confirmation after `delta` has been applied.
     pub(crate) fn confirm_generation(
         &mut self,

@@ -20,7 +20,6 @@ use crate::disguised::{Role, StreamMessage};
 use crate::dormant::Omitted;
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
 use crate::message::{Ack, Ack2, Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::checksum_of;
 use crate::wire::MAX_LIST;
@@ -52,7 +51,7 @@ pub(crate) struct Session {
     exchanges: u32,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Reconciles the state of all nodes with `peer` over a stream, in both directions. Does
     /// nothing while an earlier call is in progress.
     pub fn catch_up(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
@@ -209,13 +208,13 @@ impl Session {
 
 /// Writes a message. It fails to fit only if the peer has not read the previous one, which ends the
 /// session.
-fn write<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId, message: Message) {
+fn write(cx: &mut Context<'_, State>, stream: StreamId, message: Message) {
     if cx.write(stream, message).is_err() {
         cx.close(stream);
     }
 }
 
-fn finish<S: Spread>(cx: &mut Context<'_, State<S>>, stream: StreamId) {
+fn finish(cx: &mut Context<'_, State>, stream: StreamId) {
     write(cx, stream, StreamMessage::encode_end());
     cx.close(stream);
 }

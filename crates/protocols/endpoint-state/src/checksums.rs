@@ -8,7 +8,6 @@
 use crate::exchange::{Destination, MAX_ID, MIN_ID};
 use crate::message::{Message, Sums};
 use crate::pacer::Reaction;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::checksum_of;
 use crate::wire::SUM_MASK;
@@ -18,7 +17,7 @@ use bruit_proto::{Context, Origin, PeerId, Time};
 /// are split first.
 const MAX_LEAF_NODES: usize = 16;
 
-impl<S: Spread> State<S> {
+impl State {
     /// Handles the checksum of a peer's table. A mismatch starts an exchange when the
     /// [pacer](crate::pacer) allows it.
     pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {

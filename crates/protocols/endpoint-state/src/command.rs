@@ -5,7 +5,6 @@ use crate::event::{Event, Refused};
 use crate::key_list::is_key_list;
 use crate::message::Message;
 use crate::process::Process;
-use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::store_cache::SharedWrite;
 use crate::table::LastSeen;
@@ -35,7 +34,7 @@ enum Route {
 #[derive(Debug, Default)]
 pub(crate) struct Repeats(BTreeSet<Key>);
 
-impl<S: Spread> State<S> {
+impl State {
     /// Sets one of this node's own keys, and returns the version of the value.
     ///
     /// # Errors

@@ -6,7 +6,6 @@
 use crate::digest::Digest;
 use crate::disguised::Request;
 use crate::message::{Ack, Ack2, Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Origin, PeerId};
 use std::collections::BTreeMap;
@@ -16,7 +15,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Copies(BTreeMap<PeerId, Option<(u64, u64)>>);
 
-impl<S: Spread> State<S> {
+impl State {
     /// Asks `peer` for the version of its copy of this node's state, and then sends it what it
     /// lacks. [`copy_version`](State::copy_version) reports the result. Repeat the call if that
     /// makes no progress.

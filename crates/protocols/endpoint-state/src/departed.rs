@@ -9,7 +9,6 @@
 //! node in a SYN requests it above the same version, and the reply carries only the peer's age.
 
 use crate::delta::Delta;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::{Entry, LastSeen};
 use bruit_proto::{Context, Duration, PeerId, Time};
@@ -38,7 +37,7 @@ impl Rank {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     pub(crate) fn grace(&self) -> Duration {
         self.config.every * GRACE_ROUNDS
     }

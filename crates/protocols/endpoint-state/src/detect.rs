@@ -4,7 +4,6 @@ use crate::config::{Detector, PhiDistribution};
 use crate::event::{Disagreement, Event};
 use crate::partners::Partners;
 use crate::round::{Candidates, Round};
-use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::table::{Entry, LastSeen};
 use bruit_data_structures::ArrivalWindow;
@@ -45,7 +44,7 @@ impl Detection {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Replaces the seeds, which are used only if phi decides liveness. A node that has seeds when
     /// it starts begins with a shadow round.
     pub fn set_seeds(&mut self, seeds: &[PeerId]) {

@@ -4,9 +4,7 @@
 //! covered by one checksum that precedes the SYN, and are listed only if the checksums differ.
 
 use crate::digest::Digest;
-use crate::liveness::Liveness;
 use crate::message::{Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::{Entry, checksum_of};
 use crate::wire::SUM_MASK;
@@ -29,13 +27,10 @@ pub(crate) fn omitted_checksum(omitted: &[Digest], syn: &Syn) -> Option<Message>
     (start < end).then(|| Message::Sum(checksum_of(omitted[start..end].iter().copied()) & SUM_MASK))
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns a predicate for dormant nodes, which rounds omit.
-    pub(crate) fn dormant_filter<'a>(&self, now: Time) -> impl Fn(&Entry) -> bool + use<'a, S>
-    where
-        S: 'a,
-    {
-        let liveness: &'a dyn Liveness<S> = self.liveness();
+    pub(crate) fn dormant_filter(&self, now: Time) -> impl Fn(&Entry) -> bool + use<> {
+        let liveness = self.liveness();
         let quarantine = self.config.quarantine;
         move |entry| liveness.is_gone(entry, now, quarantine)
     }

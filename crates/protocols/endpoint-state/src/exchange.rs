@@ -19,7 +19,6 @@ use crate::delta::{Delta, fit};
 use crate::digest::{Digest, Verdict};
 use crate::dormant::{Omitted, omitted_checksum};
 use crate::message::{Ack, Ack2, Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::Entry;
 use crate::wire::{SYN_HEADER_SIZE, base, digest_size, split_syn};
@@ -37,8 +36,8 @@ pub(crate) struct Difference {
     pub(crate) to_send: Vec<(PeerId, u64)>,
 }
 
-// Step 1: the initiator sends its digests. (`Spread` pushes new writes, and plays no part here.)
-impl<S: Spread> State<S> {
+// Step 1: the initiator sends its digests.
+impl State {
     /// Starts the exchange of a gossip round, which covers all node ids.
     pub(crate) fn send_all_syns(&mut self, cx: &mut Context<'_, Self>, to: PeerId) {
         // Extension: nodes that have left or have long been dead need not be listed.
@@ -77,7 +76,7 @@ impl<S: Spread> State<S> {
 }
 
 // Step 2: the peer compares the digests with its own, and replies.
-impl<S: Spread> State<S> {
+impl State {
     /// Replies to a SYN with an ACK: requests for the state that is newer at the initiator, and
     /// deltas of the state that is newer here.
     pub(crate) fn on_syn(&mut self, cx: &mut Context<'_, Self>, from: Origin, syn: &Syn) {
@@ -162,7 +161,7 @@ pub fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
 }
 
 // Step 3: the initiator sends the requested state, and the peer applies it.
-impl<S: Spread> State<S> {
+impl State {
     /// Applies the deltas of an ACK, and answers its requests with an ACK2.
     pub(crate) fn on_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
         // Extension: records which version of this node's own state the peer holds.
@@ -206,7 +205,7 @@ impl<S: Spread> State<S> {
 }
 
 // Step 4: both nodes merge what they have received.
-impl<S: Spread> State<S> {
+impl State {
     /// Merges the deltas of an ACK or ACK2 into the local table. `more` is set if the sender had to
     /// leave some out. Returns whether the rest is worth requesting, because these were new.
     fn apply_reply(
@@ -234,7 +233,7 @@ pub(crate) fn is_newer(delta: Digest, copy: Digest) -> bool {
 }
 
 // Helpers of the four steps.
-impl<S: Spread> State<S> {
+impl State {
     /// Returns the deltas above the given versions that fit into a packet next to `wants`, and
     /// whether any data was left out.
     pub(crate) fn deltas(
@@ -319,7 +318,7 @@ impl Destination {
         }
     }
 
-    fn send<S: Spread>(self, cx: &mut Context<'_, State<S>>, message: Message) {
+    fn send(self, cx: &mut Context<'_, State>, message: Message) {
         match self {
             Destination::Peer(peer) => cx.send(peer, message),
             Destination::Reply(origin) => cx.reply(origin.path, message),

@@ -2,7 +2,6 @@
 
 use crate::departed::{REPLICATED_FOR, Rank};
 use crate::endpoint::Status;
-use crate::spread::Spread;
 use crate::state::{State, Timer};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
@@ -36,7 +35,7 @@ impl Expiry {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     pub(crate) fn on_sweep_timer(&mut self, cx: &mut Context<'_, Self>) {
         self.expiry.sweep_at = None;
         self.sweep(cx);

@@ -11,7 +11,6 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
 use crate::message::{Ack, Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 use std::collections::BTreeMap;
@@ -77,7 +76,7 @@ impl Fetches {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns whether comparisons of the table are put off.
     pub(crate) fn is_busy_fetching(&self, now: Time) -> bool {
         let is_slow = self.fetches.round_trip > MIN_TIMEOUT;

@@ -1,5 +1,4 @@
 use crate::event::Disagreement;
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::VecDeque;
@@ -46,7 +45,7 @@ pub(crate) struct PhiLog {
     suspicions: VecDeque<SuspicionRecord>,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns the last 256 disagreements between membership and phi, oldest first.
     pub fn disagreements(&self) -> impl Iterator<Item = &Disagreement> {
         self.phi_log.disagreements.iter()

@@ -1,7 +1,6 @@
 //! Takes over the shared values of a dead writer before its state expires, which would otherwise
 //! delete them.
 
-use crate::spread::Spread;
 use crate::state::State;
 use crate::value::{Key, Value};
 use bruit_proto::{Context, PeerId, Sorted};
@@ -11,7 +10,7 @@ use bruit_proto::{Context, PeerId, Sorted};
 /// may run no endpoint state, or have no room for the values.
 const MAX_SUCCESSORS: u32 = 8;
 
-impl<S: Spread> State<S> {
+impl State {
     /// Republishes the visible shared values of nodes that will soon expire.
     pub(crate) fn inherit(&mut self, cx: &mut Context<'_, Self>) {
         if self.uses_store_only() {

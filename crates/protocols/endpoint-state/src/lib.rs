@@ -119,7 +119,6 @@ pub use notation::Exchange;
 pub use remove::NotRemoved;
 pub use revision::is_revision_marker;
 pub use round::{Candidates, Round};
-pub use spread::{Relay, Spread};
 pub use state::{State, Timer};
 pub use store::StoreStatus;
 pub use store_cache::SharedWrite;

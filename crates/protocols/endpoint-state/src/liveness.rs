@@ -9,13 +9,12 @@ mod by_phi;
 use crate::config::Detector;
 use crate::endpoint::Status;
 use crate::event::{Disagreement, Refused};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 
 /// The interface between endpoint state and the failure detector that decides liveness.
-pub(crate) trait Liveness<S: Spread> {
+pub(crate) trait Liveness {
     /// Selects the peers to gossip with: the nodes that are `live` in endpoint state, or the
     /// `members`.
     fn peers<'a>(&self, live: &'a dyn Peers, members: &'a dyn Peers) -> &'a dyn Peers;
@@ -34,45 +33,26 @@ pub(crate) trait Liveness<S: Spread> {
     fn may_remove(&self) -> Result<(), Refused>;
 
     /// Handles the start of the local node.
-    fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>);
+    fn on_start(&self, state: &mut State, cx: &mut Context<'_, State>);
     /// Handles a membership change.
-    fn on_peer(
-        &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
-        node: PeerId,
-        change: Change,
-    );
+    fn on_peer(&self, state: &mut State, cx: &mut Context<'_, State>, node: PeerId, change: Change);
     /// Handles a node whose phi has begun to contradict its recorded liveness.
     fn on_disagreement(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         disagreement: Disagreement,
     );
     /// Handles a heartbeat. `is_new_generation` is set if it is the first of a new generation.
-    fn on_heartbeat(
-        &self,
-        _: &mut State<S>,
-        _: &mut Context<'_, State<S>>,
-        _node: PeerId,
-        _began: bool,
-    ) {
+    fn on_heartbeat(&self, _: &mut State, _: &mut Context<'_, State>, _node: PeerId, _began: bool) {
     }
     /// Handles a new generation of a node.
-    fn on_generation(
-        &self,
-        _: &mut State<S>,
-        _: &mut Context<'_, State<S>>,
-        _node: PeerId,
-        _: Status,
-    ) {
-    }
+    fn on_generation(&self, _: &mut State, _: &mut Context<'_, State>, _node: PeerId, _: Status) {}
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns the failure detector that decides liveness.
-    pub(crate) fn liveness<'a>(&self) -> &'a dyn Liveness<S> {
+    pub(crate) fn liveness(&self) -> &'static dyn Liveness {
         match self.config.detector {
             Detector::Swim | Detector::Both => &by_membership::ByMembership,
             Detector::Phi => &by_phi::ByPhi,

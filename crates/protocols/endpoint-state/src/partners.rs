@@ -3,7 +3,6 @@
 
 use crate::detect::Detection;
 use crate::message::Message;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::SUM_MASK;
 use bruit_proto::{Change, Context, PeerId, Peers, Sorted, Time};
@@ -37,7 +36,7 @@ impl Detection {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Records whether a member runs endpoint state. Call this after each change of the member.
     pub fn set_runs_state(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, runs_state: bool) {
         let is_stateless = !runs_state && cx.peers.contains(peer);

@@ -1,7 +1,6 @@
 //! Persists the generation, so that the next process starts above it, and the shared keys that this
 //! node wrote, which are part of no other node's state.
 
-use crate::spread::Spread;
 use crate::state::{State, Timer};
 use crate::value::{Key, Value};
 use bruit_data_structures::Hlc;
@@ -29,7 +28,7 @@ pub(crate) struct Persistence {
     restored: Vec<(Key, Value)>,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Enables persistence, and loads the generation and shared keys that an earlier process left
     /// in `restored`. Unreadable rows are counted in
     /// [`Counters::unreadable`](crate::Counters::unreadable).

@@ -7,7 +7,6 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::exchange::Difference;
 use crate::message::{Message, Sums, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::{base, delta_size};
 use bruit_data_structures::{Recheck, Stall, StallCause};
@@ -15,7 +14,7 @@ use bruit_proto::{Context, Duration, Origin, PeerId, Time};
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns the differences from peers that the exchange is failing to close.
     pub fn stall(&self, now: Time) -> Option<Stall> {
         let mut stall = self.stalls.stall(now)?;

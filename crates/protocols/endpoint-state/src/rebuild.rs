@@ -8,7 +8,6 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::event::{Event, Refused};
 use crate::message::{Ack, Message};
-use crate::spread::Spread;
 use crate::state::{State, Timer};
 use bruit_proto::{Context, PeerId, Sorted};
 use std::collections::BTreeMap;
@@ -26,7 +25,7 @@ pub(crate) struct Rebuild {
     remaining: BTreeMap<PeerId, u64>,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Drops the values that other nodes wrote in a namespace, and fetches them from peers one
     /// packet at a time. This node's own values stay, because it is their source. Returns the
     /// number of writers.

@@ -10,7 +10,6 @@
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
 use crate::key_list;
-use crate::spread::Spread;
 use crate::state::{Phase, State};
 use crate::value::{Key, Value};
 use bruit_data_structures::Hlc;
@@ -94,7 +93,7 @@ impl Tombstones {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Removes one of this node's own keys, which frees its space immediately.
     ///
     /// # Errors

@@ -9,7 +9,6 @@ use crate::disguised::Request;
 use crate::endpoint::Status;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Message, Syn};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::LastSeen;
 use crate::value::{Key, Value};
@@ -39,7 +38,7 @@ pub(crate) struct Repair {
     next_request: Time,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Sets the random number of this process, before the start. Its generations then include a
     /// random step, so that they differ from those of other processes whatever the clock and the
     /// disk did, and the node audits the copies that its peers hold.

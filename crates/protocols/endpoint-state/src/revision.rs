@@ -1,7 +1,6 @@
 //! The announcement of a node's wire revision.
 
 use crate::endpoint::Endpoint;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::value::{Key, Value};
 use bruit_proto::reserved::{STATE_REVISION_KEY, STATE_REVISION_MARKER_KEY};
@@ -29,7 +28,7 @@ fn announced(endpoint: &Endpoint) -> Option<u8> {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Announces this node's wire revision in a value that reads do not return and limits do not
     /// count. Peers report its arrival as a change.
     #[doc(hidden)]

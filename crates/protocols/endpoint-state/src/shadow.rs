@@ -2,7 +2,6 @@
 //! from the seeds. No other state is applied until it ends.
 
 use crate::message::{Ack, Message, Syn};
-use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use crate::value::{Key, Value};
 use bruit_proto::{Context, Origin, PeerId, Time};
@@ -20,7 +19,7 @@ pub(crate) struct Shadow {
     starting_seeds: BTreeSet<PeerId>,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     pub(crate) fn begin_shadow(&mut self, cx: &mut Context<'_, Self>) {
         let until = cx.now + self.config.shadow_limit;
         self.phase = Phase::Shadow(Shadow {

@@ -1,49 +1,14 @@
 use bruit_data_structures::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 
-/// The strategy that disseminates changes ahead of the exchange. [`State`](crate::State) decides
-/// which changes are new.
-pub trait Spread {
-    /// Handles a `change`: a node has values above a version. `from` is the peer that sent it.
-    ///
-    /// Adds the peers to push it to immediately to `out`. Returns the version above which to send,
-    /// which is lower than the given one if an earlier change is still queued.
-    fn news(
-        &mut self,
-        change: (PeerId, u64),
-        from: Option<PeerId>,
-        me: PeerId,
-        peers: &dyn Peers,
-        rng: &mut Rng,
-        out: &mut Vec<PeerId>,
-    ) -> u64;
-
-    /// Records that a duplicate of the change to `node` arrived, so that one fewer transmission is
-    /// needed.
-    fn again(&mut self, node: PeerId, peers: u32);
-
-    /// Drops the queued change of a node that has started a new generation or was removed.
-    fn forget(&mut self, node: PeerId);
-
-    /// Fills a packet to `to`: calls `offer` with each queued node and its base version, until
-    /// `offer` returns `false`.
-    fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(PeerId, u64) -> bool);
-
-    /// Returns whether no change is queued.
-    fn is_quiet(&self) -> bool;
-
-    /// Returns the number of changes dropped so far because the queue was full.
-    fn dropped(&self) -> u64;
-}
-
-/// The default [`Spread`]. It pushes a change to both ring neighbours and a few random peers
-/// ([`bruit_data_structures::targets`]), then piggybacks it, least transmitted first, until the copies sent and
-/// received reach a limit that grows with log n.
+/// Disseminates changes ahead of the exchange. It pushes a change to both ring neighbours and a few
+/// random peers ([`targets`]), then piggybacks it, least transmitted first, until the copies sent
+/// and received reach a limit that grows with log n.
 ///
 /// The queue has one entry per node. A later change replaces the queued one and keeps its base
 /// version.
 #[derive(Clone, Debug)]
-pub struct Relay {
+pub(crate) struct Relay {
     backlog: RetransmitQueue<PeerId, Piggyback>,
 }
 
@@ -71,8 +36,12 @@ impl Default for Relay {
     }
 }
 
-impl Spread for Relay {
-    fn news(
+impl Relay {
+    /// Handles a change: `node` has values above a version. `from` is the peer that sent it.
+    ///
+    /// Adds the peers to push it to immediately to `out`. Returns the version above which to send,
+    /// which is lower than the given one if an earlier change is still queued.
+    pub(crate) fn on_change(
         &mut self,
         (node, above): (PeerId, u64),
         from: Option<PeerId>,
@@ -96,15 +65,25 @@ impl Spread for Relay {
         above
     }
 
-    fn forget(&mut self, node: PeerId) {
+    /// Drops the queued change of a node that has started a new generation or was removed.
+    pub(crate) fn forget(&mut self, node: PeerId) {
         self.backlog.remove(&node);
     }
 
-    fn again(&mut self, node: PeerId, peers: u32) {
+    /// Records that a duplicate of the change to `node` arrived, so that one fewer transmission is
+    /// needed.
+    pub(crate) fn on_duplicate(&mut self, node: PeerId, peers: u32) {
         self.backlog.count(&node, 1, transmit_limit(RETRANSMIT_MULT, peers));
     }
 
-    fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(PeerId, u64) -> bool) {
+    /// Fills a packet to `to`: calls `offer` with each queued node and its base version, until
+    /// `offer` returns `false`.
+    pub(crate) fn fill(
+        &mut self,
+        to: PeerId,
+        peers: u32,
+        offer: &mut dyn FnMut(PeerId, u64) -> bool,
+    ) {
         self.backlog.offer(transmit_limit(RETRANSMIT_MULT, peers), |piece| {
             if piece.recipients.contains(&to) {
                 Offered::Skipped
@@ -116,11 +95,13 @@ impl Spread for Relay {
         });
     }
 
-    fn is_quiet(&self) -> bool {
+    /// Returns whether no change is queued.
+    pub(crate) fn is_quiet(&self) -> bool {
         self.backlog.is_empty()
     }
 
-    fn dropped(&self) -> u64 {
+    /// Returns the number of changes dropped so far because the queue was full.
+    pub(crate) fn dropped(&self) -> u64 {
         self.backlog.dropped()
     }
 }
@@ -135,7 +116,7 @@ mod tests {
         let ids: Vec<PeerId> = (1..=200).map(PeerId).collect();
         let (mut relay, mut rng) = (Relay::default(), Rng::seeded(1));
         let mut queue = |above| {
-            relay.news(
+            relay.on_change(
                 (PeerId(9), above),
                 None,
                 PeerId(9),

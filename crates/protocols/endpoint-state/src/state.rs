@@ -20,7 +20,7 @@ use crate::rebuild::Rebuild;
 use crate::remove::Tombstones;
 use crate::repair::Repair;
 use crate::shadow::Shadow;
-use crate::spread::{Relay, Spread};
+use crate::spread::Relay;
 use crate::store::StoreLink;
 use crate::table::Table;
 use crate::trace::Tracer;
@@ -67,9 +67,9 @@ pub(crate) enum Phase {
 /// The bytes reserved for the checksum when changes are piggybacked.
 const SUM_ROOM: usize = 8;
 
-/// The endpoint state protocol of one node. `S` disseminates changes ahead of the exchange.
+/// The endpoint state protocol of one node.
 #[derive(Debug)]
-pub struct State<S: Spread = Relay> {
+pub struct State {
     pub(crate) me: PeerId,
     pub(crate) config: Arc<Config>,
     pub(crate) table: Table,
@@ -77,8 +77,8 @@ pub struct State<S: Spread = Relay> {
     pub(crate) versions: Versions,
     pub(crate) hlc: Hlc,
     pub(crate) validator: Validator,
-    /// The strategy that disseminates changes ahead of the exchange.
-    pub(crate) spread: S,
+    /// Disseminates changes ahead of the exchange.
+    pub(crate) spread: Relay,
     pub(crate) repeats: Repeats,
     pub(crate) tree: Tree,
     pub(crate) pacer: Pacer,
@@ -103,22 +103,12 @@ pub struct State<S: Spread = Relay> {
     pub(crate) counters: Counters,
 }
 
-impl<S: Spread + Default> State<S> {
+impl State {
     /// Creates the protocol for the node `me`.
     ///
     /// # Panics
     /// Panics if `config` fails [`Config::check`].
     pub fn new(me: PeerId, config: Arc<Config>) -> Self {
-        State::with(me, config, S::default())
-    }
-}
-
-impl<S: Spread> State<S> {
-    /// Creates the protocol for the node `me`, with the given dissemination strategy.
-    ///
-    /// # Panics
-    /// Panics if `config` fails [`Config::check`].
-    pub fn with(me: PeerId, config: Arc<Config>, spread: S) -> Self {
         config.check().expect("the configuration is valid");
         State {
             me,
@@ -127,7 +117,7 @@ impl<S: Spread> State<S> {
             versions: Versions::default(),
             hlc: Hlc::default(),
             validator: Validator::new(config.schemas.clone()),
-            spread,
+            spread: Relay::default(),
             repeats: Repeats::default(),
             tree: Tree::default(),
             pacer: Pacer::default(),
@@ -267,7 +257,7 @@ impl<S: Spread> State<S> {
         let live = Sorted(self.detection.partners());
         let mut out = Vec::new();
         let peers = self.gossip_peers(&live, cx.peers);
-        let above = self.spread.news((node, above), from, self.me, peers, cx.rng, &mut out);
+        let above = self.spread.on_change((node, above), from, self.me, peers, cx.rng, &mut out);
         let successor = peers.next(self.me).filter(|successor| out.contains(successor));
         self.push_to(cx, &out, node, above);
         if let Some(successor) = successor {
@@ -344,7 +334,7 @@ impl<S: Spread> State<S> {
     }
 }
 
-impl<S: Spread> Protocol for State<S> {
+impl Protocol for State {
     type Message = Message;
     type Timer = Timer;
     type Event = Event;

@@ -7,7 +7,6 @@
 use crate::endpoint::{Endpoint, Status};
 use crate::event::Event;
 use crate::remove::NotRemoved;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::store_cache::SharedWrite;
 use crate::value::{Key, Value};
@@ -58,7 +57,7 @@ impl StoreLink {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Takes the writes to shared keys that the store must be given: those made since the last
     /// call, locally or by members without the store. The first call returns all shared keys.
     pub fn take_shared_writes(&mut self) -> BTreeMap<Key, SharedWrite> {

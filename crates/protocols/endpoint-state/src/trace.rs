@@ -4,7 +4,6 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::message::{Ack, Syn};
 use crate::notation::Exchange;
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::PeerId;
 
@@ -29,7 +28,7 @@ impl Tracer {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Returns the last exchange that this node initiated.
     pub fn trace(&self) -> Option<&Exchange> {
         self.tracer.finished.as_ref()

@@ -14,7 +14,6 @@ mod repeat;
 
 use crate::delta::Delta;
 use crate::disguised::TreeMessage;
-use crate::spread::Spread;
 use crate::state::{State, Timer};
 use batch::Link;
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Rng, Time};
@@ -96,7 +95,7 @@ fn pick(rng: &mut Rng, peers: &[PeerId]) -> Option<PeerId> {
     (!peers.is_empty()).then(|| peers[rng.below(peers.len() as u32) as usize])
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Takes part in the tree from now on, if the settings allow it.
     pub(crate) fn enable_tree(&mut self, cx: &mut Context<'_, Self>) {
         if self.tree.is_enabled || self.config.beats() || !self.config.spread || !self.is_running()

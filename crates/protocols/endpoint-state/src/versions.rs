@@ -3,7 +3,6 @@
 use crate::digest::Digest;
 use crate::event::Event;
 use crate::heart_beat::HeartBeat;
-use crate::spread::Spread;
 use crate::state::{Phase, State, Timer};
 use bruit_proto::{Context, Duration, mutant};
 
@@ -33,7 +32,7 @@ impl Versions {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     pub(crate) fn beat(&mut self) {
         let version = self.versions.issue();
         self.table.change(self.me, |own| own.heart_beat.version = version);

@@ -16,7 +16,7 @@
 
 use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
-use crate::spread::{Relay, Spread};
+use crate::spread::Relay;
 use bruit_data_structures::targets;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
@@ -120,7 +120,7 @@ impl Batch {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Returns whether new events are forwarded in batches.
     pub(crate) fn is_batching(&self, now: Time) -> bool {
         self.joined

@@ -3,7 +3,6 @@
 
 use crate::events::Events;
 use crate::id::{EventId, Stamp};
-use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
 use crate::user_event::{Refused, UserEvent, Wait};
 use bruit_data_structures::Filter;
@@ -29,7 +28,7 @@ pub(crate) enum Search {
     Ended,
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Broadcasts an event to all nodes that match `filter`, including the local node, and returns
     /// its id.
     ///

@@ -4,7 +4,7 @@
 use crate::carried_event::CarriedEvent;
 use crate::events::Events;
 use crate::id::Stamp;
-use crate::spread::{Carried, Relay, SpreadMode};
+use crate::spread::{Carried, Relay, Spread};
 use crate::store::{Arrival, Transport};
 use bruit_proto::{Context, PeerId};
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ impl Events {
     /// Delegates the dissemination of local events to a carrier protocol, instead of relaying them.
     #[must_use]
     pub fn carried(mut self) -> Self {
-        self.spread = SpreadMode::Carried(Carried::default());
+        self.spread = Spread::Carried(Carried::default());
         self
     }
 
@@ -25,7 +25,7 @@ impl Events {
     pub fn also_carried(mut self) -> Self {
         let mut relay = Relay::default();
         relay.outgoing = Some(Vec::new());
-        self.spread = SpreadMode::Relay(relay);
+        self.spread = Spread::Relay(relay);
         self
     }
 
@@ -61,8 +61,8 @@ impl Events {
     /// Returns whether any event is waiting for the carrier or is still being disseminated by it.
     pub fn has_carried(&self) -> bool {
         match &self.spread {
-            SpreadMode::Carried(carried) => !carried.in_flight.is_empty(),
-            SpreadMode::Relay(relay) => {
+            Spread::Carried(carried) => !carried.in_flight.is_empty(),
+            Spread::Relay(relay) => {
                 relay.outgoing.as_ref().is_some_and(|outgoing| !outgoing.is_empty())
             }
         }
@@ -72,10 +72,8 @@ impl Events {
     /// call, and with [`also_carried`](Events::also_carried) also those received from peers.
     pub fn take_outgoing(&mut self, cx: &Context<'_, Self>) -> Vec<CarriedEvent> {
         let stamps = match &mut self.spread {
-            SpreadMode::Carried(carried) => std::mem::take(&mut carried.outgoing),
-            SpreadMode::Relay(relay) => {
-                relay.outgoing.as_mut().map(std::mem::take).unwrap_or_default()
-            }
+            Spread::Carried(carried) => std::mem::take(&mut carried.outgoing),
+            Spread::Relay(relay) => relay.outgoing.as_mut().map(std::mem::take).unwrap_or_default(),
         };
         let to_carried = |stamp| {
             self.store
@@ -87,7 +85,7 @@ impl Events {
 
     /// Records that the carrier has finished disseminating all events except those in `in_flight`.
     pub fn retain_in_flight(&mut self, cx: &mut Context<'_, Self>, in_flight: &BTreeSet<Stamp>) {
-        let SpreadMode::Carried(carried) = &mut self.spread else { return };
+        let Spread::Carried(carried) = &mut self.spread else { return };
         carried.in_flight.retain(|stamp| in_flight.contains(stamp));
         self.update_infective(cx);
     }

@@ -8,7 +8,6 @@
 use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::Message;
-use crate::spread::Spread;
 use bruit_proto::Context;
 
 /// Positions in the sequence of local events, as Lamport times.
@@ -39,7 +38,7 @@ impl Confirmation {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Returns the Lamport time of this process's latest event, which is zero if it has sent none.
     /// Returns `None` while an event is deferred, and has no time yet.
     pub fn latest_local_time(&self) -> Option<u64> {

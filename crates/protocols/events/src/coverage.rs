@@ -6,7 +6,6 @@ use crate::coverage_tracker::{CoverageTracker, Holders, MAX_IDS, MAX_NAMED};
 use crate::events::{Event, Events, Timer};
 use crate::id::EventId;
 use crate::message::{Answer, Have, Message, Report};
-use crate::spread::Spread;
 use crate::store::Arrival;
 use crate::user_event::{UserEvent, Wait};
 use bruit_proto::{Context, Duration, Origin, PeerId, Time, mutant};
@@ -33,7 +32,7 @@ pub enum Covered {
     Counted(u32),
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// The time for which coverage is tracked, and thus the longest that a caller can wait for it.
     pub const COVERED_FOR: Duration = Duration::from_secs(60);
 

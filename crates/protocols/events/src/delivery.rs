@@ -5,7 +5,6 @@ use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
 use crate::message::Message;
 use crate::order::{Order, Released};
-use crate::spread::Spread;
 use crate::store::{Arrival, StoredEvent};
 use crate::user_event::{Delivered, UserEvent};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
@@ -44,7 +43,7 @@ pub(crate) struct Delivery {
     armed: Option<Time>,
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Declares that the caller reads the [mark](Events::mark) of each delivered event. Events that
     /// are not new to this node are then emitted too, in order with the others, for a consumer that
     /// keeps its own record of them.

@@ -28,7 +28,7 @@ use crate::persistence::Persistence;
 use crate::progress::Progress;
 use crate::retransmission::Missing;
 use crate::session::{self, RepairSessions};
-use crate::spread::{Spread, SpreadMode};
+use crate::spread::{Relay, Spread};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent, Wait};
 use bruit_data_structures::{Lamport, Seen};
@@ -81,7 +81,7 @@ const DIGEST_RESERVE: usize = 16;
 
 /// The event broadcast protocol of one node. See the [crate documentation](crate) for an overview.
 #[derive(Debug)]
-pub struct Events<S: Spread = SpreadMode> {
+pub struct Events {
     pub(crate) me: PeerId,
     pub(crate) config: Config,
     /// The local node's name and tags, which event filters are matched against.
@@ -91,7 +91,7 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) trackers: Vec<CoverageTracker>,
     pub(crate) store: Store,
     pub(crate) delivery: Delivery,
-    pub(crate) spread: S,
+    pub(crate) spread: Spread,
     pub(crate) batch: Batch,
     pub(crate) missing: Missing,
     /// The events that the local node is still disseminating.
@@ -131,23 +131,13 @@ pub struct Events<S: Spread = SpreadMode> {
     pub(crate) persistence: Option<Box<Persistence>>,
 }
 
-impl<S: Spread + Default> Events<S> {
+impl Events {
     /// Creates the protocol for node `me`. `session` is a random number that differs for each start
     /// of the process.
     ///
     /// # Panics
     /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
-    pub fn new(me: PeerId, session: u64, config: Config) -> Self {
-        Events::with(me, session, config, S::default())
-    }
-}
-
-impl<S: Spread> Events<S> {
-    /// Creates the protocol like [`new`](Events::new), with a custom dissemination strategy.
-    ///
-    /// # Panics
-    /// Panics if `config` is invalid. Validate it with [`Config::check`] first.
-    pub fn with(me: PeerId, session: u64, mut config: Config, spread: S) -> Self {
+    pub fn new(me: PeerId, session: u64, mut config: Config) -> Self {
         config.check().expect("the configuration must be valid");
         if let Some(rate) = config.max_rate {
             config.window = rate.window();
@@ -160,7 +150,7 @@ impl<S: Spread> Events<S> {
             trackers: Vec::new(),
             store: Store::new(config.window, config.window_bytes),
             delivery: Delivery::default(),
-            spread,
+            spread: Spread::Relay(Relay::default()),
             batch: Batch::default(),
             missing: Missing::default(),
             infective: BTreeSet::new(),
@@ -272,7 +262,7 @@ impl<S: Spread> Events<S> {
             Seen::Again => {
                 self.counters.duplicates += 1;
                 self.batch.on_duplicate(&event.stamp, arrival.via);
-                self.spread.again(event.stamp, arrival.via, cx.peers.cluster_size());
+                self.spread.on_duplicate(event.stamp, arrival.via, cx.peers.cluster_size());
                 self.update_infective(cx);
                 if mutant("event delivered twice") {
                     self.emit(cx, &event, arrival, None);
@@ -333,9 +323,9 @@ impl<S: Spread> Events<S> {
             && stored.event.wait == Wait::No
             && self.is_batching(cx.now);
         if transport == Transport::Group || is_batched {
-            self.spread.overheard(stamp);
+            self.spread.note_for_carrier(stamp);
         } else {
-            self.spread.news(stamp, via, self.me, cx.peers, cx.rng, &mut out);
+            self.spread.on_new(stamp, via, self.me, cx.peers, cx.rng, &mut out);
         }
         for peer in &out {
             self.counters.relayed += 1;
@@ -424,7 +414,7 @@ impl<S: Spread> Events<S> {
     }
 }
 
-impl<S: Spread> Protocol for Events<S> {
+impl Protocol for Events {
     type Message = Message;
     type Timer = Timer;
     type Event = Event;

@@ -2,7 +2,6 @@
 
 use crate::events::{Events, Timer};
 use crate::message::Message;
-use crate::spread::Spread;
 use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time, Wire, mutant};
 
@@ -24,7 +23,7 @@ const MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// event is stored at the highest rate.
 const LOSSY_MISMATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists,
     /// one side is missing an event.
     pub(crate) fn on_digest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, digest: u32) {

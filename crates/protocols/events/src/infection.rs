@@ -4,7 +4,6 @@
 use crate::config::Config;
 use crate::events::{Event, Events};
 use crate::id::{EventId, Stamp};
-use crate::spread::Spread;
 use crate::user_event::UserEvent;
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::sync::Arc;
@@ -47,7 +46,7 @@ pub struct Infection {
     pub standing: InfectionState,
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Iterates over the stored events, oldest first. `peers` is the number of peers, which
     /// determines the transmit limit.
     pub fn infections(&self, now: Time, peers: u32) -> impl DoubleEndedIterator<Item = Infection> {
@@ -100,7 +99,7 @@ impl<S: Spread> Events<S> {
         let batch = &self.batch;
         let peers = cx.peers.cluster_size();
         self.infective.retain(|stamp| {
-            let is_active = spread.tells(stamp, peers)
+            let is_active = spread.is_spreading(stamp, peers)
                 || batch.contains(stamp)
                 || self.delivery.order.contains(stamp);
             if !is_active {

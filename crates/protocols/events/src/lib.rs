@@ -40,9 +40,8 @@
 //! * **Restarts.** With persistence, an event's stamp is written before the event is delivered.
 //!   After a restart, the node restores its stamps and clock, and delivers the events sent while it
 //!   was down, provided that its peers still store them.
-//! * **Dissemination.** A [`Spread`] strategy decides where copies are sent. [`Relay`] is the
-//!   built-in gossip, and [`Carried`] delegates to a separate protocol. Digests and neighbour
-//!   checks repair gaps with either strategy.
+//! * **Dissemination.** [`Relay`] is the built-in gossip, and [`Events::carried`] delegates to a
+//!   separate protocol instead. Digests and neighbour checks repair gaps in either case.
 //! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded
 //!   together, with half as many copies. Events whose serials were skipped are requested by
 //!   datagram. The window limits the sustainable rate, and [`Config::max_rate`] enlarges it.
@@ -104,6 +103,6 @@ pub use infection::{Infection, InfectionState};
 pub use message::{Answer, Have, Hello, Message, Reply, Report, Trace};
 pub use order::MAX_ORDER_WAIT;
 pub use rate::MaxRate;
-pub use spread::{Carried, Relay, Spread, SpreadMode};
+pub use spread::Relay;
 pub use store::Store;
 pub use user_event::{Delivered, Refused, UserEvent, Wait};

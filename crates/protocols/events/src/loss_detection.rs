@@ -9,7 +9,6 @@ use crate::events::Events;
 use crate::id::Stamp;
 use crate::ledger::{Moment, Run};
 use crate::message::Hello;
-use crate::spread::Spread;
 use bruit_proto::{CloseReason, Context, Duration, PeerId, StreamId, Time, mutant};
 
 /// After this long without a new event or report, an event that is missing both here and at a peer
@@ -42,7 +41,7 @@ impl LossDetection {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Handles the runs of a peer's ledger.
     pub(crate) fn on_runs(&mut self, cx: &mut Context<'_, Self>, runs: impl Iterator<Item = Run>) {
         let clock = self.clock.now();

@@ -30,7 +30,6 @@ use crate::events::{Events, Timer};
 use crate::id::{EventId, Stamp};
 use crate::ledger::Moment;
 use crate::losses::Resumed;
-use crate::spread::Spread;
 use crate::store::StoredEvent;
 use bruit_proto::{
     Batch, Context, Duration, PeerId, PersistError, Reader, Receipt, Restored, Wall, mutant,
@@ -81,7 +80,7 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    fn schedule_put<S: Spread>(&mut self, cx: &mut Context<'_, Events<S>>, stamp: Stamp) {
+    fn schedule_put(&mut self, cx: &mut Context<'_, Events>, stamp: Stamp) {
         if self.put.is_empty() {
             let factor = if mutant("event ids synced late") { 20 } else { 1 };
             cx.set(Timer::Keep, self.flush_delay * factor);
@@ -143,24 +142,14 @@ impl Persistence {
     }
 
     /// Moves the join marker above a Lamport time. `joined_at` applies if there is no marker yet.
-    fn raise_marker<S: Spread>(
-        &mut self,
-        cx: &mut Context<'_, Events<S>>,
-        ltime: u64,
-        joined_at: Wall,
-    ) {
+    fn raise_marker(&mut self, cx: &mut Context<'_, Events>, ltime: u64, joined_at: Wall) {
         let marker = Stamp { ltime: ltime + 1, id: EventId { origin: PeerId::NONE, serial: 0 } };
         if self.marker < Some(marker) {
             self.set_marker(cx, marker, joined_at);
         }
     }
 
-    fn set_marker<S: Spread>(
-        &mut self,
-        cx: &mut Context<'_, Events<S>>,
-        marker: Stamp,
-        joined_at: Wall,
-    ) {
+    fn set_marker(&mut self, cx: &mut Context<'_, Events>, marker: Stamp, joined_at: Wall) {
         cx.write_ahead(encode_key(&marker));
         self.schedule_put(cx, marker);
         match self.marker.replace(marker) {
@@ -223,7 +212,7 @@ impl Persistence {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Enables persistence, starting from the rows that earlier processes of this node left.
     /// Unreadable rows are counted.
     pub fn with_persistence(mut self, restored: &Restored) -> Self {

@@ -6,7 +6,6 @@
 use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::Message;
-use crate::spread::Spread;
 use bruit_data_structures::{Recheck, Stall, StallCause, Stalls};
 use bruit_proto::{Context, Duration, PeerId, Time};
 use std::collections::BTreeMap;
@@ -54,7 +53,7 @@ impl Progress {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Returns the differences from live peers that repair is failing to close. That from a dead
     /// peer keeps its age for a while, in case the peer is flapping.
     pub fn stall(&self, now: Time, is_live: impl Fn(PeerId) -> bool) -> Option<Stall> {

@@ -7,7 +7,6 @@
 use crate::disguised::EventRequest;
 use crate::events::Events;
 use crate::id::EventId;
-use crate::spread::Spread;
 use bruit_proto::{Context, Origin, Time};
 use std::collections::BTreeMap;
 
@@ -27,7 +26,7 @@ const ATTEMPTS_PER_QUIET: u32 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Missing(BTreeMap<EventId, (Time, u8)>);
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Records the serials that were skipped before a new event. They are requested once they can
     /// no longer be in flight.
     pub(crate) fn note_skipped_serials(&mut self, now: Time, id: EventId) {

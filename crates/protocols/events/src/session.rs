@@ -8,7 +8,6 @@ use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::{Hello, Message, Reply};
 use crate::progress::BACKLOG_AGE;
-use crate::spread::Spread;
 use crate::store::{Arrival, Transport};
 use bruit_data_structures::{Limits, Seen, Sessions, StallCause};
 use bruit_proto::{
@@ -70,7 +69,7 @@ impl Offer<Message> for Frame<'_, '_> {
     }
 }
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Returns whether a session may skip the backoff.
     ///
     /// The backoff avoids repeating a session for a mismatch that it cannot fix. It must not delay
@@ -411,12 +410,11 @@ impl<S: Spread> Events<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spread::SpreadMode;
 
     #[test]
     fn new_mismatch_skips_the_backoff() {
         let (since, now) = (Time(1_000_000), Time(5_000_000));
-        let mut events = Events::<SpreadMode>::new(PeerId(1), 1, Config::default());
+        let mut events = Events::new(PeerId(1), 1, Config::default());
         events.mismatch_since = Some(since);
         assert!(!events.is_urgent(now), "an old mismatch is not urgent");
         events.matched_since_session = true;

@@ -5,64 +5,10 @@ use bruit_data_structures::{Offered, RetransmitQueue, targets, transmit_limit};
 use bruit_proto::{PeerId, Peers, Rng};
 use std::collections::BTreeSet;
 
-/// A strategy for disseminating new events. [`Events`](crate::Events) deduplicates the events
+/// The strategy for disseminating new events. [`Events`](crate::Events) deduplicates the events
 /// before it calls the strategy.
-///
-/// Where `peers` is a `u32`, it is the number of peers in the cluster.
-pub trait Spread {
-    /// Handles a new event, received from `from` or published locally. Appends to `out` the peers
-    /// to send it to immediately.
-    fn news(
-        &mut self,
-        stamp: Stamp,
-        from: Option<PeerId>,
-        me: PeerId,
-        peers: &dyn Peers,
-        rng: &mut Rng,
-        out: &mut Vec<PeerId>,
-    );
-
-    /// Handles a new event that the strategy need not forward, because it arrived by IP multicast
-    /// or is sent in a batch.
-    fn overheard(&mut self, stamp: Stamp) {
-        let _ = stamp;
-    }
-
-    /// Returns whether [`Events`](crate::Events) may bypass the strategy under load, and forward
-    /// events in batches itself.
-    fn allows_batching(&self) -> bool {
-        false
-    }
-
-    /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this
-    /// peer needs no copy.
-    fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32);
-
-    /// Selects events to piggyback on a packet to `to`, by calling `offer` until it returns
-    /// `false`.
-    fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool);
-
-    /// Returns whether the event is still being disseminated.
-    fn tells(&self, stamp: &Stamp, peers: u32) -> bool;
-
-    /// Stops disseminating an event that was evicted from the window.
-    fn forget(&mut self, stamp: &Stamp) {
-        let _ = stamp;
-    }
-
-    /// Returns the number of copies of an event that are left to send, if that is known in advance.
-    fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32>;
-
-    /// Returns whether nothing is left to send.
-    fn is_quiet(&self) -> bool;
-
-    /// Returns the total number of events dropped because a queue was full.
-    fn dropped(&self) -> u64;
-}
-
-/// A choice between the built-in strategies, made at run time.
 #[derive(Clone, Debug)]
-pub enum SpreadMode {
+pub(crate) enum Spread {
     /// Gossip by this protocol. This is the default.
     Relay(Relay),
     /// Dissemination by a separate carrier protocol.
@@ -74,7 +20,7 @@ pub enum SpreadMode {
 /// Only the origin passes an event to the carrier. An event received from a peer came from the
 /// carrier or from a repair.
 #[derive(Clone, Debug, Default)]
-pub struct Carried {
+pub(crate) struct Carried {
     /// Local events that the carrier has not taken yet. The list is drained after every protocol
     /// callback.
     pub(crate) outgoing: Vec<Stamp>,
@@ -144,8 +90,11 @@ impl Default for Relay {
     }
 }
 
-impl Spread for Relay {
-    fn news(
+// Where `peers` is a `u32`, it is the number of peers in the cluster.
+impl Spread {
+    /// Handles a new event, received from `from` or published locally. Appends to `out` the peers
+    /// to send it to immediately.
+    pub(crate) fn on_new(
         &mut self,
         stamp: Stamp,
         from: Option<PeerId>,
@@ -154,37 +103,53 @@ impl Spread for Relay {
         rng: &mut Rng,
         out: &mut Vec<PeerId>,
     ) {
-        targets(peers, rng, me, Relay::RANDOM, from, out);
-        let recipients: Vec<PeerId> = out.iter().copied().chain(from).collect();
-        let copies = recipients.len() as u32;
-        self.queue.put(stamp, Piggyback { stamp, recipients });
-        self.queue.count(&stamp, copies, transmit_limit(Relay::MULT, peers.cluster_size()));
-        if let Some(outgoing) = &mut self.outgoing {
-            outgoing.push(stamp);
+        match self {
+            Spread::Relay(Relay { queue, .. }) => {
+                targets(peers, rng, me, Relay::RANDOM, from, out);
+                let recipients: Vec<PeerId> = out.iter().copied().chain(from).collect();
+                let copies = recipients.len() as u32;
+                queue.put(stamp, Piggyback { stamp, recipients });
+                queue.count(&stamp, copies, transmit_limit(Relay::MULT, peers.cluster_size()));
+            }
+            Spread::Carried(carried) if from.is_none() => carried.outgoing.push(stamp),
+            Spread::Carried(_) => {}
+        }
+        self.note_for_carrier(stamp);
+    }
+
+    /// Records a new event for the carrier, if there is one. This is all that an event needs if it
+    /// arrived by IP multicast or is sent in a batch.
+    pub(crate) fn note_for_carrier(&mut self, stamp: Stamp) {
+        match self {
+            Spread::Relay(Relay { outgoing: Some(outgoing), .. }) => outgoing.push(stamp),
+            Spread::Relay(_) => {}
+            Spread::Carried(carried) => _ = carried.in_flight.insert(stamp),
         }
     }
 
-    fn overheard(&mut self, stamp: Stamp) {
-        if let Some(outgoing) = &mut self.outgoing {
-            outgoing.push(stamp);
-        }
+    /// Returns whether [`Events`](crate::Events) may bypass the strategy under load, and forward
+    /// events in batches itself.
+    pub(crate) fn allows_batching(&self) -> bool {
+        matches!(self, Spread::Relay(_))
     }
 
-    fn allows_batching(&self) -> bool {
-        true
-    }
-
-    fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
-        if let Some(queued) = self.queue.get_mut(&stamp)
+    /// Handles a duplicate from `from`. It counts towards the transmit limit, and shows that this
+    /// peer needs no copy.
+    pub(crate) fn on_duplicate(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
+        let Spread::Relay(Relay { queue, .. }) = self else { return };
+        if let Some(queued) = queue.get_mut(&stamp)
             && queued.recipients.len() < Relay::MAX_RECIPIENTS
         {
             queued.recipients.extend(from);
         }
-        self.queue.count(&stamp, 1, transmit_limit(Relay::MULT, peers));
+        queue.count(&stamp, 1, transmit_limit(Relay::MULT, peers));
     }
 
-    fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool) {
-        self.queue.offer(transmit_limit(Relay::MULT, peers), |queued| {
+    /// Selects events to piggyback on a packet to `to`, by calling `offer` until it returns
+    /// `false`.
+    pub(crate) fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool) {
+        let Spread::Relay(Relay { queue, .. }) = self else { return };
+        queue.offer(transmit_limit(Relay::MULT, peers), |queued| {
             if queued.recipients.contains(&to) {
                 Offered::Skipped
             } else if offer(queued.stamp) {
@@ -195,128 +160,45 @@ impl Spread for Relay {
         });
     }
 
-    fn tells(&self, stamp: &Stamp, peers: u32) -> bool {
-        self.left(stamp, peers) > Some(0)
+    /// Returns whether the event is still being disseminated.
+    pub(crate) fn is_spreading(&self, stamp: &Stamp, peers: u32) -> bool {
+        match self {
+            Spread::Relay(_) => self.left(stamp, peers) > Some(0),
+            Spread::Carried(carried) => carried.in_flight.contains(stamp),
+        }
     }
 
-    fn forget(&mut self, stamp: &Stamp) {
-        self.queue.remove(stamp);
+    /// Stops disseminating an event that was evicted from the window.
+    pub(crate) fn forget(&mut self, stamp: &Stamp) {
+        match self {
+            Spread::Relay(relay) => _ = relay.queue.remove(stamp),
+            Spread::Carried(carried) => _ = carried.in_flight.remove(stamp),
+        }
     }
 
-    fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
-        let all_reached =
-            self.queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize);
-        if all_reached {
+    /// Returns the number of copies of an event that are left to send, if that is known in advance.
+    pub(crate) fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
+        let Spread::Relay(Relay { queue, .. }) = self else { return None };
+        if queue.get(stamp).is_none_or(|queued| queued.recipients.len() >= peers as usize) {
             return Some(0);
         }
-        let sent = self.queue.sent(stamp);
-        Some(sent.map_or(0, |sent| transmit_limit(Relay::MULT, peers).saturating_sub(sent)))
+        let limit = transmit_limit(Relay::MULT, peers);
+        Some(queue.sent(stamp).map_or(0, |sent| limit.saturating_sub(sent)))
     }
 
-    fn is_quiet(&self) -> bool {
-        self.queue.is_empty()
-    }
-
-    fn dropped(&self) -> u64 {
-        self.queue.dropped()
-    }
-}
-
-impl Spread for Carried {
-    fn news(
-        &mut self,
-        stamp: Stamp,
-        from: Option<PeerId>,
-        _: PeerId,
-        _: &dyn Peers,
-        _: &mut Rng,
-        _: &mut Vec<PeerId>,
-    ) {
-        self.in_flight.insert(stamp);
-        if from.is_none() {
-            self.outgoing.push(stamp);
-        }
-    }
-    fn overheard(&mut self, stamp: Stamp) {
-        self.in_flight.insert(stamp);
-    }
-    fn again(&mut self, _: Stamp, _: Option<PeerId>, _: u32) {}
-    fn fill(&mut self, _: PeerId, _: u32, _: &mut dyn FnMut(Stamp) -> bool) {}
-    fn tells(&self, stamp: &Stamp, _: u32) -> bool {
-        self.in_flight.contains(stamp)
-    }
-    fn forget(&mut self, stamp: &Stamp) {
-        self.in_flight.remove(stamp);
-    }
-    fn left(&self, _: &Stamp, _: u32) -> Option<u32> {
-        None
-    }
-    fn is_quiet(&self) -> bool {
-        self.in_flight.is_empty()
-    }
-    fn dropped(&self) -> u64 {
-        0
-    }
-}
-
-impl Default for SpreadMode {
-    fn default() -> SpreadMode {
-        SpreadMode::Relay(Relay::default())
-    }
-}
-
-impl SpreadMode {
-    fn as_dyn(&self) -> &dyn Spread {
+    /// Returns whether nothing is left to send.
+    pub(crate) fn is_quiet(&self) -> bool {
         match self {
-            SpreadMode::Relay(relay) => relay,
-            SpreadMode::Carried(carried) => carried,
+            Spread::Relay(relay) => relay.queue.is_empty(),
+            Spread::Carried(carried) => carried.in_flight.is_empty(),
         }
     }
-    fn as_mut(&mut self) -> &mut dyn Spread {
-        match self {
-            SpreadMode::Relay(relay) => relay,
-            SpreadMode::Carried(carried) => carried,
-        }
-    }
-}
 
-impl Spread for SpreadMode {
-    fn news(
-        &mut self,
-        stamp: Stamp,
-        from: Option<PeerId>,
-        me: PeerId,
-        peers: &dyn Peers,
-        rng: &mut Rng,
-        out: &mut Vec<PeerId>,
-    ) {
-        self.as_mut().news(stamp, from, me, peers, rng, out);
-    }
-    fn overheard(&mut self, stamp: Stamp) {
-        self.as_mut().overheard(stamp);
-    }
-    fn allows_batching(&self) -> bool {
-        self.as_dyn().allows_batching()
-    }
-    fn again(&mut self, stamp: Stamp, from: Option<PeerId>, peers: u32) {
-        self.as_mut().again(stamp, from, peers);
-    }
-    fn fill(&mut self, to: PeerId, peers: u32, offer: &mut dyn FnMut(Stamp) -> bool) {
-        self.as_mut().fill(to, peers, offer);
-    }
-    fn tells(&self, stamp: &Stamp, peers: u32) -> bool {
-        self.as_dyn().tells(stamp, peers)
-    }
-    fn forget(&mut self, stamp: &Stamp) {
-        self.as_mut().forget(stamp);
-    }
-    fn left(&self, stamp: &Stamp, peers: u32) -> Option<u32> {
-        self.as_dyn().left(stamp, peers)
-    }
-    fn is_quiet(&self) -> bool {
-        self.as_dyn().is_quiet()
-    }
-    fn dropped(&self) -> u64 {
-        self.as_dyn().dropped()
+    /// Returns the total number of events dropped because a queue was full.
+    pub(crate) fn dropped(&self) -> u64 {
+        match self {
+            Spread::Relay(relay) => relay.queue.dropped(),
+            Spread::Carried(_) => 0,
+        }
     }
 }

@@ -3,11 +3,10 @@
 use crate::events::{Event, Events};
 use crate::id::EventId;
 use crate::message::{Message, Trace};
-use crate::spread::Spread;
 use crate::store::millis;
 use bruit_proto::{Context, Origin, PeerId};
 
-impl<S: Spread> Events<S> {
+impl Events {
     /// Queries `peer` for the path by which an event reached it. The response is emitted as
     /// [`Event::Traced`].
     ///

@@ -1,7 +1,6 @@
 use super::Liveness;
 use crate::endpoint::Status;
 use crate::event::{Disagreement, Event, Refused};
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::Entry;
 use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
@@ -10,7 +9,7 @@ use bruit_proto::{Change, Context, Duration, PeerId, Peers, Time};
 /// phi are only recorded.
 pub(super) struct ByMembership;
 
-impl<S: Spread> Liveness<S> for ByMembership {
+impl Liveness for ByMembership {
     fn peers<'a>(&self, _: &'a dyn Peers, members: &'a dyn Peers) -> &'a dyn Peers {
         members
     }
@@ -33,14 +32,14 @@ impl<S: Spread> Liveness<S> for ByMembership {
         Err(Refused::Membership)
     }
 
-    fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
+    fn on_start(&self, state: &mut State, cx: &mut Context<'_, State>) {
         state.start(cx, None);
     }
 
     fn on_peer(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         node: PeerId,
         change: Change,
     ) {
@@ -55,15 +54,15 @@ impl<S: Spread> Liveness<S> for ByMembership {
 
     fn on_disagreement(
         &self,
-        state: &mut State<S>,
-        _: &mut Context<'_, State<S>>,
+        state: &mut State,
+        _: &mut Context<'_, State>,
         disagreement: Disagreement,
     ) {
         state.record_disagreement(disagreement);
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Handles a member that membership reports as alive.
     fn on_member_up(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
         self.make_room(cx, node);

@@ -2,7 +2,6 @@ use super::Liveness;
 use crate::endpoint::Status;
 use crate::event::{Disagreement, Event, Refused};
 use crate::message::Message;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::table::{EchoSent, Entry};
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time};
@@ -11,7 +10,7 @@ use bruit_proto::{Change, Context, Duration, Origin, PeerId, Peers, Time};
 /// echo. Membership only reports new members and graceful leaves.
 pub(super) struct ByPhi;
 
-impl<S: Spread> Liveness<S> for ByPhi {
+impl Liveness for ByPhi {
     fn peers<'a>(&self, live: &'a dyn Peers, _: &'a dyn Peers) -> &'a dyn Peers {
         live
     }
@@ -36,7 +35,7 @@ impl<S: Spread> Liveness<S> for ByPhi {
         Ok(())
     }
 
-    fn on_start(&self, state: &mut State<S>, cx: &mut Context<'_, State<S>>) {
+    fn on_start(&self, state: &mut State, cx: &mut Context<'_, State>) {
         if state.detection.seeds().is_empty() {
             state.start(cx, None)
         } else {
@@ -46,8 +45,8 @@ impl<S: Spread> Liveness<S> for ByPhi {
 
     fn on_peer(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         node: PeerId,
         change: Change,
     ) {
@@ -61,8 +60,8 @@ impl<S: Spread> Liveness<S> for ByPhi {
 
     fn on_disagreement(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         disagreement: Disagreement,
     ) {
         if disagreement.alive {
@@ -73,8 +72,8 @@ impl<S: Spread> Liveness<S> for ByPhi {
 
     fn on_heartbeat(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         node: PeerId,
         is_new_generation: bool,
     ) {
@@ -84,8 +83,8 @@ impl<S: Spread> Liveness<S> for ByPhi {
     /// A restarted node counts as alive only after it has answered an echo in its new generation.
     fn on_generation(
         &self,
-        state: &mut State<S>,
-        cx: &mut Context<'_, State<S>>,
+        state: &mut State,
+        cx: &mut Context<'_, State>,
         node: PeerId,
         status: Status,
     ) {
@@ -99,7 +98,7 @@ impl<S: Spread> Liveness<S> for ByPhi {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Sends an echo request to a node that is not marked as alive: at most once per round, unless
     /// `is_new_generation` marks a new generation.
     fn request_echo(&mut self, cx: &mut Context<'_, Self>, node: PeerId, is_new_generation: bool) {

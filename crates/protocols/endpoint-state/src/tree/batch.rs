@@ -2,7 +2,6 @@
 
 use crate::delta::Delta;
 use crate::disguised::TreeMessage;
-use crate::spread::Spread;
 use crate::state::State;
 use crate::wire::delta_size;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
@@ -64,7 +63,7 @@ impl Link {
     }
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Queues the state of `node` above a version for all neighbours in the tree, except the one
     /// that it came `from`.
     pub(crate) fn forward(

@@ -5,7 +5,6 @@
 //! repairs it long before the next checksum would.
 
 use crate::delta::Delta;
-use crate::spread::Spread;
 use crate::state::State;
 use bruit_proto::{Context, Duration, PeerId};
 
@@ -21,7 +20,7 @@ pub(super) struct Unconfirmed {
     above: u64,
 }
 
-impl<S: Spread> State<S> {
+impl State {
     /// Schedules the repetition of a push of the state of `node` above a version.
     pub(crate) fn expect_push(
         &mut self,

@@ -253,11 +253,7 @@ fn config_is_validated() {
     assert!(Config { window_bytes: 1, ..Config::default() }.check().is_err());
     assert!(
         std::panic::catch_unwind(|| {
-            bruit_events::Events::<bruit_events::Relay>::new(
-                PeerId(1),
-                1,
-                Config { window: 5_000, ..Config::default() },
-            )
+            bruit_events::Events::new(PeerId(1), 1, Config { window: 5_000, ..Config::default() })
         })
         .is_err()
     );
