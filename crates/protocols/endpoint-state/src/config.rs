@@ -6,7 +6,6 @@ use bruit_data_structures::ArrivalWindow;
 use bruit_data_structures::Schema;
 use bruit_proto::Duration;
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// The failure detector that decides which nodes are alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -90,57 +89,32 @@ pub struct Config {
 }
 
 /// The error for a setting of [`Config`] that is out of range.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum BadConfig {
     /// `every` is below 10 ms.
+    #[error("invalid state round interval {0:?}: must be at least 10 ms")]
     Every(Duration),
     /// `round.live` is not 1, 2 or 3.
+    #[error("invalid number of live peers per round {0}: must be 1, 2 or 3")]
     Live(u32),
     /// `packet` is too small for the largest value and its header, or is above 8 KiB.
+    #[error(
+        "invalid state message size {0}: must be {min} to 8192 bytes", min = Config::MIN_PACKET
+    )]
     Packet(usize),
     /// `threshold` is not between 0.1 and 100.
+    #[error("invalid phi threshold {0}: must be between 0.1 and 100")]
     Threshold(f64),
     /// `window` is not between 1 and 10,000.
+    #[error("invalid heartbeat window {0}: must be between 1 and 10000")]
     Window(usize),
     /// `value` is above [`Value::MAX`].
+    #[error("invalid state value limit {0}: must be at most {max} bytes", max = Value::MAX)]
     Value(usize),
     /// `nodes` is zero or above [`Config::MAX_NODES`].
+    #[error("invalid state node limit {0}: must be between 1 and {max}", max = Config::MAX_NODES)]
     Nodes(usize),
 }
-
-impl fmt::Display for BadConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadConfig::Every(d) => {
-                write!(f, "invalid state round interval {d:?}: must be at least 10 ms")
-            }
-            BadConfig::Live(n) => {
-                write!(f, "invalid number of live peers per round {n}: must be 1, 2 or 3")
-            }
-            BadConfig::Packet(n) => write!(
-                f,
-                "invalid state message size {n}: must be {} to 8192 bytes",
-                Config::MIN_PACKET
-            ),
-            BadConfig::Threshold(x) => {
-                write!(f, "invalid phi threshold {x}: must be between 0.1 and 100")
-            }
-            BadConfig::Window(n) => {
-                write!(f, "invalid heartbeat window {n}: must be between 1 and 10000")
-            }
-            BadConfig::Value(n) => {
-                write!(f, "invalid state value limit {n}: must be at most {} bytes", Value::MAX)
-            }
-            BadConfig::Nodes(n) => write!(
-                f,
-                "invalid state node limit {n}: must be between 1 and {}",
-                Config::MAX_NODES
-            ),
-        }
-    }
-}
-
-impl std::error::Error for BadConfig {}
 
 impl Config {
     /// The upper bound of [`Config::nodes`]. The digests of 10,000 nodes fill 130 packets.

@@ -2,7 +2,6 @@ use crate::endpoint::Endpoint;
 use crate::value::{Key, Value};
 use bruit_data_structures::Breach;
 use bruit_proto::{PeerId, Time};
-use std::fmt;
 use std::sync::Arc;
 
 /// An event of endpoint state. The latest value of each key is always reported, but intermediate
@@ -33,12 +32,14 @@ pub enum Event {
 }
 
 /// The reason why a command was refused. A refused command changes nothing.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Refused {
     /// A key name or namespace has this length, which is not between 1 and [`Key::MAX`] bytes, or the
     /// protocol reserves the name for such a value.
+    #[error("{}", describe_name(*.0))]
     Name(usize),
     /// The value is too long.
+    #[error("value of {size} bytes is too long: the limit is {limit}")]
     Value {
         /// The length of the value, in bytes.
         size: usize,
@@ -46,6 +47,7 @@ pub enum Refused {
         limit: usize,
     },
     /// The value violates the schema of its key.
+    #[error("{value:?} for {key} {breach}")]
     Schema {
         /// The key.
         key: Key,
@@ -55,58 +57,41 @@ pub enum Refused {
         breach: Breach,
     },
     /// This node's state has reached its limit on the number or total size of values.
+    #[error(
+        "this node's state is full: the limit is {} keys and {} KiB; remove a key first",
+        Endpoint::MAX_VALUES,
+        Endpoint::MAX_BYTES >> 10
+    )]
     Full,
     /// The node is unknown.
+    #[error("unknown node {0:?}")]
     Unknown(PeerId),
     /// A node cannot remove itself. Shut it down instead.
+    #[error("a node cannot remove itself; shut it down instead")]
     Own,
     /// The node cannot be removed because it is alive.
+    #[error("cannot remove node {0:?} because it is alive; shut it down instead")]
     Alive(PeerId),
     /// The namespace has no keys.
+    #[error("namespace {0:?} has no keys")]
     Namespace(String),
     /// This namespace is being rebuilt, and only one can be rebuilt at a time.
+    #[error("namespace {0:?} is being rebuilt; wait for that to finish")]
     Rebuilding(String),
     /// The membership protocol decides which nodes are members. Use its force-leave instead.
+    #[error("members are managed by the membership protocol; use force-leave instead")]
     Membership,
     /// This node has shut down or was removed.
+    #[error("this node has shut down or was removed; restart it")]
     Stopped,
 }
 
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Name(1..=Key::MAX) => f.write_str("the key is reserved; use another name"),
-            Refused::Name(n) => {
-                write!(f, "invalid key or namespace of {n} bytes: must be 1 to {} bytes", Key::MAX)
-            }
-            Refused::Value { size, limit } => {
-                write!(f, "value of {size} bytes is too long: the limit is {limit}")
-            }
-            Refused::Schema { key, value, breach } => write!(f, "{value:?} for {key} {breach}"),
-            Refused::Full => write!(
-                f,
-                "this node's state is full: the limit is {} keys and {} KiB; remove a key first",
-                Endpoint::MAX_VALUES,
-                Endpoint::MAX_BYTES >> 10
-            ),
-            Refused::Unknown(node) => write!(f, "unknown node {node:?}"),
-            Refused::Own => f.write_str("a node cannot remove itself; shut it down instead"),
-            Refused::Alive(node) => {
-                write!(f, "cannot remove node {node:?} because it is alive; shut it down instead")
-            }
-            Refused::Namespace(namespace) => write!(f, "namespace {namespace:?} has no keys"),
-            Refused::Rebuilding(namespace) => {
-                write!(f, "namespace {namespace:?} is being rebuilt; wait for that to finish")
-            }
-            Refused::Membership => f.write_str(
-                "members are managed by the membership protocol; use force-leave instead",
-            ),
-            Refused::Stopped => f.write_str("this node has shut down or was removed; restart it"),
-        }
+fn describe_name(length: usize) -> String {
+    match length {
+        1..=Key::MAX => "the key is reserved; use another name".into(),
+        _ => format!("invalid key or namespace of {length} bytes: must be 1 to {} bytes", Key::MAX),
     }
 }
-
-impl std::error::Error for Refused {}
 
 /// The visible value of a shared key, and its writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,19 +15,20 @@ use crate::value::{Key, Value};
 use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId, Wall};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 /// The maximum number of local tombstones for shared keys, which take at most 140 kB. A peer that
 /// was partitioned before all of these removals could restore a key that was removed earlier.
 const MAX_REMOVED: usize = 1_024;
 
 /// The reason why a key was not removed. A failed removal changes nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotRemoved {
     /// The key has no value.
+    #[error("key {0} not found")]
     Unknown(Key),
     /// Another node wrote the key, and it must be removed there.
+    #[error("{writer:?} wrote {key}; remove it at that node")]
     Elsewhere {
         /// The key.
         key: Key,
@@ -36,6 +37,10 @@ pub enum NotRemoved {
     },
     /// Another node has an older value for the key, which would become visible again. That value
     /// must be removed first.
+    #[error(
+        "an older value of {key} by {writer:?} would become visible again; remove it at that node \
+         first"
+    )]
     Older {
         /// The key.
         key: Key,
@@ -43,31 +48,9 @@ pub enum NotRemoved {
         writer: PeerId,
     },
     /// This node has shut down or was removed.
+    #[error("this node has shut down or was removed; restart it")]
     Stopped,
 }
-
-impl fmt::Display for NotRemoved {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            NotRemoved::Unknown(key) => write!(f, "key {key} not found"),
-            NotRemoved::Elsewhere { key, writer } => {
-                write!(f, "{writer:?} wrote {key}; remove it at that node")
-            }
-            NotRemoved::Older { key, writer } => {
-                write!(
-                    f,
-                    "an older value of {key} by {writer:?} would become visible again; remove it \
-                     at that node first"
-                )
-            }
-            NotRemoved::Stopped => {
-                f.write_str("this node has shut down or was removed; restart it")
-            }
-        }
-    }
-}
-
-impl std::error::Error for NotRemoved {}
 
 /// The shared keys that this node removed, with the timestamps of the removals.
 #[derive(Debug, Default)]

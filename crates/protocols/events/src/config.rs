@@ -1,6 +1,5 @@
 use crate::rate::MaxRate;
 use crate::user_event::UserEvent;
-use std::fmt;
 use std::time::Duration;
 
 /// Configuration of the [`Events`](crate::Events) protocol.
@@ -46,46 +45,28 @@ pub struct Config {
 }
 
 /// The error returned when a [`Config`] value is out of range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadConfig {
     /// `payload` is above [`UserEvent::MAX_PAYLOAD`].
+    #[error(
+        "invalid event payload limit of {0} bytes: must be at most {max}",
+        max = UserEvent::MAX_PAYLOAD
+    )]
     Payload(usize),
     /// `window` is zero or above [`Config::MAX_WINDOW`].
+    #[error(
+        "invalid event window of {0} events: must be between 1 and {max}",
+        max = Config::MAX_WINDOW
+    )]
     Window(usize),
     /// `window_bytes` is below [`UserEvent::MAX_SIZE`] or above [`Config::MAX_WINDOW_BYTES`].
+    #[error(
+        "invalid event window of {0} bytes: must be between {min} and {max}",
+        min = UserEvent::MAX_SIZE,
+        max = Config::MAX_WINDOW_BYTES
+    )]
     WindowBytes(usize),
 }
-
-impl fmt::Display for BadConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadConfig::Payload(n) => {
-                write!(
-                    f,
-                    "invalid event payload limit of {n} bytes: must be at most {}",
-                    UserEvent::MAX_PAYLOAD
-                )
-            }
-            BadConfig::Window(n) => {
-                write!(
-                    f,
-                    "invalid event window of {n} events: must be between 1 and {}",
-                    Config::MAX_WINDOW
-                )
-            }
-            BadConfig::WindowBytes(n) => {
-                write!(
-                    f,
-                    "invalid event window of {n} bytes: must be between {} and {}",
-                    UserEvent::MAX_SIZE,
-                    Config::MAX_WINDOW_BYTES
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for BadConfig {}
 
 impl Config {
     /// Upper limit of [`window`](Config::window). Every node accepts the fingerprints of this many

@@ -26,16 +26,9 @@ impl fmt::Display for EventId {
 }
 
 /// The error returned when a string is not a valid [`EventId`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid event id: expected two hexadecimal numbers, such as 1f2e3d.4c5b6a")]
 pub struct ParseEventIdError;
-
-impl fmt::Display for ParseEventIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid event id: expected two hexadecimal numbers, such as 1f2e3d.4c5b6a")
-    }
-}
-
-impl std::error::Error for ParseEventIdError {}
 
 impl FromStr for EventId {
     type Err = ParseEventIdError;

@@ -123,11 +123,16 @@ pub struct Delivered {
 }
 
 /// The error returned when an event cannot be published. Nothing was sent.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The name is empty or longer than [`UserEvent::MAX_NAME`]. Contains its length in bytes.
+    #[error(
+        "invalid event name of {0} bytes: must be 1 to {max} bytes long",
+        max = UserEvent::MAX_NAME
+    )]
     Name(usize),
     /// The payload exceeds the configured limit.
+    #[error("event payload of {size} bytes is too large: the limit is {limit}")]
     Payload {
         /// The size of the payload in bytes.
         size: usize,
@@ -135,37 +140,16 @@ pub enum Refused {
         limit: usize,
     },
     /// The encoded event exceeds [`UserEvent::MAX_SIZE`]. Contains its size in bytes.
+    #[error(
+        "event of {0} bytes is too large: the limit is {max}; shorten its name, filter or payload",
+        max = UserEvent::MAX_SIZE
+    )]
     Size(usize),
     /// The node is still joining, and its queue of deferred events is full. The caller can retry
     /// later.
+    #[error(
+        "the node is still joining and its queue of deferred events is full; try again once it has \
+         found its cluster"
+    )]
     Joining,
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Name(n) => write!(
-                f,
-                "invalid event name of {n} bytes: must be 1 to {} bytes long",
-                UserEvent::MAX_NAME
-            ),
-            Refused::Payload { size, limit } => {
-                write!(f, "event payload of {size} bytes is too large: the limit is {limit}")
-            }
-            Refused::Size(n) => {
-                write!(
-                    f,
-                    "event of {n} bytes is too large: the limit is {}; shorten its name, filter \
-                     or payload",
-                    UserEvent::MAX_SIZE
-                )
-            }
-            Refused::Joining => f.write_str(
-                "the node is still joining and its queue of deferred events is full; try again \
-                 once it has found its cluster",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}

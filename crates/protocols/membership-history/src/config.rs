@@ -1,4 +1,3 @@
-use std::fmt;
 use std::time::Duration;
 
 /// Configuration of the [`History`](crate::History) protocol. All nodes must use the same `limit`.
@@ -33,30 +32,18 @@ pub struct Config {
 }
 
 /// The error returned when a [`Config`] value is out of range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadConfig {
     /// `limit` is zero or above [`Config::MAX_LIMIT`].
+    #[error(
+        "invalid history limit of {0} entries: must be between 1 and {max}",
+        max = Config::MAX_LIMIT
+    )]
     Limit(usize),
     /// `compare` is shorter than one millisecond.
+    #[error("invalid history comparison interval: must be at least 1 ms")]
     Compare,
 }
-
-impl fmt::Display for BadConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadConfig::Limit(n) => write!(
-                f,
-                "invalid history limit of {n} entries: must be between 1 and {}",
-                Config::MAX_LIMIT
-            ),
-            BadConfig::Compare => {
-                f.write_str("invalid history comparison interval: must be at least 1 ms")
-            }
-        }
-    }
-}
-
-impl std::error::Error for BadConfig {}
 
 impl Config {
     /// Upper limit of [`limit`](Config::limit). With 20-byte names, an entry takes about 150 bytes

@@ -168,42 +168,23 @@ impl fmt::Debug for Entry {
 }
 
 /// The error returned when an entry cannot be appended. The history is unchanged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The node name is empty or longer than [`Entry::MAX_NODE`]. Contains its length in bytes.
+    #[error(
+        "invalid node name of {0} bytes: must be 1 to {max} bytes long", max = Entry::MAX_NODE
+    )]
     Node(usize),
     /// The requester is longer than [`Entry::MAX_BY`]. Contains its length in bytes.
+    #[error("requester name of {0} bytes is too long: the limit is {max}", max = Entry::MAX_BY)]
     By(usize),
     /// The node has just started and has not synced its history yet. The caller can retry later.
+    #[error("the node has not synced its membership history with a peer yet; try again")]
     Joining,
     /// Too many entries are waiting to be persisted. The caller can retry later.
+    #[error("too many membership changes are waiting to be persisted; try again")]
     Waiting,
     /// The Lamport clock has reached its maximum, which indicates a node with a faulty clock.
+    #[error("the cluster's logical clock has reached its maximum; a node has a faulty clock")]
     Clock,
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Node(n) => write!(
-                f,
-                "invalid node name of {n} bytes: must be 1 to {} bytes long",
-                Entry::MAX_NODE
-            ),
-            Refused::By(n) => {
-                write!(f, "requester name of {n} bytes is too long: the limit is {}", Entry::MAX_BY)
-            }
-            Refused::Joining => f.write_str(
-                "the node has not synced its membership history with a peer yet; try again",
-            ),
-            Refused::Waiting => {
-                f.write_str("too many membership changes are waiting to be persisted; try again")
-            }
-            Refused::Clock => f.write_str(
-                "the cluster's logical clock has reached its maximum; a node has a faulty clock",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}

@@ -30,7 +30,6 @@ use codec::{Decoded, Role};
 use inbound::Inbound;
 use link::{InFlight, Link};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 /// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to
 /// connect.
@@ -51,48 +50,30 @@ const EXCHANGE: &str = "request";
 
 /// The reason why a message was not acknowledged. It may still have been delivered only if the
 /// reason is [`Unanswered`](Undelivered::Unanswered).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Undelivered {
     /// The payload's size in bytes, which exceeds [`DirectMessage::MAX`].
+    #[error("message is too large: {0} bytes; send at most {max}", max = DirectMessage::MAX)]
     TooLarge(usize),
     /// The receiver is not a live member.
+    #[error("no live member has this name")]
     NotLive,
     /// [`MAX_PENDING`] other messages are in flight.
+    #[error("too many messages in flight (limit {MAX_PENDING}); wait for one to complete")]
     Busy,
     /// The receiver has no open inbox, or its inbox is full.
+    #[error("message refused: the member has no open inbox, or its inbox is full")]
     Refused,
     /// The receiver is unreachable, did not respond within [`ACK_TIMEOUT`], or does not support
     /// this protocol.
+    #[error("no acknowledgement: the member is unreachable or runs an older version")]
     Unanswered,
     /// No connection was made, so nothing was sent. Only [`Unicast::send_unmetered`] tells this
     /// from [`Unanswered`](Undelivered::Unanswered).
+    #[error("not sent: the member is unreachable")]
     NotConnected,
 }
-
-impl fmt::Display for Undelivered {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Undelivered::TooLarge(size) => {
-                write!(f, "message is too large: {size} bytes; send at most {}", DirectMessage::MAX)
-            }
-            Undelivered::NotLive => f.write_str("no live member has this name"),
-            Undelivered::Busy => write!(
-                f,
-                "too many messages in flight (limit {MAX_PENDING}); wait for one to complete"
-            ),
-            Undelivered::Refused => {
-                f.write_str("message refused: the member has no open inbox, or its inbox is full")
-            }
-            Undelivered::Unanswered => f.write_str(
-                "no acknowledgement: the member is unreachable or runs an older version",
-            ),
-            Undelivered::NotConnected => f.write_str("not sent: the member is unreachable"),
-        }
-    }
-}
-
-impl std::error::Error for Undelivered {}
 
 /// An event emitted by [`Unicast`].
 #[derive(Clone, Debug, PartialEq, Eq)]
