@@ -16,7 +16,7 @@ fn log_after_state_from_non_member(filter: &str) -> String {
     let (agent, address) = machine.start("a", &["--log", filter]);
     let envelope = Envelope::plaintext("", PeerId::named("newcomer"));
     let mut packer = Packer::new(&envelope, 1_200);
-    assert!(packer.push(&Message::Echo(1)));
+    assert!(packer.push(&Message::Echo { generation: 1 }));
     let packet = packer.finish_plaintext(&envelope, PeerId::named("a"));
     UdpSocket::bind("127.0.0.1:0")
         .and_then(|socket| socket.send_to(&packet, address))

@@ -248,7 +248,8 @@ impl State {
         self.phase = Phase::Stopped;
         self.tree = Tree::default();
         self.fetches = Fetches::default();
-        for timer in [Timer::Round, Timer::Shadow, Timer::Sweep, Timer::Rebuild] {
+        use Timer::{Announce, Deadline, Rebuild, Round, Shadow, Sweep};
+        for timer in [Round, Deadline, Shadow, Announce, Sweep, Rebuild] {
             cx.cancel(timer);
         }
     }

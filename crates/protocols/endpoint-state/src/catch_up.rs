@@ -3,23 +3,21 @@
 //!
 //! ```text
 //!   initiator                                         responder
-//!   Sums{checksum of all ids from a cursor on}   ->
-//!                                                <-   if equal: an empty ACK2, and close
+//!   Compare{checksum of all ids from a cursor on} ->
+//!                                                <-   if equal: End, and close
 //!                                                <-   else SYN{first digests from the cursor on}
-//!   ACK                                          ->
+//!   ACK                                           ->
 //!                                                <-   ACK2
-//!   the next Sums, or an empty ACK2 and close    ->   close
+//!   the next Compare, or End and close            ->  close
 //! ```
 //!
 //! Each message has exactly one response, so a session buffers one message at a time, and the
 //! responder keeps no state.
 
 use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::disguised::{Role, StreamMessage};
-use crate::dormant::Omitted;
-use crate::exchange::{Difference, MAX_ID, MIN_ID};
-use crate::message::{Ack, Ack2, Message, Syn};
+use crate::exchange::{MAX_ID, MIN_ID};
+use crate::meaning::Meaning;
+use crate::message::{Message, Syn};
 use crate::state::State;
 use crate::table::checksum_of;
 use crate::wire::MAX_LIST;
@@ -101,61 +99,59 @@ impl State {
         if !self.is_running() || !self.liveness().admits(from.peer, cx.peers) {
             return finish(cx, stream);
         }
-        let role = match &self.session {
-            Some(session) if session.stream == stream => {
-                Role::Initiator { awaits_syn: session.end.is_none() }
-            }
-            _ => Role::Responder,
-        };
-        let Some(message) = StreamMessage::decode(message, role) else {
-            cx.reject(from, "unexpected endpoint state message on a stream");
-            return cx.close(stream);
-        };
-        match message {
-            StreamMessage::Compare { cursor, checksum } => {
-                if checksum == Some(self.checksum_from(cursor)) {
+        let is_initiator = self.session_on(stream).is_some();
+        match self.interpret(from, message) {
+            Meaning::Compare { cursor, checksum } if !is_initiator => {
+                if checksum == self.checksum_from(cursor) {
                     finish(cx, stream);
                 } else {
                     self.send_digests(cx, stream, cursor);
                 }
             }
-            StreamMessage::Syn(syn) => self.answer_digests(cx, from, stream, &syn),
-            StreamMessage::Ack(ack) => {
-                let to_send = self.requested(&ack.wants);
-                self.apply_streamed(cx, from, &ack.deltas);
-                let (deltas, more) = self.deltas_within(cx, &[], &to_send, MAX_MESSAGE_SIZE);
-                self.counters.ack2s += 1;
-                write(cx, stream, Message::Ack2(Ack2 { deltas, more }));
+            Meaning::Plain(Message::Syn(syn)) if is_initiator => {
+                self.answer_digests(cx, from, stream, &syn);
             }
-            StreamMessage::Ack2(ack2) => {
+            Meaning::Plain(Message::Ack(ack)) if !is_initiator => {
+                let to_send = self.requested(&ack);
+                self.apply_streamed(cx, from, &ack.deltas);
+                let ack2 = self.ack2(cx, &to_send, MAX_MESSAGE_SIZE);
+                self.counters.ack2s += 1;
+                write(cx, stream, Message::Ack2(ack2));
+            }
+            Meaning::Plain(Message::Ack2(ack2)) if is_initiator => {
                 self.apply_streamed(cx, from, &ack2.deltas);
                 match self.session.as_mut().and_then(|session| session.advance(ack2.more)) {
                     Some(cursor) => write(cx, stream, self.checksum_message(cursor)),
                     None => finish(cx, stream),
                 }
             }
-            StreamMessage::End if role == Role::Responder => cx.close(stream),
-            StreamMessage::End => finish(cx, stream),
+            Meaning::End if is_initiator => finish(cx, stream),
+            Meaning::End => cx.close(stream),
+            _ => {
+                cx.reject(from, "unexpected endpoint state message on a stream");
+                cx.close(stream);
+            }
         }
     }
 
-    fn digests_from(&self, from: PeerId) -> impl Iterator<Item = Digest> {
-        self.table.known(from, MAX_ID).map(|(node, entry)| entry.endpoint.digest(node))
+    /// Returns the session that this node has initiated on `stream`, if it has.
+    pub(crate) fn session_on(&self, stream: StreamId) -> Option<&Session> {
+        self.session.as_deref().filter(|session| session.stream == stream)
     }
 
-    fn checksum_from(&self, from: PeerId) -> u32 {
-        (checksum_of(self.digests_from(from)) >> 32) as u32
+    fn checksum_from(&self, cursor: PeerId) -> u32 {
+        (checksum_of(self.table.digests(cursor, MAX_ID)) >> 32) as u32
     }
 
-    fn checksum_message(&self, from: PeerId) -> Message {
-        StreamMessage::encode_compare(from, self.checksum_from(from))
+    fn checksum_message(&self, cursor: PeerId) -> Message {
+        Meaning::Compare { cursor, checksum: self.checksum_from(cursor) }.encode()
     }
 
-    fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, from: PeerId) {
-        let digests: Vec<Digest> = self.digests_from(from).take(MAX_LIST as usize).collect();
-        let to = digests.get(MAX_LIST as usize - 1).map_or(MAX_ID, |last| last.node);
+    fn send_digests(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, cursor: PeerId) {
+        let last = self.table.known(cursor, MAX_ID).nth(MAX_LIST as usize - 1);
+        let syn = self.syn(cursor, last.map_or(MAX_ID, |(node, _)| node));
         self.counters.syns += 1;
-        write(cx, stream, Message::Syn(Syn { from, to, digests }));
+        write(cx, stream, Message::Syn(syn));
     }
 
     fn answer_digests(
@@ -166,20 +162,20 @@ impl State {
         syn: &Syn,
     ) {
         self.note_copy_in_syn(from, syn);
-        let Difference { wants, mut to_send } = self.compare_digests(cx, syn, Omitted::Nothing);
-        self.note_digests(cx.now, from, &syn.digests, &wants);
-        let is_truncated = to_send.len() > MAX_LIST as usize;
-        to_send.truncate(MAX_LIST as usize);
-        let (deltas, more) = self.deltas_within(cx, &wants, &to_send, MAX_MESSAGE_SIZE);
+        let mut difference = self.examine_syn(cx, syn);
+        self.note_digests(cx.now, from, &syn.digests, &difference.wants);
+        let is_truncated = difference.to_send.len() > MAX_LIST as usize;
+        difference.to_send.truncate(MAX_LIST as usize);
+        let ack = self.ack(cx, difference, MAX_MESSAGE_SIZE);
         let checksums = (self.table.checksum(), checksum_of(syn.digests.iter().copied()));
         if let Some(session) = &mut self.session {
-            session.end = Some(syn.to);
-            session.has_more = more || is_truncated;
+            session.end = Some(syn.last);
+            session.has_more = ack.more || is_truncated;
             session.has_progressed =
                 std::mem::replace(&mut session.checksums, checksums) != checksums;
         }
         self.counters.acks += 1;
-        write(cx, stream, Message::Ack(Ack { wants, deltas, more, shadow: false }));
+        write(cx, stream, Message::Ack(ack));
     }
 
     fn apply_streamed(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) {
@@ -193,6 +189,10 @@ impl State {
 }
 
 impl Session {
+    pub(crate) fn awaits_ack2(&self) -> bool {
+        self.end.is_some()
+    }
+
     /// Ends an exchange, whose ACK2 left out some state if `more` is set. Returns the cursor of the
     /// next one, if there is one.
     fn advance(&mut self, more: bool) -> Option<PeerId> {
@@ -215,7 +215,7 @@ fn write(cx: &mut Context<'_, State>, stream: StreamId, message: Message) {
 }
 
 fn finish(cx: &mut Context<'_, State>, stream: StreamId) {
-    write(cx, stream, StreamMessage::encode_end());
+    write(cx, stream, Meaning::End.encode());
     cx.close(stream);
 }
 
@@ -238,7 +238,7 @@ mod tests {
                 Origin { peer: Some(nodes[0].me), path: Path::new(0, Some(StreamId::default())) };
             // The initiator's answer to the last message is not delivered, because the responder
             // has closed.
-            let is_last = count > 0 && count % 4 != 3 && message == Message::Ack2(Ack2::default());
+            let is_last = count > 0 && count % 4 != 3 && message == Meaning::End.encode();
             sent = turn(nodes[1], |state, cx| state.on_message(cx, from, message));
             nodes.reverse();
             count += 1;

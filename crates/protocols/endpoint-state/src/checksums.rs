@@ -1,12 +1,13 @@
 //! Locates the differences between two tables by checksums, so that an
 //! [exchange](crate::exchange) need not list every digest.
 //!
-//! Without heartbeats, packets carry the checksum of the sender's table (`on_sum`). After a
+//! Without heartbeats, packets carry the checksum of the sender's table (`on_checksum`). After a
 //! mismatch, the two nodes take turns to split the id ranges that differ (`reconcile_range`,
-//! `on_sums`), until a range is small enough for a SYN.
+//! `on_range_checksums`), until a range is small enough for a SYN.
 
-use crate::exchange::{Destination, MAX_ID, MIN_ID};
-use crate::message::{Message, Sums};
+use crate::datagrams::Destination;
+use crate::exchange::{MAX_ID, MIN_ID};
+use crate::message::{Message, RangeChecksums};
 use crate::pacer::Reaction;
 use crate::state::State;
 use crate::table::checksum_of;
@@ -20,7 +21,7 @@ const MAX_LEAF_NODES: usize = 16;
 impl State {
     /// Handles the checksum of a peer's table. A mismatch starts an exchange when the
     /// [pacer](crate::pacer) allows it.
-    pub(crate) fn on_sum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
+    pub(crate) fn on_checksum(&mut self, cx: &mut Context<'_, Self>, from: Origin, sum: u64) {
         self.recheck_difference(cx);
         self.pacer.on_checksum(cx.now, &self.config);
         if sum == self.table.checksum() & SUM_MASK {
@@ -39,8 +40,13 @@ impl State {
     }
 
     /// Narrows down each of a peer's ranges whose checksum differs from the local one.
-    pub(crate) fn on_sums(&mut self, cx: &mut Context<'_, Self>, from: Origin, sums: &Sums) {
-        let mut low = sums.from;
+    pub(crate) fn on_range_checksums(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        sums: &RangeChecksums,
+    ) {
+        let mut low = sums.first;
         for (last, sum) in &sums.parts {
             if self.range_checksum(cx.now, low, *last) != *sum {
                 self.reconcile_range(cx, from, low, *last);
@@ -64,11 +70,11 @@ impl State {
         }
         let nodes: Vec<PeerId> = self.table.digests(low, high).map(|digest| digest.node).collect();
         if nodes.len() <= MAX_LEAF_NODES {
-            self.send_syns(cx, Destination::Reply(from), low, high, |_| false);
+            self.send_syn(cx, Destination::Reply(from), &self.syn(low, high), &[]);
             return;
         }
         let mut ends: Vec<PeerId> = nodes
-            .chunks(nodes.len().div_ceil(Sums::PARTS))
+            .chunks(nodes.len().div_ceil(RangeChecksums::PARTS))
             .map(|part| part[part.len() - 1])
             .collect();
         ends.pop();
@@ -80,7 +86,7 @@ impl State {
             (end, sum)
         };
         let parts = ends.into_iter().map(part).collect();
-        cx.reply(from.path, Message::Sums(Sums { from: low, parts }));
+        cx.reply(from.path, Message::RangeChecksums(RangeChecksums { first: low, parts }));
     }
 
     /// Starts an exchange: with all digests if the state of most nodes is missing, and otherwise
@@ -89,7 +95,7 @@ impl State {
         if self.table.known(MIN_ID, MAX_ID).count()
             <= (self.table.len() - self.table.retired()).div_ceil(2)
         {
-            self.send_syns(cx, Destination::Peer(with), MIN_ID, MAX_ID, |_| false);
+            self.send_syn(cx, Destination::Peer(with), &self.syn(MIN_ID, MAX_ID), &[]);
         } else {
             cx.send(with, self.table_checksum_message(cx.now));
         }
@@ -98,8 +104,8 @@ impl State {
     /// Returns a message that makes its receiver start an exchange immediately if its table
     /// differs.
     pub(crate) fn table_checksum_message(&self, now: Time) -> Message {
-        Message::Sums(Sums {
-            from: MIN_ID,
+        Message::RangeChecksums(RangeChecksums {
+            first: MIN_ID,
             parts: vec![(MAX_ID, self.range_checksum(now, MIN_ID, MAX_ID))],
         })
     }

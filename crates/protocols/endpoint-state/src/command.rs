@@ -100,7 +100,7 @@ impl State {
         let version = self.set(cx, key, value)?;
         if self.is_running() {
             self.repeats.0.insert(Key::own(key));
-            cx.set(Timer::Shadow, ANNOUNCE_REPEAT_DELAY);
+            cx.set(Timer::Announce, ANNOUNCE_REPEAT_DELAY);
         }
         Ok(version)
     }
@@ -240,7 +240,7 @@ impl State {
         self.table.change(me, |own| own.status = Status::Shutdown);
         if let Some(delta) = self.table.delta(me, above, cx.now) {
             for peer in self.detection.live().iter().take(MAX_SHUTDOWN_NOTICES) {
-                cx.send(*peer, Message::News(delta.clone()));
+                cx.send(*peer, Message::Push(delta.clone()));
             }
         }
         self.stop(cx);

@@ -1,10 +1,9 @@
 //! Finds out how much of the local node's state given peers hold, and sends them the rest.
 //!
-//! A peer responds to a [`Request::CopyCheck`] with a SYN that has its digest of this node,
+//! A peer responds to a [`Message::DigestRequest`] with a SYN that has its digest of this node,
 //! and the usual exchange follows.
 
 use crate::digest::Digest;
-use crate::disguised::Request;
 use crate::message::{Ack, Ack2, Message, Syn};
 use crate::state::State;
 use bruit_proto::{Context, Origin, PeerId};
@@ -22,7 +21,7 @@ impl State {
     pub fn check_copy(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() {
             self.copies.0.entry(peer).or_default();
-            cx.send(peer, Request::CopyCheck { owner: self.me }.encode());
+            cx.send(peer, Message::DigestRequest { node: self.me });
         }
     }
 
@@ -42,7 +41,7 @@ impl State {
 
     /// Records what a SYN shows about its sender's copy. Returns whether that is new.
     pub(crate) fn note_copy_in_syn(&mut self, from: Origin, syn: &Syn) -> bool {
-        if self.copies.0.is_empty() || !(syn.from..=syn.to).contains(&self.me) {
+        if self.copies.0.is_empty() || !(syn.first..=syn.last).contains(&self.me) {
             return false;
         }
         let missing = Digest { node: self.me, generation: 0, version: 0 };

@@ -9,6 +9,8 @@
 //! node in a SYN requests it above the same version, and the reply carries only the peer's age.
 
 use crate::delta::Delta;
+use crate::digest::Digest;
+use crate::message::Syn;
 use crate::state::State;
 use crate::table::{Entry, LastSeen};
 use bruit_proto::{Context, Duration, PeerId, Time};
@@ -89,6 +91,19 @@ impl State {
             self.pacer.record_change(now);
         }
         deadlines.into_iter().min()
+    }
+
+    /// Adds a request for each retired node that a SYN lists with the local digest. The reply
+    /// carries only the peer's age of it.
+    pub(crate) fn request_ages(&self, syn: &Syn, wants: &mut Vec<Digest>) {
+        if self.table.retired() == 0 {
+            return;
+        }
+        wants.extend(syn.digests.iter().filter(|theirs| {
+            self.table.get(theirs.node).is_some_and(Entry::is_retired)
+                && self.table.digest(theirs.node) == Some(**theirs)
+        }));
+        wants.sort_unstable();
     }
 
     /// Handles a delta with nothing new. If its node is retired, the sender may have seen it later,

@@ -21,14 +21,3 @@ impl fmt::Debug for Digest {
         write!(f, "{:?}:{:?}", self.node, HeartBeat { generation, version })
     }
 }
-
-/// The result of comparing a peer's digest with the local one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// The copies are equal.
-    Equal,
-    /// The peer's copy is newer. Request everything above this version of the peer's generation.
-    Ask(u64),
-    /// The local copy is newer. Send everything above this version of the local generation.
-    Tell(u64),
-}

@@ -202,7 +202,7 @@ impl State {
     pub fn request_state_of(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         if self.is_running() && self.config.beats() {
             self.counters.syns += 1;
-            cx.send(peer, Message::Syn(Syn { from: peer, to: peer, digests: Vec::new() }));
+            cx.send(peer, Message::Syn(Syn::lacking(peer)));
         }
     }
 
@@ -242,7 +242,7 @@ impl State {
             );
         }
         if self.fetches.len() > 0 {
-            self.set_tree_timer(cx);
+            self.set_deadline(cx);
         } else if let Some(peer) = self.fetches.resume_with.take() {
             cx.send(peer, self.table_checksum_message(cx.now));
         }

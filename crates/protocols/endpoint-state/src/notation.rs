@@ -48,7 +48,7 @@ impl Exchange {
     /// Returns the encoded sizes of the three messages in bytes, without envelopes. A SYN that was
     /// split counts as one message.
     pub fn sizes(&self) -> [usize; 3] {
-        let syn = Syn { from: PeerId::NONE, to: PeerId::NONE, digests: self.syn.clone() };
+        let syn = Syn { first: PeerId::NONE, last: PeerId::NONE, digests: self.syn.clone() };
         let ack = Ack { wants: self.wants.clone(), deltas: self.ack.clone(), ..Ack::default() };
         let ack2 = Ack2 { deltas: self.ack2.clone(), ..Ack2::default() };
         [Message::Syn(syn), Message::Ack(ack), Message::Ack2(ack2)].map(|message| message.size())
@@ -58,14 +58,19 @@ impl Exchange {
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
-            Message::Sum(_) => "state.sum",
-            Message::Sums(_) => "state.sums",
+            Message::Checksum { .. } => "state.checksum",
+            Message::RangeChecksums(_) => "state.range-checksums",
             Message::Syn(_) => "state.syn",
             Message::Ack(_) => "state.ack",
             Message::Ack2(_) => "state.ack2",
-            Message::News(_) => "state.news",
-            Message::Echo(_) => "state.echo",
-            Message::Echoed(_) => "state.echoed",
+            Message::Push(_) => "state.push",
+            Message::Echo { .. } => "state.echo",
+            Message::EchoReply { .. } => "state.echo-reply",
+            Message::DigestRequest { .. } => "state.digest-request",
+            Message::RenewalRequest { .. } => "state.renewal-request",
+            Message::Signal => "state.signal",
+            Message::NotLinked => "state.not-linked",
+            Message::Batch { .. } => "state.batch",
         }
     }
 
@@ -73,12 +78,11 @@ impl Notation for Message {
         let listed =
             |word: &str, parts: Vec<String>| [vec![word.to_owned()], parts].concat().join(" ");
         match self {
-            Message::Sum(sum) => format!("state {sum:012x}"),
-            Message::Sums(sums) => format!("state, sums of {} ranges", sums.parts.len()),
-            Message::Syn(syn) => listed("SYN", digests(&syn.digests, name)),
-            Message::Ack(ack) if ack.shadow && !ack.deltas.is_empty() => {
-                listed("BATCH", deltas(&ack.deltas, name))
+            Message::Checksum { sum } => format!("state {sum:012x}"),
+            Message::RangeChecksums(sums) => {
+                format!("state, checksums of {} ranges", sums.parts.len())
             }
+            Message::Syn(syn) => listed("SYN", digests(&syn.digests, name)),
             Message::Ack(ack) => {
                 let bar = if ack.wants.is_empty() || ack.deltas.is_empty() {
                     Vec::new()
@@ -88,9 +92,16 @@ impl Notation for Message {
                 listed("ACK", [digests(&ack.wants, name), bar, deltas(&ack.deltas, name)].concat())
             }
             Message::Ack2(ack2) => listed("ACK2", deltas(&ack2.deltas, name)),
-            Message::News(update) => format!("state {}", delta(update, name)),
-            Message::Echo(generation) => format!("echo {generation}"),
-            Message::Echoed(generation) => format!("echoed {generation}"),
+            Message::Push(update) => format!("state {}", delta(update, name)),
+            Message::Echo { generation } => format!("echo {generation}"),
+            Message::EchoReply { generation } => format!("echo reply {generation}"),
+            Message::DigestRequest { node } => format!("request for the digest of {}", name(*node)),
+            Message::RenewalRequest { node, generation } => {
+                format!("request for a generation after {}:{generation}", name(*node))
+            }
+            Message::Signal => "tree link, or still starting".into(),
+            Message::NotLinked => "no tree link".into(),
+            Message::Batch { deltas: batch } => listed("BATCH", deltas(batch, name)),
         }
     }
 }

@@ -61,7 +61,7 @@ impl State {
             self.liveness().on_peer(self, cx, peer, Change::Up);
         }
         if self.is_running() && !self.config.beats() {
-            self.set_tree_timer(cx);
+            self.set_deadline(cx);
         }
     }
 
@@ -107,7 +107,7 @@ impl State {
         if cx.rng.below(peers.len() + partners.stateless.len() as u32) >= peers.len()
             && let Some(peer) = peers.one(cx.rng, &|_| false)
         {
-            cx.send(peer, Message::Sum(self.table.checksum() & SUM_MASK));
+            cx.send(peer, Message::Checksum { sum: self.table.checksum() & SUM_MASK });
         }
     }
 }

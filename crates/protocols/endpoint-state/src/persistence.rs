@@ -142,7 +142,7 @@ impl State {
             self.counters.unsaved += 1;
             persistence.generation |= generation;
             persistence.shared.extend(shared);
-            cx.set(Timer::Keep, RETRY_INTERVAL);
+            cx.set(Timer::RetryWrite, RETRY_INTERVAL);
         } else {
             self.flush(cx);
         }
@@ -261,7 +261,7 @@ mod tests {
             (node.rows.len(), node.state.counters().unsaved, node.state.is_saved()),
             (0, 1, false)
         );
-        node.turn(|state, cx| state.on_timer(cx, Timer::Keep));
+        node.turn(|state, cx| state.on_timer(cx, Timer::RetryWrite));
         node.settle(Ok(()));
         assert_eq!((node.rows.len(), node.state.is_saved()), (2, true));
         let garbage = [

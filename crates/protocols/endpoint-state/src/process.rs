@@ -7,8 +7,9 @@
 
 use crate::endpoint::Endpoint;
 use crate::value::{Key, Value};
-use bruit_proto::reserved::STATE_PROCESS_MARKER_KEY;
 
+/// The unlisted key that names the process which has published a node's own keys.
+pub const PROCESS_MARKER_KEY: &str = "bruit.process";
 const PREFIX: &str = "process/";
 
 /// The low bits of the session in a member's record. One restart in 2^32 goes unnoticed.
@@ -21,7 +22,7 @@ impl Process {
     }
 
     pub(crate) fn decode(key: &Key, value: &str) -> Option<Process> {
-        if key.is_shared() || &*key.name != STATE_PROCESS_MARKER_KEY {
+        if key.is_shared() || &*key.name != PROCESS_MARKER_KEY {
             return None;
         }
         u32::from_str_radix(value.strip_prefix(PREFIX)?, 16).ok().map(Process)
@@ -29,7 +30,7 @@ impl Process {
 
     pub(crate) fn encode(self, version: u64) -> (Key, Value) {
         let text = format!("{PREFIX}{:08x}", self.0);
-        (Key::own(STATE_PROCESS_MARKER_KEY), Value { value: text.into(), version, stamp: None })
+        (Key::own(PROCESS_MARKER_KEY), Value { value: text.into(), version, stamp: None })
     }
 }
 

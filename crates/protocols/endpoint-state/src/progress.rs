@@ -6,7 +6,7 @@
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::exchange::Difference;
-use crate::message::{Message, Sums, Syn};
+use crate::message::{Message, RangeChecksums, Syn};
 use crate::state::State;
 use crate::wire::{base, delta_size};
 use bruit_data_structures::{Recheck, Stall, StallCause};
@@ -89,7 +89,11 @@ impl State {
         let node = subject.node;
         // A peer replies only if its checksum differs, so a wrong one is sent.
         let parts = vec![(node, !self.range_checksum(cx.now, node, node))];
-        self.request_digests(cx, peer, Message::Sums(Sums { from: node, parts }));
+        self.request_digests(
+            cx,
+            peer,
+            Message::RangeChecksums(RangeChecksums { first: node, parts }),
+        );
     }
 
     /// Sends checksums in a turn of their own. In this turn, they would share a packet with the
@@ -101,7 +105,7 @@ impl State {
         sums: Message,
     ) {
         self.digest_requests.push((peer, sums));
-        self.set_tree_timer(cx);
+        self.set_deadline(cx);
     }
 
     pub(crate) fn send_digest_requests(&mut self, cx: &mut Context<'_, Self>) {

@@ -5,7 +5,6 @@
 //! every copy.
 
 use crate::delta::Delta;
-use crate::disguised::Request;
 use crate::endpoint::Status;
 use crate::heart_beat::HeartBeat;
 use crate::message::{Ack, Message, Syn};
@@ -85,7 +84,7 @@ impl State {
         repair.audits_due -= 1;
         repair.next_audit = cx.now + self.config.every;
         self.counters.syns += 1;
-        cx.send(peer, Message::Syn(Syn { from: self.me, to: self.me, digests: Vec::new() }));
+        cx.send(peer, Message::Syn(Syn::lacking(self.me)));
     }
 
     /// Starts a new generation if a peer's copy of the current one has a value that this process
@@ -151,7 +150,7 @@ impl State {
             .filter(|(node, _)| table.get(**node).is_some_and(|entry| entry.alive));
         for (&node, &generation) in live.take(crate::detect::MAX_NODES_PER_ROUND) {
             counters.syns += 1;
-            cx.send(node, Request::Renewal { owner: node, generation }.encode());
+            cx.send(node, Message::RenewalRequest { node, generation });
         }
     }
 

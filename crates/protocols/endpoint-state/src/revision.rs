@@ -3,9 +3,12 @@
 use crate::endpoint::Endpoint;
 use crate::state::State;
 use crate::value::{Key, Value};
-use bruit_proto::reserved::{STATE_REVISION_KEY, STATE_REVISION_MARKER_KEY};
 use bruit_proto::{Context, PeerId};
 
+/// The key under which a node announces its wire revision.
+pub const REVISION_KEY: &str = "bruit.wire";
+/// The unlisted key under which a node without other announcements does so.
+pub const REVISION_MARKER_KEY: &str = "bruit.wire.unlisted";
 const MARKER_PREFIX: &str = "wire/";
 
 /// Returns whether a value is the one that [`State::announce_revision`] publishes.
@@ -15,14 +18,14 @@ pub fn is_revision_marker(key: &Key, value: &str) -> bool {
 }
 
 fn marked_revision(key: &Key, value: &str) -> Option<u8> {
-    if key.is_shared() || &*key.name != STATE_REVISION_MARKER_KEY {
+    if key.is_shared() || &*key.name != REVISION_MARKER_KEY {
         return None;
     }
     value.strip_prefix(MARKER_PREFIX)?.parse().ok()
 }
 
 fn announced(endpoint: &Endpoint) -> Option<u8> {
-    match endpoint.find("", STATE_REVISION_KEY) {
+    match endpoint.find("", REVISION_KEY) {
         Some(announced) => Some(announced.value.parse().unwrap_or(1)),
         None => endpoint.hidden().iter().find_map(|(key, it)| marked_revision(key, &it.value)),
     }
@@ -37,8 +40,7 @@ impl State {
         let above = self.own().max_version();
         let text = format!("{MARKER_PREFIX}{revision}");
         let value = Value { value: text.into(), version: self.versions.issue(), stamp: None };
-        self.table
-            .change(self.me, |own| own.insert_hidden(&Key::own(STATE_REVISION_MARKER_KEY), &value));
+        self.table.change(self.me, |own| own.insert_hidden(&Key::own(REVISION_MARKER_KEY), &value));
         if self.is_running() && !self.publish_on_tree(cx, above) {
             self.disseminate(cx, self.me, above, None);
         }

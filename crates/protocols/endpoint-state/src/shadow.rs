@@ -1,9 +1,10 @@
 //! The shadow round, in which a starting node requests its previous generation and shared values
 //! from the seeds. No other state is applied until it ends.
 
+use crate::delta::Delta;
+use crate::meaning::Meaning;
 use crate::message::{Ack, Message, Syn};
 use crate::state::{Phase, State, Timer};
-use crate::value::{Key, Value};
 use bruit_proto::{Context, Origin, PeerId, Time};
 use std::collections::BTreeSet;
 
@@ -11,10 +12,6 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub(crate) struct Shadow {
     until: Time,
-    seen: Option<u64>,
-    /// The shared values of the node's previous generation: one packet of them, from the first seed
-    /// that responds.
-    values: Vec<(Key, Value)>,
     /// The seeds that are in their own shadow round.
     starting_seeds: BTreeSet<PeerId>,
 }
@@ -22,12 +19,7 @@ pub(crate) struct Shadow {
 impl State {
     pub(crate) fn begin_shadow(&mut self, cx: &mut Context<'_, Self>) {
         let until = cx.now + self.config.shadow_limit;
-        self.phase = Phase::Shadow(Shadow {
-            until,
-            seen: None,
-            values: Vec::new(),
-            starting_seeds: BTreeSet::new(),
-        });
+        self.phase = Phase::Shadow(Shadow { until, starting_seeds: BTreeSet::new() });
         self.query_seeds(cx);
     }
 
@@ -35,7 +27,7 @@ impl State {
         cx.set(Timer::Shadow, self.config.shadow_every);
         for seed in self.detection.seeds() {
             self.counters.syns += 1;
-            cx.send(*seed, Message::Syn(Syn { from: self.me, to: self.me, digests: Vec::new() }));
+            cx.send(*seed, Message::Syn(Syn::lacking(self.me)));
         }
     }
 
@@ -43,47 +35,49 @@ impl State {
     /// its seeds (cadence#4359, where all of them had to respond).
     pub(crate) fn retry_shadow(&mut self, cx: &mut Context<'_, Self>) {
         match &self.phase {
-            Phase::Shadow(shadow) if cx.now >= shadow.until => self.end_shadow(cx),
+            Phase::Shadow(shadow) if cx.now >= shadow.until => self.end_shadow(cx, None),
             Phase::Shadow(_) => self.query_seeds(cx),
             Phase::Running | Phase::Stopped => {}
         }
     }
 
     pub(crate) fn in_shadow(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        match message {
-            Message::Ack(ack) => self.on_shadow_answer(cx, from, ack),
+        match self.interpret(from, message) {
+            Meaning::Plain(Message::Ack(ack)) => self.on_previous_state(cx, ack),
+            Meaning::Starting => self.on_starting_seed(cx, from),
             // The sender is in its own shadow round, so neither node has any state yet.
-            Message::Syn(syn)
-                if syn.digests.is_empty() && Some(syn.from) == from.peer && syn.from == syn.to =>
+            Meaning::Plain(Message::Syn(syn))
+                if from.peer.map(Syn::lacking).as_ref() == Some(&syn) =>
             {
                 self.counters.acks += 1;
-                cx.reply(from.path, Message::Ack(Ack { shadow: true, ..Ack::default() }));
+                cx.reply(from.path, Meaning::Starting.encode());
             }
             _ => {}
         }
     }
 
-    fn on_shadow_answer(&mut self, cx: &mut Context<'_, Self>, from: Origin, ack: Ack) {
-        let me = self.me;
-        let seeds = self.detection.seeds().len();
+    fn on_previous_state(&mut self, cx: &mut Context<'_, Self>, ack: Ack) {
+        let previous = ack.deltas.into_iter().rfind(|delta| delta.node == self.me);
+        self.end_shadow(cx, previous);
+    }
+
+    fn on_starting_seed(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         let Phase::Shadow(shadow) = &mut self.phase else { return };
-        for delta in ack.deltas.into_iter().filter(|delta| delta.node == me) {
-            shadow.seen = shadow.seen.max(Some(delta.generation));
-            shadow.values = delta.values;
-        }
-        if ack.shadow && shadow.starting_seeds.len() < seeds {
+        let seeds = self.detection.seeds().len();
+        if shadow.starting_seeds.len() < seeds {
             shadow.starting_seeds.extend(from.peer);
         }
-        if !ack.shadow || shadow.starting_seeds.len() == seeds {
-            self.end_shadow(cx);
+        if shadow.starting_seeds.len() == seeds {
+            self.end_shadow(cx, None);
         }
     }
 
-    fn end_shadow(&mut self, cx: &mut Context<'_, Self>) {
+    /// Starts the node. `previous` is one packet of the state of its previous generation.
+    fn end_shadow(&mut self, cx: &mut Context<'_, Self>, previous: Option<Delta>) {
         cx.cancel(Timer::Shadow);
-        if let Phase::Shadow(shadow) = std::mem::replace(&mut self.phase, Phase::Running) {
-            self.start(cx, shadow.seen);
-            self.adopt(cx, &shadow.values);
+        self.start(cx, previous.as_ref().map(|delta| delta.generation));
+        if let Some(delta) = previous {
+            self.adopt(cx, &delta.values);
         }
     }
 }

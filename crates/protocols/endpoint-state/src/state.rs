@@ -7,13 +7,13 @@ use crate::counters::Counters;
 use crate::delta::{Delta, fit};
 use crate::detect::Detection;
 use crate::digest::Digest;
-use crate::disguised::TreeMessage;
 use crate::endpoint::Endpoint;
 use crate::event::{Event, SharedValue};
 use crate::expiry::Expiry;
 use crate::fetch::Fetches;
 use crate::heartbeat_stats::PhiLog;
-use crate::message::Message;
+use crate::meaning::Meaning;
+use crate::message::{Message, Syn};
 use crate::pacer::Pacer;
 use crate::persistence::Persistence;
 use crate::rebuild::Rebuild;
@@ -39,18 +39,21 @@ use std::sync::Arc;
 /// A timer of [`State`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
-    /// Runs the next step of a gossip round or, without heartbeats, sends the batches and requests
-    /// that are due.
+    /// Runs the next step of a gossip round. There are rounds only with heartbeats.
     Round,
-    /// Retries the shadow round's request or, once the node is running, repeats its announcements.
-    /// One variant serves both purposes because programs match on this enum exhaustively.
+    /// Sends the batches and requests that are due. There are such deadlines only without
+    /// heartbeats.
+    Deadline,
+    /// Retries the shadow round's request.
     Shadow,
+    /// Repeats the announcements.
+    Announce,
     /// Drops expired nodes.
     Sweep,
     /// Sends the next request of a namespace rebuild.
     Rebuild,
     /// Retries a failed disk write.
-    Keep,
+    RetryWrite,
 }
 
 /// The lifecycle phase of the local node.
@@ -277,7 +280,7 @@ impl State {
         for delta in deltas {
             for peer in peers {
                 self.counters.relayed += 1;
-                cx.send(*peer, Message::News(delta.clone()));
+                cx.send(*peer, Message::Push(delta.clone()));
             }
         }
     }
@@ -299,7 +302,7 @@ impl State {
             let left = room.left().saturating_sub(SUM_ROOM + 1).min(config.packet - 1);
             let (deltas, _) = fit(vec![delta], 0, left, config, cx.rng);
             let fits = deltas.into_iter().next().is_some_and(|delta: Delta| {
-                let message = Message::News(delta);
+                let message = Message::Push(delta);
                 message.size() + SUM_ROOM <= room.left() && room.offer(message).is_ok()
             });
             counters.piggybacked += u64::from(fits);
@@ -309,27 +312,39 @@ impl State {
         // Heartbeats would make it always differ. A node that is waiting for a link in the tree
         // gets the table from there.
         if !config.beats() && !is_catching_up && !mutant("no sum is said") {
-            let _ = room.offer(Message::Sum(table.checksum() & crate::wire::SUM_MASK));
+            let _ = room.offer(Message::Checksum { sum: table.checksum() & crate::wire::SUM_MASK });
         }
     }
 
     pub(crate) fn dispatch(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+        match self.interpret(from, message) {
+            Meaning::Plain(message) => self.on_datagram(cx, from, message),
+            Meaning::OmittedChecksum { sum } => self.on_omitted_checksum(from, sum),
+            Meaning::LinkRequest => self.on_link_request(cx, from),
+            Meaning::LinkAccepted => self.on_link_traffic(cx, from, &[]),
+            // These occur only in the shadow round, or on a stream.
+            Meaning::Starting | Meaning::Compare { .. } | Meaning::End => {}
+        }
+    }
+
+    fn on_datagram(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
-            Message::Sum(sum) if self.config.beats() => self.on_omitted_checksum(from, sum),
-            Message::Sum(sum) => self.on_sum(cx, from, sum),
-            Message::Sums(sums) => self.on_sums(cx, from, &sums),
+            Message::Checksum { sum } => self.on_checksum(cx, from, sum),
+            Message::RangeChecksums(sums) => self.on_range_checksums(cx, from, &sums),
             Message::Syn(syn) => self.on_syn(cx, from, &syn),
-            Message::Ack(ack) if self.tree.is_enabled() => {
-                match TreeMessage::decode(ack, from.peer, self.me) {
-                    Ok(message) => self.on_tree_message(cx, from, message),
-                    Err(ack) => self.on_ack(cx, from, ack),
-                }
-            }
             Message::Ack(ack) => self.on_ack(cx, from, ack),
             Message::Ack2(ack2) => self.on_ack2(cx, from, ack2),
-            Message::News(delta) => self.on_push(cx, from, &delta),
-            Message::Echo(generation) => self.on_echo(cx, from, generation),
-            Message::Echoed(generation) => self.on_echoed(cx, from, generation),
+            Message::Push(delta) => self.on_push(cx, from, &delta),
+            Message::Echo { generation } => self.on_echo(cx, from, generation),
+            Message::EchoReply { generation } => self.on_echo_reply(cx, from, generation),
+            Message::DigestRequest { node } => self.reconcile_range(cx, from, node, node),
+            Message::RenewalRequest { node, generation } => {
+                self.on_syn(cx, from, &Syn::ahead_of(node, generation));
+            }
+            Message::Batch { deltas } => self.on_link_traffic(cx, from, &deltas),
+            Message::NotLinked => self.on_not_linked(cx, from),
+            // A signal is never plain.
+            Message::Signal => {}
         }
     }
 }
@@ -373,11 +388,11 @@ impl Protocol for State {
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::Round if !self.config.beats() => self.on_tree_timer(cx),
+            Timer::Deadline => self.on_deadline(cx),
             Timer::Round => self.round(cx),
-            Timer::Shadow if self.is_running() => self.repeat_announcements(cx),
+            Timer::Announce => self.repeat_announcements(cx),
             Timer::Shadow => self.retry_shadow(cx),
-            Timer::Keep => self.flush(cx),
+            Timer::RetryWrite => self.flush(cx),
             Timer::Rebuild => self.rebuild(cx),
             Timer::Sweep => self.on_sweep_timer(cx),
         }

@@ -8,6 +8,7 @@ pub(crate) use merge::{Effect, KeyChanges};
 use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::endpoint::Endpoint;
+use crate::message::Syn;
 use crate::node_map::NodeMap;
 use crate::store_cache::StoreCache;
 use crate::value::Key;
@@ -128,6 +129,22 @@ impl Table {
         for (_, entry) in self.iter() {
             entry.endpoint.check_invariants();
         }
+    }
+
+    /// Returns the digest of a node, if any of its state has arrived.
+    pub(crate) fn digest(&self, node: PeerId) -> Option<Digest> {
+        let endpoint = &self.entries.get(node)?.endpoint;
+        (!endpoint.is_blank()).then(|| endpoint.digest(node))
+    }
+
+    /// Returns the [known](Table::known) nodes in the range of a SYN that it does not list.
+    pub(crate) fn unlisted(&self, syn: &Syn) -> impl Iterator<Item = (PeerId, &Entry)> {
+        // Both lists are sorted by id.
+        let mut listed = syn.digests.iter().map(|digest| digest.node).peekable();
+        self.known(syn.first, syn.last).filter(move |(node, _)| {
+            while listed.next_if(|listed| listed < node).is_some() {}
+            listed.peek() != Some(node)
+        })
     }
 
     /// Returns the digests of the nodes in an id range, sorted by id.

@@ -6,14 +6,14 @@
 //! except for pushed updates, which reach every node anyway. A link lasts until one of its nodes
 //! fails, leaves or restarts. The exchange repairs whatever the tree misses.
 //!
-//! A node that finds no parent pushes its state like any other change. [`TreeMessage`] lists the
-//! messages.
+//! A node that finds no parent pushes its state like any other change.
 
 mod batch;
 mod repeat;
 
 use crate::delta::Delta;
-use crate::disguised::TreeMessage;
+use crate::meaning::Meaning;
+use crate::message::Message;
 use crate::state::{State, Timer};
 use batch::Link;
 use bruit_proto::{Change, Context, Duration, Origin, PeerId, Rng, Time};
@@ -127,7 +127,7 @@ impl State {
     pub(crate) fn attach_soon(&mut self, cx: &mut Context<'_, Self>) {
         if self.tree.is_enabled && self.tree.parent.is_none() && self.tree.attach_at.is_none() {
             self.tree.attach_at = Some(cx.now + ATTACH_DELAY);
-            self.set_tree_timer(cx);
+            self.set_deadline(cx);
         }
     }
 
@@ -148,7 +148,7 @@ impl State {
         }
     }
 
-    pub(crate) fn on_tree_timer(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn on_deadline(&mut self, cx: &mut Context<'_, Self>) {
         let now = cx.now;
         if self.tree.attach_at.take_if(|at| *at <= now).is_some() {
             self.attach(cx);
@@ -165,18 +165,18 @@ impl State {
         self.retry_fetches(cx);
         self.compare_with_partner(cx);
         self.send_digest_requests(cx);
-        self.set_tree_timer(cx);
+        self.set_deadline(cx);
     }
 
-    /// Sets the timer that the tree shares with [fetches](crate::fetch) and
+    /// Sets the timer to the earliest deadline of the tree, the [fetches](crate::fetch) and the
     /// [comparisons](crate::partners).
-    pub(crate) fn set_tree_timer(&self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn set_deadline(&self, cx: &mut Context<'_, Self>) {
         let Tree { attach_at, flush_at, check_at, repeat_at, .. } = self.tree;
         let request_at = (!self.digest_requests.is_empty()).then_some(cx.now);
         let deadlines =
             [attach_at, flush_at, check_at, repeat_at, request_at, self.fetches.deadline()];
         if let Some(at) = deadlines.into_iter().flatten().chain(self.comparison_deadline()).min() {
-            cx.set(Timer::Round, at.since(cx.now));
+            cx.set(Timer::Deadline, at.since(cx.now));
         }
     }
 
@@ -198,7 +198,7 @@ impl State {
         }
         let parent = self.choose_parent(cx.rng, is_late);
         match parent {
-            Some(parent) => cx.send(parent, TreeMessage::LinkRequest.encode()),
+            Some(parent) => cx.send(parent, Meaning::LinkRequest.encode()),
             // The root waits for its first child for as long as another node would for a parent.
             None if self.tree.is_withholding => {}
             None => return,
@@ -232,48 +232,39 @@ impl State {
             .copied()
     }
 
-    pub(crate) fn on_tree_message(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        message: TreeMessage,
-    ) {
-        let Some(peer) = from.peer else { return };
-        if message != TreeMessage::NotLinked {
-            // The checksum that follows in the packet is expected to differ.
-            self.pacer.record_change(cx.now);
-        }
-        match message {
-            TreeMessage::LinkRequest => self.on_link_request(cx, from, peer),
-            TreeMessage::LinkAccepted => self.on_link_traffic(cx, from, peer, &[]),
-            TreeMessage::Batch { deltas } => self.on_link_traffic(cx, from, peer, &deltas),
-            TreeMessage::NotLinked => self.unlink(cx, peer),
+    /// Accepts a child, if there is room for it.
+    pub(crate) fn on_link_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        let Some(child) = from.peer else { return };
+        // The checksum that follows in the packet is expected to differ.
+        self.pacer.record_change(cx.now);
+        if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
+            self.tree.links.entry(child).or_default();
+            self.tree.is_withholding &= self.rank_by_id() > 0;
+            cx.reply(from.path, Meaning::LinkAccepted.encode());
         }
     }
 
     /// Handles an acceptance or a batch. A batch also counts as an acceptance, which may have been
     /// lost.
-    fn on_link_traffic(
+    pub(crate) fn on_link_traffic(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
-        peer: PeerId,
         deltas: &[Delta],
     ) {
+        let Some(peer) = from.peer else { return };
+        self.pacer.record_change(cx.now);
         if peer < self.me && self.tree.parent.is_none() {
             self.link_to_parent(cx, peer);
         } else if !self.tree.links.contains_key(&peer) {
-            cx.reply(from.path, TreeMessage::NotLinked.encode());
+            cx.reply(from.path, Message::NotLinked);
         }
         self.on_batch(cx, from, deltas);
     }
 
-    /// Accepts a child, if there is room for it.
-    fn on_link_request(&mut self, cx: &mut Context<'_, Self>, from: Origin, child: PeerId) {
-        if self.tree.links.len() < MAX_LINKS || self.tree.links.contains_key(&child) {
-            self.tree.links.entry(child).or_default();
-            self.tree.is_withholding &= self.rank_by_id() > 0;
-            cx.reply(from.path, TreeMessage::LinkAccepted.encode());
+    pub(crate) fn on_not_linked(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+        if let Some(peer) = from.peer {
+            self.unlink(cx, peer);
         }
     }
 
@@ -287,7 +278,7 @@ impl State {
         self.tree.links.insert(parent, Link::unchecked());
         self.start_exchange(cx, parent);
         self.postpone_check(cx.now + round_trip);
-        self.set_tree_timer(cx);
+        self.set_deadline(cx);
     }
 
     fn unlink(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {

@@ -58,7 +58,7 @@ pub fn run() -> Exchange {
         let receiver = if to == 1 { &mut one } else { &mut two };
         let origin = Origin { peer: Some(PeerId(from)), path: Path::new(from, None) };
         sent = turn(receiver, |state, cx| state.on_message(cx, origin, message));
-        sent.retain(|message| !matches!(message, Message::Echo(_)));
+        sent.retain(|message| !matches!(message, Message::Echo { .. }));
         std::mem::swap(&mut from, &mut to);
     }
     one.trace().cloned().unwrap_or_default()

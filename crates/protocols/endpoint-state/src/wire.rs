@@ -2,26 +2,31 @@ use crate::delta::Delta;
 use crate::digest::Digest;
 use crate::endpoint::{Endpoint, Status};
 use crate::heart_beat::HeartBeat;
-use crate::message::{Ack, Ack2, Message, Sums, Syn};
+use crate::message::{Ack, Ack2, Message, RangeChecksums, Syn};
 use crate::value::{Key, Value};
 use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 
-const SUM: u8 = 56;
-const SUMS: u8 = 57;
+const CHECKSUM: u8 = 56;
+const RANGE_CHECKSUMS: u8 = 57;
 const SYN: u8 = 58;
 const ACK: u8 = 59;
 const ACK2: u8 = 60;
-const NEWS: u8 = 61;
+const PUSH: u8 = 61;
 const ECHO: u8 = 62;
-const ECHOED: u8 = 63;
+const ECHO_REPLY: u8 = 63;
 
-/// Flags of an ACK and an ACK2.
+/// The flag of an ACK or ACK2 that has left out some state.
 const MORE: u8 = 1;
-const SHADOW: u8 = 2;
+/// The flag that makes an ACK a signal, the report of a missing link, or a batch.
+const TREE: u8 = 2;
 /// Flags of a delta: its status in the low two bits.
 const AGED: u8 = 4;
 const VALUES: u8 = 8;
+
+/// The checksum of a range of one node that makes it a request for its digest. It differs from the
+/// checksum of an empty range, and from that of any digest except one in 2^32.
+const DIGEST_REQUEST_CHECKSUM: u32 = 1;
 
 /// The maximum number of digests or deltas in a message. A packet of 1,200 bytes holds 120 of the
 /// smallest.
@@ -30,14 +35,19 @@ pub(crate) const MAX_LIST: u64 = 512;
 pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 
 /// ```text
-/// 56 sum     6
-/// 57 sums    from 8 | count varint (at most 8) | last 8, sum 4 each
-/// 58 syn     from 8 | to 8 | base varint | digests
-/// 59 ack     flags 1 (1 more, 2 shadow) | base varint | digests wanted | deltas
-/// 60 ack2    flags 1 (1 more) | base varint | deltas
-/// 61 news    delta, with a base of zero
-/// 62 echo    generation varint
-/// 63 echoed  generation varint
+/// 56 checksum         6
+/// 57 range checksums  first 8 | count varint (at most 8) | last 8, checksum 4 each
+///    digest request   the same, with one range of one node, and the checksum 1
+/// 58 syn              first 8 | last 8 | base varint | digests
+///    renewal request  the same, with a range of one node, and its digest at the highest version
+/// 59 ack              flags 1 (0, or 1 for more) | base varint | digests wanted | deltas
+///    signal           the same, with the flags 2 and empty lists
+///    not linked       the same, with the flags 3 and empty lists
+///    batch            the same, with the flags 2 and only deltas
+/// 60 ack2             flags 1 (1 more) | base varint | deltas
+/// 61 push             delta, with a base of zero
+/// 62 echo             generation varint
+/// 63 echo reply       generation varint
 ///    digests count varint, then node 8 | generation - base varint | version varint each;
 ///            in a syn by ascending node
 ///    deltas  count varint, then delta each
@@ -52,35 +62,24 @@ pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Sum(sum) => {
-                out.push(SUM);
+            Message::Checksum { sum } => {
+                out.push(CHECKSUM);
                 out.extend_from_slice(&sum.to_be_bytes()[2..]);
             }
-            Message::Sums(sums) => {
-                out.push(SUMS);
-                put_peer(out, sums.from);
-                put_varint(out, sums.parts.len() as u64);
-                for (last, sum) in &sums.parts {
-                    put_peer(out, *last);
-                    out.extend_from_slice(&sum.to_be_bytes());
-                }
+            Message::RangeChecksums(sums) => put_ranges(out, sums.first, &sums.parts),
+            Message::DigestRequest { node } => {
+                put_ranges(out, *node, &[(*node, DIGEST_REQUEST_CHECKSUM)]);
             }
-            Message::Syn(syn) => {
-                out.push(SYN);
-                put_peer(out, syn.from);
-                put_peer(out, syn.to);
-                let base = base(&syn.digests, &[]);
-                put_varint(out, base);
-                put_digests(out, base, &syn.digests);
+            Message::Syn(syn) => put_syn(out, syn),
+            Message::RenewalRequest { node, generation } => {
+                put_syn(out, &Syn::ahead_of(*node, *generation));
             }
             Message::Ack(ack) => {
-                out.push(ACK);
-                out.push(if ack.more { MORE } else { 0 } | if ack.shadow { SHADOW } else { 0 });
-                let base = base(&ack.wants, &ack.deltas);
-                put_varint(out, base);
-                put_digests(out, base, &ack.wants);
-                put_deltas(out, base, &ack.deltas);
+                put_ack(out, if ack.more { MORE } else { 0 }, &ack.wants, &ack.deltas);
             }
+            Message::Signal => put_ack(out, TREE, &[], &[]),
+            Message::NotLinked => put_ack(out, TREE | MORE, &[], &[]),
+            Message::Batch { deltas } => put_ack(out, TREE, &[], deltas),
             Message::Ack2(ack2) => {
                 out.push(ACK2);
                 out.push(if ack2.more { MORE } else { 0 });
@@ -88,16 +87,16 @@ impl Wire for Message {
                 put_varint(out, base);
                 put_deltas(out, base, &ack2.deltas);
             }
-            Message::News(delta) => {
-                out.push(NEWS);
+            Message::Push(delta) => {
+                out.push(PUSH);
                 put_delta(out, 0, delta);
             }
-            Message::Echo(generation) => {
+            Message::Echo { generation } => {
                 out.push(ECHO);
                 put_varint(out, *generation);
             }
-            Message::Echoed(generation) => {
-                out.push(ECHOED);
+            Message::EchoReply { generation } => {
+                out.push(ECHO_REPLY);
                 put_varint(out, *generation);
             }
         }
@@ -105,25 +104,13 @@ impl Wire for Message {
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         Ok(match input.u8()? {
-            SUM => {
+            CHECKSUM => {
                 let [a, b, c, d, e, f] = input.array()?;
-                Message::Sum(u64::from_be_bytes([0, 0, a, b, c, d, e, f]))
+                Message::Checksum { sum: u64::from_be_bytes([0, 0, a, b, c, d, e, f]) }
             }
-            SUMS => Message::Sums(sums(input)?),
-            SYN => Message::Syn(syn(input)?),
-            ACK => {
-                let flags = flags(input, MORE | SHADOW)?;
-                let base = generation(input, 0)?;
-                let wants = list(input, |input| digest(input, base))?;
-                let deltas = list(input, |input| delta(input, base))?;
-                check_base(base, &wants, &deltas)?;
-                Message::Ack(Ack {
-                    wants,
-                    deltas,
-                    more: flags & MORE != 0,
-                    shadow: flags & SHADOW != 0,
-                })
-            }
+            RANGE_CHECKSUMS => range_checksums(input)?,
+            SYN => syn(input)?,
+            ACK => ack(input)?,
             ACK2 => {
                 let flags = flags(input, MORE)?;
                 let base = generation(input, 0)?;
@@ -131,9 +118,9 @@ impl Wire for Message {
                 check_base(base, &[], &deltas)?;
                 Message::Ack2(Ack2 { deltas, more: flags & MORE != 0 })
             }
-            NEWS => Message::News(delta(input, 0)?),
-            ECHO => Message::Echo(generation(input, 0)?),
-            ECHOED => Message::Echoed(generation(input, 0)?),
+            PUSH => Message::Push(delta(input, 0)?),
+            ECHO => Message::Echo { generation: generation(input, 0)? },
+            ECHO_REPLY => Message::EchoReply { generation: generation(input, 0)? },
             _ => return Err(Malformed::UNKNOWN),
         })
     }
@@ -146,23 +133,32 @@ impl Wire for Message {
         let deltas = |base: u64, list: &[Delta]| {
             varint_size(list.len() as u64) + list.iter().map(|d| delta_size(d, base)).sum::<usize>()
         };
+        let ranges = |count: usize| 8 + varint_size(count as u64) + 12 * count;
+        let syn = |syn: &Syn| {
+            let base = base(&syn.digests, &[]);
+            16 + varint_size(base) + digests(base, &syn.digests)
+        };
+        let ack = |wants: &[Digest], list: &[Delta]| {
+            let base = base(wants, list);
+            1 + varint_size(base) + digests(base, wants) + deltas(base, list)
+        };
         1 + match self {
-            Message::Sum(_) => 6,
-            Message::Sums(sums) => 8 + varint_size(sums.parts.len() as u64) + 12 * sums.parts.len(),
-            Message::Syn(syn) => {
-                let base = base(&syn.digests, &[]);
-                16 + varint_size(base) + digests(base, &syn.digests)
-            }
-            Message::Ack(ack) => {
-                let base = base(&ack.wants, &ack.deltas);
-                1 + varint_size(base) + digests(base, &ack.wants) + deltas(base, &ack.deltas)
-            }
+            Message::Checksum { .. } => 6,
+            Message::RangeChecksums(sums) => ranges(sums.parts.len()),
+            Message::DigestRequest { .. } => ranges(1),
+            Message::Syn(message) => syn(message),
+            Message::RenewalRequest { node, generation } => syn(&Syn::ahead_of(*node, *generation)),
+            Message::Ack(Ack { wants, deltas, .. }) => ack(wants, deltas),
+            Message::Signal | Message::NotLinked => ack(&[], &[]),
+            Message::Batch { deltas } => ack(&[], deltas),
             Message::Ack2(ack2) => {
                 let base = base(&[], &ack2.deltas);
                 1 + varint_size(base) + deltas(base, &ack2.deltas)
             }
-            Message::News(delta) => delta_size(delta, 0),
-            Message::Echo(generation) | Message::Echoed(generation) => varint_size(*generation),
+            Message::Push(delta) => delta_size(delta, 0),
+            Message::Echo { generation } | Message::EchoReply { generation } => {
+                varint_size(*generation)
+            }
         }
     }
 }
@@ -187,7 +183,7 @@ const CHECKSUM_SIZE: usize = 1 + 6;
 pub(crate) fn split_syn(syn: &Syn, packet: usize, has_checksum: bool) -> impl Iterator<Item = Syn> {
     let header = if has_checksum { CHECKSUM_SIZE + SYN_HEADER_SIZE } else { SYN_HEADER_SIZE };
     let base = base(&syn.digests, &[]);
-    let mut remaining = Some((syn.from, &syn.digests[..]));
+    let mut remaining = Some((syn.first, &syn.digests[..]));
     std::iter::from_fn(move || {
         let (from, digests) = remaining.take()?;
         let mut size = header;
@@ -196,12 +192,12 @@ pub(crate) fn split_syn(syn: &Syn, packet: usize, has_checksum: bool) -> impl It
             size <= packet
         });
         let (digests, later) = digests.split_at(fitting.count());
-        let mut to = syn.to;
+        let mut to = syn.last;
         if !later.is_empty() {
             to = digests.last().map_or(to, |digest| digest.node);
             remaining = Some((PeerId(to.0 + 1), later));
         }
-        Some(Syn { from, to, digests: digests.to_vec() })
+        Some(Syn { first: from, last: to, digests: digests.to_vec() })
     })
 }
 
@@ -218,6 +214,33 @@ fn check_base(given: u64, digests: &[Digest], deltas: &[Delta]) -> Result<(), Ma
 
 fn put_peer(out: &mut Vec<u8>, peer: PeerId) {
     out.extend_from_slice(&peer.0.to_be_bytes());
+}
+
+fn put_ranges(out: &mut Vec<u8>, first: PeerId, parts: &[(PeerId, u32)]) {
+    out.push(RANGE_CHECKSUMS);
+    put_peer(out, first);
+    put_varint(out, parts.len() as u64);
+    for (last, sum) in parts {
+        put_peer(out, *last);
+        out.extend_from_slice(&sum.to_be_bytes());
+    }
+}
+
+fn put_syn(out: &mut Vec<u8>, syn: &Syn) {
+    out.push(SYN);
+    put_peer(out, syn.first);
+    put_peer(out, syn.last);
+    let base = base(&syn.digests, &[]);
+    put_varint(out, base);
+    put_digests(out, base, &syn.digests);
+}
+
+fn put_ack(out: &mut Vec<u8>, flags: u8, wants: &[Digest], deltas: &[Delta]) {
+    out.extend([ACK, flags]);
+    let base = base(wants, deltas);
+    put_varint(out, base);
+    put_digests(out, base, wants);
+    put_deltas(out, base, deltas);
 }
 
 fn put_digests(out: &mut Vec<u8>, base: u64, digests: &[Digest]) {
@@ -301,10 +324,10 @@ fn list<T>(
     (0..count).map(|_| one(input)).collect()
 }
 
-fn sums(input: &mut Reader<'_>) -> Result<Sums, Malformed> {
+fn range_checksums(input: &mut Reader<'_>) -> Result<Message, Malformed> {
     let from = peer(input)?;
     let parts = list(input, |input| Ok((peer(input)?, input.u32()?)))?;
-    if parts.len() > Sums::PARTS {
+    if parts.len() > RangeChecksums::PARTS {
         return Err(Malformed("too many ranges"));
     }
     let ends = || std::iter::once(from.0).chain(parts.iter().map(|part| part.0.0));
@@ -312,10 +335,13 @@ fn sums(input: &mut Reader<'_>) -> Result<Sums, Malformed> {
     {
         return Err(Malformed("ranges out of order"));
     }
-    Ok(Sums { from, parts })
+    if parts == [(from, DIGEST_REQUEST_CHECKSUM)] {
+        return Ok(Message::DigestRequest { node: from });
+    }
+    Ok(Message::RangeChecksums(RangeChecksums { first: from, parts }))
 }
 
-fn syn(input: &mut Reader<'_>) -> Result<Syn, Malformed> {
+fn syn(input: &mut Reader<'_>) -> Result<Message, Malformed> {
     let from = peer(input)?;
     let to = peer(input)?;
     let base = generation(input, 0)?;
@@ -325,7 +351,30 @@ fn syn(input: &mut Reader<'_>) -> Result<Syn, Malformed> {
     if from > to || !inside || !digests.is_sorted_by(|a, b| a.node < b.node) {
         return Err(Malformed("digests out of order"));
     }
-    Ok(Syn { from, to, digests })
+    Ok(match digests[..] {
+        [Digest { node, generation, version: HeartBeat::MAX_VERSION }] if from == to => {
+            Message::RenewalRequest { node, generation }
+        }
+        _ => Message::Syn(Syn { first: from, last: to, digests }),
+    })
+}
+
+fn ack(input: &mut Reader<'_>) -> Result<Message, Malformed> {
+    let flags = flags(input, MORE | TREE)?;
+    let base = generation(input, 0)?;
+    let wants = list(input, |input| digest(input, base))?;
+    let deltas = list(input, |input| delta(input, base))?;
+    check_base(base, &wants, &deltas)?;
+    let more = flags & MORE != 0;
+    if flags & TREE == 0 {
+        return Ok(Message::Ack(Ack { wants, deltas, more }));
+    }
+    match (more, &wants[..], &deltas[..]) {
+        (false, [], []) => Ok(Message::Signal),
+        (true, [], []) => Ok(Message::NotLinked),
+        (false, [], _) => Ok(Message::Batch { deltas }),
+        _ => Err(Malformed("unknown flag")),
+    }
 }
 
 fn digest(input: &mut Reader<'_>, base: u64) -> Result<Digest, Malformed> {
@@ -379,154 +428,4 @@ fn value(input: &mut Reader<'_>) -> Result<(Key, Value), Malformed> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use bruit_proto::Rng;
-    use bruit_proto::conformance::corrupted;
-
-    fn samples() -> Vec<Message> {
-        let digest = |node, generation, version| Digest { node: PeerId(node), generation, version };
-        let wants = vec![digest(3, 1_900_000_001, 7), digest(9, 1_900_000_000, 0)];
-        let own = (Key::own("load"), Value { value: "0.5".into(), version: 9, stamp: None });
-        let shared = (
-            Key::shared("bucket", "n_val"),
-            Value { value: "3".into(), version: 11, stamp: Some(Hlc(77)) },
-        );
-        let delta = Delta {
-            node: PeerId(5),
-            generation: 1_900_000_300,
-            status: Status::Running,
-            above: 3,
-            heartbeat: 12,
-            age: 0,
-            values: vec![own, shared],
-        };
-        let gone = Delta {
-            status: Status::Removed,
-            age: 70_000,
-            values: vec![],
-            heartbeat: 0,
-            above: 0,
-            ..delta.clone()
-        };
-        let (from, to) = (PeerId(1), PeerId(12));
-        let removed = digest(5, 1_900_000_000, HeartBeat::REMOVED);
-        vec![
-            Message::Sum(0x0102_0304_0506),
-            Message::Sums(Sums { from, parts: vec![(PeerId(4), 7), (PeerId(u64::MAX >> 1), 8)] }),
-            Message::Syn(Syn { from, to, digests: vec![wants[0], removed, wants[1]] }),
-            Message::Syn(Syn { from, to: from, digests: vec![] }),
-            Message::Ack(Ack {
-                wants,
-                deltas: vec![delta.clone(), gone.clone()],
-                more: true,
-                shadow: false,
-            }),
-            Message::Ack(Ack { shadow: true, ..Ack::default() }),
-            Message::Ack2(Ack2 { deltas: vec![gone], more: false }),
-            Message::News(delta),
-            Message::Echo(1_900_000_000),
-            Message::Echoed(1),
-        ]
-    }
-
-    fn encoded(message: &Message) -> Vec<u8> {
-        let mut out = Vec::new();
-        message.encode(&mut out);
-        out
-    }
-
-    #[test]
-    fn messages_round_trip_and_truncation_is_rejected() {
-        for message in samples() {
-            let out = encoded(&message);
-            assert_eq!(out.len(), message.size(), "{message:?}");
-            let mut input = Reader::new(&out);
-            assert_eq!(Message::decode(&mut input).as_ref(), Ok(&message));
-            assert!(input.is_empty());
-            for cut in 0..out.len() {
-                assert!(
-                    Message::decode(&mut Reader::new(&out[..cut])).is_err(),
-                    "{message:?} cut at {cut}"
-                );
-            }
-        }
-    }
-
-    /// The envelope's checksum normally catches corruption. Even without it, any message that
-    /// decodes is valid and round-trips.
-    #[test]
-    fn a_flipped_bit_is_refused_or_is_another_legal_message() {
-        for message in samples() {
-            let bytes = encoded(&message);
-            for bit in 0..8 * bytes.len() {
-                let mut flipped = bytes.clone();
-                flipped[bit / 8] ^= 1 << (bit % 8);
-                let mut input = Reader::new(&flipped);
-                if let Ok(other) = Message::decode(&mut input) {
-                    assert_ne!(other, message, "bit {bit}");
-                    assert_eq!(Message::decode(&mut Reader::new(&encoded(&other))), Ok(other));
-                }
-            }
-        }
-        let mut rng = Rng::seeded(1);
-        for _ in 0..5_000 {
-            let message = corrupted(&samples(), &mut rng);
-            assert_eq!(encoded(&message).len(), message.size());
-        }
-    }
-
-    /// Test vectors for each kind of message, for use by other implementations.
-    #[test]
-    fn vectors() {
-        let hex =
-            |m: &Message| encoded(m).iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        let all: Vec<String> = samples().iter().map(hex).collect();
-        assert_eq!(all.join("\n"), VECTORS.trim());
-    }
-
-    const VECTORS: &str = "
-38010203040506
-390000000000000001020000000000000004000000077fffffffffffffff00000008
-3a0000000000000001000000000000000c80e6fe89070300000000000000030107000000000000000500ffffffffffffffffff0100000000000000090000
-3a000000000000000100000000000000010000
-3b0180e6fe890702000000000000000301070000000000000009000002000000000000000508ac02030c0200046c6f61640903302e35066275636b6574056e5f76616c0b000000000000004d0133000000000000000506ac020000f0a204
-3b02000000
-3c00ace8fe890701000000000000000506000000f0a204
-3d000000000000000508ace8fe8907030c0200046c6f61640903302e35066275636b6574056e5f76616c0b000000000000004d0133
-3e80e6fe8907
-3f01
-";
-
-    /// The sizes that determine idle traffic: a digest, a delta with only a heartbeat, and a
-    /// checksum.
-    #[test]
-    fn sizes() {
-        let digest = Digest { node: PeerId(1), generation: 1_900_000_100, version: 300 };
-        assert_eq!(digest_size(&digest, 1_900_000_000), 11);
-        let mut endpoint = Endpoint::default();
-        endpoint.start_generation(1_900_000_100, false);
-        endpoint.heart_beat.version = 300;
-        assert_eq!(
-            delta_size(&Delta::from_endpoint(PeerId(1), &endpoint, 200, 0), 1_900_000_000),
-            13
-        );
-        assert_eq!(Message::Sum(0).size(), 7);
-    }
-
-    #[test]
-    fn decoder_enforces_limits() {
-        let refuses = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
-        assert_eq!(refuses(&[64]), Malformed::UNKNOWN.0);
-        assert_eq!(
-            refuses(&[ECHO, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F]),
-            "generation out of range"
-        );
-        assert_eq!(refuses(&[ACK, 0, 0, 0xFF, 0x7F]), "list too long");
-        assert_eq!(refuses(&[ACK2, 2]), "unknown flag");
-        let mut twice = vec![SYN];
-        twice.extend([0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 1, 2]);
-        twice.extend([0, 0, 0, 0, 0, 0, 0, 4, 0, 1, 0, 0, 0, 0, 0, 0, 0, 4, 0, 1]);
-        assert_eq!(refuses(&twice), "digests out of order");
-    }
-}
+mod tests;

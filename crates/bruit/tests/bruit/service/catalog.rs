@@ -200,7 +200,7 @@ fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
         values,
     };
     let alive = swim::Message::Update(swim::Update::Alive { incarnation: 0, record });
-    for message in [Message::Swim(alive), Message::Also(state::Message::News(delta))] {
+    for message in [Message::Swim(alive), Message::Also(state::Message::Push(delta))] {
         cluster.command(0, |full, cx| {
             full.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message)
         });

@@ -7,10 +7,9 @@
 
 use super::{Endpoint, EndpointFull};
 use crate::key_list::{KeyList, is_key_list};
-use crate::process::Process;
-use crate::revision::is_revision_marker;
+use crate::process::{PROCESS_MARKER_KEY, Process};
+use crate::revision::{REVISION_MARKER_KEY, is_revision_marker};
 use crate::value::{Key, Value};
-use bruit_proto::reserved::{STATE_PROCESS_MARKER_KEY, STATE_REVISION_MARKER_KEY};
 
 /// Returns whether a value is a marker. Its arrival is reported as a change, but reads do not
 /// return it, and limits do not count it.
@@ -20,7 +19,7 @@ pub fn is_marker(key: &Key, value: &str) -> bool {
 }
 
 pub(crate) fn is_marker_key(key: &Key) -> bool {
-    !key.is_shared() && [STATE_REVISION_MARKER_KEY, STATE_PROCESS_MARKER_KEY].contains(&&*key.name)
+    !key.is_shared() && [REVISION_MARKER_KEY, PROCESS_MARKER_KEY].contains(&&*key.name)
 }
 
 fn is_metadata(key: &Key, value: &Value) -> bool {

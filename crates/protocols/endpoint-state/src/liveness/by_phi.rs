@@ -112,19 +112,24 @@ impl State {
         let due = is_new_generation || entry.echo.is_none_or(|asked| asked.age(now) >= every);
         if !entry.alive && due {
             entry.echo = Some(EchoSent::at(now));
-            cx.send(node, Message::Echo(entry.endpoint.heart_beat.generation));
+            cx.send(node, Message::Echo { generation: entry.endpoint.heart_beat.generation });
         }
     }
 
     pub(crate) fn on_echo(&mut self, cx: &mut Context<'_, Self>, from: Origin, generation: u64) {
         if generation == self.own().heart_beat.generation {
-            cx.reply(from.path, Message::Echoed(generation));
+            cx.reply(from.path, Message::EchoReply { generation });
         }
     }
 
     /// Marks a node as alive if its reply matches a request from the last ten rounds and the node's
     /// current generation.
-    pub(crate) fn on_echoed(&mut self, cx: &mut Context<'_, Self>, from: Origin, generation: u64) {
+    pub(crate) fn on_echo_reply(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        generation: u64,
+    ) {
         let timeout: Duration = self.config.every * 10;
         let Some((node, entry)) =
             from.peer.and_then(|node| Some((node, self.table.get_mut(node)?)))

@@ -1,7 +1,8 @@
 //! Forwards updates over the links of the tree in batches, and checks each link afterwards.
 
 use crate::delta::Delta;
-use crate::disguised::TreeMessage;
+use crate::exchange::Missing;
+use crate::message::Message;
 use crate::state::State;
 use crate::wire::delta_size;
 use bruit_proto::{Context, Duration, Origin, PeerId, Time};
@@ -49,9 +50,8 @@ impl Link {
     }
 
     /// Records what the neighbour lacks, and returns whether batches may still supply it.
-    fn admit_repair(&mut self, to_send: &[(PeerId, u64)]) -> bool {
-        let lacked =
-            (to_send.len(), to_send.iter().map(|(_, above)| *above).fold(0, u64::wrapping_add));
+    fn admit_repair(&mut self, to_send: &[Missing]) -> bool {
+        let lacked = (to_send.len(), to_send.iter().map(|it| it.above).fold(0, u64::wrapping_add));
         self.repair_attempts =
             if lacked == self.lacked { self.repair_attempts.saturating_add(1) } else { 1 };
         self.lacked = lacked;
@@ -93,13 +93,13 @@ impl State {
         &mut self,
         cx: &mut Context<'_, Self>,
         peer: Option<PeerId>,
-        to_send: &mut Vec<(PeerId, u64)>,
+        to_send: &mut Vec<Missing>,
     ) {
         if to_send.len() > MAX_DIRECT_DELTAS
             && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
             && link.admit_repair(to_send)
         {
-            for (node, above) in to_send.drain(..) {
+            for Missing { node, above } in to_send.drain(..) {
                 link.enqueue(node, above);
             }
             self.flush_soon(cx);
@@ -116,7 +116,7 @@ impl State {
     fn flush_soon(&mut self, cx: &mut Context<'_, Self>) {
         if self.tree.flush_at.is_none() {
             self.tree.flush_at = Some(self.tree.next_flush.max(cx.now));
-            self.set_tree_timer(cx);
+            self.set_deadline(cx);
         }
     }
 
@@ -130,7 +130,7 @@ impl State {
                 }
                 link.is_unchecked = true;
                 self.counters.relayed += deltas.len() as u64;
-                cx.send(*peer, TreeMessage::Batch { deltas }.encode());
+                cx.send(*peer, Message::Batch { deltas });
             }
         }
         self.tree.next_flush = cx.now + FLUSH_INTERVAL;

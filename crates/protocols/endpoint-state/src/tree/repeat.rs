@@ -37,7 +37,7 @@ impl State {
         tree.unconfirmed.insert(node, Unconfirmed { successor, above });
         if tree.repeat_at.is_none() {
             tree.repeat_at = Some(cx.now + REPEAT_DELAY);
-            self.set_tree_timer(cx);
+            self.set_deadline(cx);
         }
     }
 

@@ -6,7 +6,8 @@ use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
 use bruit_proto::{Change, PeerId, Protocol, Rng};
 use bruit_state::{
-    Ack, Ack2, Config, Delta, Digest, HeartBeat, Key, Message, State, Status, Sums, Syn, Value,
+    Ack, Ack2, Config, Delta, Digest, HeartBeat, Key, Message, RangeChecksums, State, Status, Syn,
+    Value,
 };
 use std::sync::Arc;
 
@@ -41,42 +42,38 @@ fn samples() -> Vec<Message> {
         ..delta(node, 1, 2)
     };
     let mut messages = vec![
-        Message::Sum(0),
-        Message::Sum(7),
-        Message::Sums(Sums { from: low, parts: vec![(PeerId(3), 1), (high, 2)] }),
-        Message::Syn(Syn { from: low, to: high, digests: all() }),
+        Message::Checksum { sum: 0 },
+        Message::Checksum { sum: 7 },
+        Message::RangeChecksums(RangeChecksums {
+            first: low,
+            parts: vec![(PeerId(3), 1), (high, 2)],
+        }),
+        Message::Syn(Syn { first: low, last: high, digests: all() }),
         Message::Syn(Syn {
-            from: low,
-            to: high,
+            first: low,
+            last: high,
             digests: vec![digest(2, 1, HeartBeat::REMOVED), digest(9, 0, 0)],
         }),
-        Message::Syn(Syn { from: PeerId(2), to: PeerId(2), digests: vec![] }),
-        Message::Ack(Ack {
-            wants: all(),
-            deltas: vec![delta(2, 1, 40)],
-            more: true,
-            shadow: false,
-        }),
-        Message::Ack(Ack { shadow: true, ..Ack::default() }),
-        Message::Ack(Ack { shadow: true, more: true, ..Ack::default() }),
-        Message::Ack(Ack {
-            shadow: true,
-            deltas: vec![delta(2, 4, 6), gone(3), delta(78, 1, 2)],
-            ..Ack::default()
-        }),
+        Message::Syn(Syn { first: PeerId(2), last: PeerId(2), digests: vec![] }),
+        Message::Ack(Ack { wants: all(), deltas: vec![delta(2, 1, 40)], more: true }),
+        Message::Signal,
+        Message::NotLinked,
+        Message::Batch { deltas: vec![delta(2, 4, 6), gone(3), delta(78, 1, 2)] },
+        Message::DigestRequest { node: PeerId(2) },
+        Message::RenewalRequest { node: PeerId(2), generation: 1 },
         Message::Ack2(Ack2 { deltas: vec![delta(3, 2, 4), gone(4)], more: true }),
-        Message::Echo(1),
-        Message::Echoed(1),
+        Message::Echo { generation: 1 },
+        Message::EchoReply { generation: 1 },
     ];
     for node in [1, 2, 3, 4, 5, 77, u64::MAX >> 1] {
-        messages.push(Message::News(delta(node, 1, 50)));
-        messages.push(Message::News(delta(
+        messages.push(Message::Push(delta(node, 1, 50)));
+        messages.push(Message::Push(delta(
             node,
             HeartBeat::MAX_GENERATION,
             HeartBeat::MAX_VERSION - 2,
         )));
-        messages.push(Message::News(gone(node)));
-        messages.push(Message::News(Delta {
+        messages.push(Message::Push(gone(node)));
+        messages.push(Message::Push(Delta {
             status: Status::Shutdown,
             above: 9,
             ..delta(node, 1, 60)

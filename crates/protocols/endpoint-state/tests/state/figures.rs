@@ -41,7 +41,7 @@ fn times(live: u32) -> String {
 /// Returns the total size of the three packets of an exchange.
 fn bytes(exchange: &Exchange) -> usize {
     let Exchange { syn, wants, ack, ack2, .. } = exchange.clone();
-    let syn = Message::Syn(Syn { from: id(1), to: id(NODES), digests: syn });
+    let syn = Message::Syn(Syn { first: id(1), last: id(NODES), digests: syn });
     let ack = Message::Ack(Ack { wants, deltas: ack, ..Ack::default() });
     let ack2 = Message::Ack2(Ack2 { deltas: ack2, more: false });
     syn.size() + ack.size() + ack2.size() + 3 * ENVELOPE

@@ -274,7 +274,7 @@ fn a_forged_generation_is_refused() {
         values: vec![],
     };
     let from = Origin { peer: Some(id(2)), path: Path::new(2, None) };
-    cluster.turn(1, |state, cx| state.on_message(cx, from, Message::News(forged)));
+    cluster.turn(1, |state, cx| state.on_message(cx, from, Message::Push(forged)));
     assert_eq!(cluster.generation(1, 3), Some(held));
     assert_eq!(cluster.net.rejected(1), ["generation too far ahead"]);
 }

@@ -23,7 +23,7 @@ fn forge_value(members: &mut Members, key: Key, value: &str, stamp: Option<Hlc>)
         values,
     };
     let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
-    let message = common::stack::Message::State(Message::News(bad));
+    let message = common::stack::Message::State(Message::Push(bad));
     members.net.turn(1, |node, cx| node.on_message(cx, from, message));
 }
 
@@ -39,7 +39,7 @@ fn equal_states_exchange_only_checksums() {
     let before = message_counts(&members);
     members.run(600);
     assert_eq!(message_counts(&members), before);
-    assert!(Message::Sum(u64::MAX >> 16).size_is_small());
+    assert!(Message::Checksum { sum: u64::MAX >> 16 }.size_is_small());
 }
 
 trait Small {

@@ -75,7 +75,8 @@ impl Item {
                 let deltas = match message {
                     state::Message::Ack(ack) => &ack.deltas[..],
                     state::Message::Ack2(ack2) => &ack2.deltas[..],
-                    state::Message::News(delta) => std::slice::from_ref(delta),
+                    state::Message::Batch { deltas } => &deltas[..],
+                    state::Message::Push(delta) => std::slice::from_ref(delta),
                     _ => &[],
                 };
                 deltas.iter().any(|delta| delta.node == origin && !delta.values.is_empty())

@@ -57,7 +57,7 @@ impl Feeder {
         let alive = swim::Update::Alive { incarnation: 0, record: Arc::new(record) };
         let receive = self.node.handle().command(move |full, cx| {
             full.on_message(cx, from, Message::Swim(swim::Message::Update(alive)));
-            full.on_message(cx, from, Message::Also(state::Message::News(delta)));
+            full.on_message(cx, from, Message::Also(state::Message::Push(delta)));
         });
         Ok(receive.await?)
     }
