@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, Conformance, Process, SECOND, id, live_members};
 use bruit_proto::conformance::round_trips;
 use bruit_proto::{Context, PeerId, Protocol, Restored};
 use bruit_stacks::composite::{Event, Message};
-use bruit_stacks::state::{self, Sums, Syn};
+use bruit_stacks::state::{self, RangeChecksums, Syn};
 use bruit_stacks::{Full, FullEvent, history, swim};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,15 +133,15 @@ fn state_checksum_is_always_piggybacked() {
 
 fn samples() -> Vec<<Full as Protocol>::Message> {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
-    let syn = Syn { from: PeerId(1), to: PeerId(9), digests: vec![] };
-    let sums = Sums { from: PeerId(1), parts: vec![(PeerId(9), 5)] };
+    let syn = Syn { first: PeerId(1), last: PeerId(9), digests: vec![] };
+    let sums = RangeChecksums { first: PeerId(1), parts: vec![(PeerId(9), 5)] };
     vec![
         Message::Swim(ping),
         Message::Own(history::Message::Digest(7)),
-        Message::Also(state::Message::Sum(7)),
-        Message::Also(state::Message::Sums(sums)),
+        Message::Also(state::Message::Checksum { sum: 7 }),
+        Message::Also(state::Message::RangeChecksums(sums)),
         Message::Also(state::Message::Syn(syn)),
-        Message::Also(state::Message::Echo(3)),
+        Message::Also(state::Message::Echo { generation: 3 }),
     ]
 }
 
