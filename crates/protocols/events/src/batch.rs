@@ -137,7 +137,7 @@ impl Events {
         from: Option<PeerId>,
     ) {
         if self.batch.is_empty() {
-            cx.set(Timer::Release, BATCH_DELAY);
+            cx.set(Timer::Batch, BATCH_DELAY);
         }
         let mut senders = Senders { first: from, duplicates: [None; 2] };
         // The caller is told that a local event was sent, so a copy must exist elsewhere in case

@@ -56,7 +56,7 @@ impl Events {
     pub fn request_confirmation(&mut self, cx: &mut Context<'_, Self>, is_retry: bool) {
         let Some(peer) = cx.pick_one(&|_| false) else { return };
         self.counters.checked += 1;
-        cx.send(peer, Message::Check);
+        cx.send(peer, Message::DigestRequest);
         if is_retry {
             self.sync_with(cx, peer);
         }

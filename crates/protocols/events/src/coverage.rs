@@ -141,7 +141,7 @@ impl Events {
         let id = report.id;
         let seq = report.seq;
         let answer = self.merge_report(cx, peer, report);
-        cx.send(peer, Message::Answer { id, seq, answer });
+        cx.send(peer, Message::ReportReply { id, seq, answer });
     }
 
     /// Merges a peer's report into the tracker of its event, and returns the answer to send.
@@ -296,8 +296,8 @@ impl Events {
             .map(|tracker| tracker.due)
             .min()
         {
-            Some(due) => cx.set(Timer::Cover, due.since(cx.now)),
-            None => cx.cancel(Timer::Cover),
+            Some(due) => cx.set(Timer::Report, due.since(cx.now)),
+            None => cx.cancel(Timer::Report),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Delivers events as they leave the [`Order`], and asks for those that it waits for.
 
-use crate::disguised::EventRequest;
 use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
 use crate::message::Message;
@@ -39,7 +38,7 @@ pub(crate) struct Delivery {
     has_marks: bool,
     /// When to ask for missing events next, and the interval before that.
     next_ask: Option<(Time, Duration)>,
-    /// When [`Timer::Finish`] fires.
+    /// When [`Timer::Deadline`] fires.
     armed: Option<Time>,
 }
 
@@ -133,11 +132,11 @@ impl Events {
         self.wake_at(cx, deadline.min(ask_at));
     }
 
-    /// Makes [`Timer::Finish`] fire no later than `at`.
+    /// Makes [`Timer::Deadline`] fire no later than `at`.
     pub(crate) fn wake_at(&mut self, cx: &mut Context<'_, Self>, at: Time) {
         if self.delivery.armed.is_none_or(|armed| at < armed) {
             self.delivery.armed = Some(at);
-            cx.set(Timer::Finish, at.since(cx.now));
+            cx.set(Timer::Deadline, at.since(cx.now));
         }
     }
 
@@ -168,10 +167,10 @@ impl Events {
             Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
         let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };
         for id in self.delivery.order.predecessors(first).take(MAX_REQUESTS) {
-            cx.send(peer, EventRequest { id }.encode());
+            cx.send(peer, Message::EventRequest { id });
         }
         self.counters.checked += 1;
-        cx.send(peer, Message::Check);
+        cx.send(peer, Message::DigestRequest);
     }
 
     /// An event is recorded only now, so that a restart fetches those that were still waiting.

@@ -1,10 +1,10 @@
 //! Set reconciliation: finds the events that only one side of a repair session has.
 
-use crate::disguised::RecentList;
 use crate::id::Stamp;
 use crate::message::{Hello, Reply};
 use crate::store::Store;
-use crate::wire::MAX_LIST;
+use crate::want_list::WantList;
+use crate::wire::{MAX_LIST, MAX_RECENT_IF_LARGE};
 use bruit_proto::Time;
 use std::collections::BTreeSet;
 
@@ -55,12 +55,20 @@ impl Difference {
     pub(crate) fn hello(&mut self, store: &Store, clock: u64, in_flight: usize) -> Hello {
         let oldest_recent = store.stamps().rev().nth(in_flight.clamp(MIN_RECENT, MAX_RECENT) - 1);
         self.since = oldest_recent.map_or(0, |stamp| stamp.ltime);
-        let fingerprints: Vec<u32> =
-            self.recent(store).map(|stamp| stamp.fingerprint(self.salt)).collect();
         let has_large_window = store.max_len() > MAX_LIST && self.since > 0;
-        let recent = RecentList { fingerprints: &fingerprints, has_large_window }.encode();
+        let limit = if has_large_window { MAX_RECENT_IF_LARGE } else { usize::MAX };
+        let recent =
+            self.recent(store).take(limit).map(|stamp| stamp.fingerprint(self.salt)).collect();
         let older = store.digest_before(self.since);
-        Hello { clock, floor: store.floor(), salt: self.salt, since: self.since, recent, older }
+        Hello {
+            clock,
+            floor: store.floor(),
+            salt: self.salt,
+            since: self.since,
+            recent,
+            has_large_window,
+            older,
+        }
     }
 
     /// Returns the reply to `hello`, and the recent events that the initiator lacks. The floors
@@ -70,12 +78,11 @@ impl Difference {
         store: &Store,
         clock: u64,
         hello: &Hello,
-        recent: RecentList<'_>,
     ) -> (Reply, Vec<Stamp>) {
         self.salt = hello.salt;
         self.since = hello.since;
-        let max_rest = if recent.has_large_window { usize::MAX } else { MAX_LIST };
-        let (mut missing_at_peer, want) = self.compare(self.recent(store), recent.fingerprints);
+        let max_rest = if hello.has_large_window { usize::MAX } else { MAX_LIST };
+        let (mut missing_at_peer, want) = self.compare(self.recent(store), &hello.recent);
         missing_at_peer.reverse();
         let rest = (!store.matches_before(self.since, hello.floor, hello.older)).then(|| {
             let mut rest: Vec<u32> =
@@ -84,7 +91,7 @@ impl Difference {
             rest.drain(..rest.len().saturating_sub(max_rest));
             rest
         });
-        (Reply { clock, floor: store.floor(), want, rest }, missing_at_peer)
+        (Reply { clock, floor: store.floor(), want: WantList::new(want), rest }, missing_at_peer)
     }
 
     /// Returns the fingerprints of the older events to request, and the older events that the

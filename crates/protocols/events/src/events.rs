@@ -18,7 +18,6 @@ use crate::confirmation::Confirmation;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
 use crate::delivery::Delivery;
-use crate::disguised::EventRequest;
 use crate::id::{EventId, Stamp};
 use crate::loss_detection::LossDetection;
 use crate::message::{Message, Trace};
@@ -44,15 +43,15 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// Continues or closes repair sessions, and attends to the events that wait for others or the
-    /// clock.
-    Finish,
+    /// The earliest deadline of the repair sessions, of the events that wait for their
+    /// predecessors, and of those that wait for the clock.
+    Deadline,
     /// Sends the batch of events that were held back under load.
-    Release,
+    Batch,
     /// Persists the stamps of received events.
-    Keep,
+    Persist,
     /// Sends the coverage reports that are due.
-    Cover,
+    Report,
 }
 
 /// Notifications that [`Events`] emits to the enclosing protocol stack.
@@ -370,14 +369,11 @@ impl Events {
         });
         // The digest goes last, so that the receiver has stored the events above before it compares
         // digests.
-        let _ = room.offer(Message::Digest(self.store.digest()));
+        let _ = room.offer(Message::Digest { digest: self.store.digest() });
         self.update_infective(cx);
     }
 
     fn on_datagram(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
-        if let Some(EventRequest { id }) = EventRequest::decode(&message) {
-            return self.on_request(cx, from, id);
-        }
         match message {
             Message::Event { age, hop, event } => {
                 if self.clock.witness(event.stamp.ltime).is_err() {
@@ -390,7 +386,7 @@ impl Events {
                 self.receive_event(cx, event, Arrival { age, via: from.peer, hop }, transport);
                 self.mark_joined(cx);
             }
-            Message::Digest(digest) => {
+            Message::Digest { digest } => {
                 if let Some(peer) =
                     from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
                 {
@@ -398,17 +394,18 @@ impl Events {
                 }
             }
             // The reply needs no body, because the digest is piggybacked on every packet.
-            Message::Check => match from.peer {
+            Message::DigestRequest => match from.peer {
                 Some(peer) if peer != self.me && cx.peers.is_member(peer) => {
-                    cx.send(peer, Message::Checked)
+                    cx.send(peer, Message::DigestReply)
                 }
                 _ => cx.reject(from, "event delivery check from a node that is not a member"),
             },
-            Message::Checked => {}
+            Message::DigestReply => {}
             Message::Report(report) => self.on_report(cx, from, report),
-            Message::Answer { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
-            Message::Trace(id) => self.on_trace(cx, from, id),
-            Message::Traced { id, trace } => self.on_traced(cx, from, id, trace),
+            Message::ReportReply { id, seq, answer } => self.on_answer(cx, from, id, seq, answer),
+            Message::EventRequest { id } => self.on_request(cx, from, id),
+            Message::TraceRequest { id } => self.on_trace(cx, from, id),
+            Message::TraceReply { id, trace } => self.on_traced(cx, from, id, trace),
             _ => cx.reject(from, "sync message in a datagram instead of a stream"),
         }
     }
@@ -434,10 +431,10 @@ impl Protocol for Events {
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
             Timer::Check => self.check_neighbours(cx),
-            Timer::Finish => self.on_wake(cx),
-            Timer::Release => self.send_batch(cx),
-            Timer::Keep => self.flush(cx),
-            Timer::Cover => self.send_reports(cx),
+            Timer::Deadline => self.on_wake(cx),
+            Timer::Batch => self.send_batch(cx),
+            Timer::Persist => self.flush(cx),
+            Timer::Report => self.send_reports(cx),
         }
     }
 

@@ -108,7 +108,7 @@ impl Events {
         let (unconfirmed, repeat) = self.neighbour_check.next_round(cx.peers, self.me);
         for peer in unconfirmed.into_iter().flatten() {
             self.counters.checked += 1;
-            cx.send(peer, Message::Check);
+            cx.send(peer, Message::DigestRequest);
         }
         if repeat {
             cx.set(Timer::Check, self.config.quiet);

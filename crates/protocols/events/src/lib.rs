@@ -9,8 +9,8 @@
 //!                              ^                 relay now and piggyback later (Spread)
 //!                              │                    │ no new event for Config::quiet
 //!   Message::Event ────────────┘                    v
-//!                                                Message::Check to each ring neighbour
-//!                                                that has not confirmed
+//!                                                Message::DigestRequest to each ring
+//!                                                neighbour that has not confirmed
 //!
 //!   Message::Digest, on every packet:
 //!     match             nothing to do
@@ -68,7 +68,6 @@ mod coverage;
 mod coverage_tracker;
 mod delivery;
 mod difference;
-mod disguised;
 mod events;
 mod gap_detection;
 mod id;
@@ -89,6 +88,7 @@ mod spread;
 mod store;
 mod trace;
 mod user_event;
+mod want_list;
 mod wire;
 
 pub use bruit_data_structures::{BadFilter, Filter};
@@ -106,3 +106,4 @@ pub use rate::MaxRate;
 pub use spread::Relay;
 pub use store::Store;
 pub use user_event::{Delivered, Refused, UserEvent, Wait};
+pub use want_list::{LedgerEntry, WantList};

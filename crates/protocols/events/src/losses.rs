@@ -6,7 +6,7 @@
 //! * **A skipped serial.** A process numbers its events consecutively, and peers report the first
 //!   and last serial of each process from their [`Ledger`]. This gives an exact count.
 //! * **A skipped Lamport time.** Every time up to the cluster's clock belongs to at least one
-//!   event. This finds events that are in no peer's ledger, as with peers of earlier releases, but
+//!   event. This finds events that are in no peer's ledger, as when their runs did not fit, but
 //!   counts concurrent events with the same time as one.
 //!
 //! An event for which there is evidence of both kinds is counted once.

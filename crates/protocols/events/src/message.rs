@@ -2,6 +2,7 @@
 
 use crate::id::{EventId, Stamp};
 use crate::user_event::UserEvent;
+use crate::want_list::WantList;
 use bruit_proto::PeerId;
 use std::sync::Arc;
 
@@ -18,39 +19,49 @@ pub enum Message {
         event: Arc<UserEvent>,
     },
     /// The digest of the sender's window, piggybacked on every packet that has space for it.
-    Digest(u32),
+    Digest {
+        /// The digest.
+        digest: u32,
+    },
     /// A request for a ring neighbour's digest. The sender's digest is piggybacked on the same
     /// packet.
-    Check,
-    /// The response to [`Check`](Message::Check). The requested digest is piggybacked on the same
-    /// packet.
-    Checked,
+    DigestRequest,
+    /// The response to [`DigestRequest`](Message::DigestRequest). The requested digest is
+    /// piggybacked on the same packet.
+    DigestReply,
     /// The first message of a repair session.
     Hello(Hello),
     /// The response to [`Hello`](Message::Hello). It is followed by the recent events that the
     /// initiator lacks.
     Reply(Reply),
-    /// The fingerprints of the older events that the initiator lacks. After this message, the
-    /// initiator sends only events.
-    Want(Vec<u32>),
+    /// The older events that the initiator lacks. After this message, the initiator sends only
+    /// events.
+    Want(WantList),
     /// Refuses a repair session because too many are active.
     Busy,
     /// A coverage report for the sender's subtree.
     Report(Report),
-    /// The response to a [`Report`](Message::Report). [`Answer::NotMine`] with the sequence number
-    /// 0 requests the event instead.
-    Answer {
+    /// The response to a [`Report`](Message::Report).
+    ReportReply {
         /// The event that the report was about.
         id: EventId,
-        /// The sequence number of the report.
+        /// The sequence number of the report, which counts from 1.
         seq: u32,
         /// Whether the report was accepted, and if not, why.
         answer: Answer,
     },
+    /// A request to send an event whose serial was skipped.
+    EventRequest {
+        /// The missing event.
+        id: EventId,
+    },
     /// A request for the path by which an event reached the receiver.
-    Trace(EventId),
-    /// The response to [`Trace`](Message::Trace).
-    Traced {
+    TraceRequest {
+        /// The event to trace.
+        id: EventId,
+    },
+    /// The response to [`TraceRequest`](Message::TraceRequest).
+    TraceReply {
         /// The traced event.
         id: EventId,
         /// How the event reached the sender, or `None` if the sender does not store it.
@@ -131,6 +142,9 @@ pub struct Hello {
     pub since: u64,
     /// The fingerprints of the sender's recent events, newest first.
     pub recent: Vec<u32>,
+    /// Whether the sender's window exceeds [`Config::MAX_WINDOW`](crate::Config::MAX_WINDOW), which
+    /// allows the responder to list all its older events.
+    pub has_large_window: bool,
     /// The digest of the sender's older events.
     pub older: u32,
 }
@@ -142,8 +156,8 @@ pub struct Reply {
     pub clock: u64,
     /// The floor of the sender's window. The sender discards events at or below this stamp.
     pub floor: Option<Stamp>,
-    /// The fingerprints of the recent events that the sender lacks.
-    pub want: Vec<u32>,
+    /// The recent events that the sender lacks.
+    pub want: WantList,
     /// The fingerprints of the sender's older events, if their digest differs from the initiator's.
     pub rest: Option<Vec<u32>>,
 }

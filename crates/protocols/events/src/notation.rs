@@ -1,24 +1,25 @@
 //! The human-readable notation of messages, used in traces and by `bruit decode`.
 
-use crate::disguised::WantList;
 use crate::message::{Have, Message};
-use bruit_proto::{Notation, PeerId, Time};
+use crate::want_list::WantList;
+use bruit_proto::{Notation, PeerId};
 
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
             Message::Event { .. } => "event",
             Message::Digest { .. } => "events.digest",
-            Message::Check => "events.check",
-            Message::Checked => "events.checked",
+            Message::DigestRequest => "events.digest-request",
+            Message::DigestReply => "events.digest-reply",
             Message::Hello(_) => "events.hello",
             Message::Reply(_) => "events.reply",
             Message::Want(_) => "events.want",
             Message::Busy => "events.busy",
             Message::Report(_) => "events.report",
-            Message::Answer { .. } => "events.answer",
-            Message::Trace(_) => "events.trace",
-            Message::Traced { .. } => "events.traced",
+            Message::ReportReply { .. } => "events.report-reply",
+            Message::EventRequest { .. } => "events.event-request",
+            Message::TraceRequest { .. } => "events.trace-request",
+            Message::TraceReply { .. } => "events.trace-reply",
         }
     }
 
@@ -34,14 +35,15 @@ impl Notation for Message {
                     event.payload.len()
                 )
             }
-            Message::Digest(digest) => format!("events {digest:08x}"),
-            Message::Check => "events, did the last reach you?".into(),
-            Message::Checked => "events, see the digest".into(),
-            Message::Hello(hello) => format!("events hello, {} recent", hello.recent.len()),
-            Message::Reply(reply) => {
-                format!("events reply, {} wanted", count_wanted(&reply.want))
+            Message::Digest { digest } => format!("events {digest:08x}"),
+            Message::DigestRequest => "events, digest request".into(),
+            Message::DigestReply => "events, digest reply".into(),
+            Message::Hello(hello) => {
+                let window = if hello.has_large_window { ", large window" } else { "" };
+                format!("events hello, {} recent{window}", hello.recent.len())
             }
-            Message::Want(want) => format!("events, {} wanted", count_wanted(want)),
+            Message::Reply(reply) => format!("events reply, {}", describe_wanted(&reply.want)),
+            Message::Want(want) => format!("events, {}", describe_wanted(want)),
             Message::Busy => "events busy".into(),
             Message::Report(report) => format!(
                 "report {} of {}, {}",
@@ -49,21 +51,23 @@ impl Notation for Message {
                 report.id,
                 describe_holders(&report.have)
             ),
-            Message::Answer { id, seq, answer } => {
+            Message::ReportReply { id, seq, answer } => {
                 format!("answer to {seq} of {id}: {answer:?}").to_lowercase()
             }
-            Message::Trace(id) => format!("trace {id}?"),
-            Message::Traced { id, trace: Some(trace) } => {
+            Message::EventRequest { id } => format!("request for event {id}"),
+            Message::TraceRequest { id } => format!("trace {id}?"),
+            Message::TraceReply { id, trace: Some(trace) } => {
                 let via = trace.via.map_or_else(|| "nobody".into(), name);
                 format!("trace {id}: hop {} via {via}", trace.hop)
             }
-            Message::Traced { id, trace: None } => format!("trace {id}: not here"),
+            Message::TraceReply { id, trace: None } => format!("trace {id}: not here"),
         }
     }
 }
 
-fn count_wanted(list: &[u32]) -> usize {
-    WantList::decode(list, Time::ZERO).fingerprints.len()
+fn describe_wanted(want: &WantList) -> String {
+    let ledger = if want.ledger.is_empty() { "" } else { ", with a ledger" };
+    format!("{} wanted{ledger}", want.fingerprints.len())
 }
 
 fn describe_holders(have: &Have) -> String {

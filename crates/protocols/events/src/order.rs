@@ -1,6 +1,6 @@
 //! The queue in which events wait for their predecessors.
 //!
-//! No message names an event's predecessors, so that all releases can relay each other's events.
+//! No message names an event's predecessors, so an event costs no bytes for its order.
 //! They are inferred:
 //!
 //! | an event waits | because |
@@ -22,9 +22,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The longest time for which an event waits for earlier ones. It allows for a repair session at
 /// 20 % packet loss.
 pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
-/// The serials of a process start after a random multiple of this number. Earlier releases start
-/// anywhere.
-pub(crate) const SERIAL_ALIGNMENT: u32 = bruit_proto::reserved::EVENT_SERIAL_ALIGNMENT;
+/// The serials of a process start after a random multiple of this number, by which a receiver
+/// recognises its first events.
+pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
 /// An event of an unknown process is taken for one of its first if its serial is at most this far
 /// from such a multiple: one burst.
 const MAX_INITIAL_SERIAL: u32 = 512;

@@ -83,7 +83,7 @@ impl Persistence {
     fn schedule_put(&mut self, cx: &mut Context<'_, Events>, stamp: Stamp) {
         if self.put.is_empty() {
             let factor = if mutant("event ids synced late") { 20 } else { 1 };
-            cx.set(Timer::Keep, self.flush_delay * factor);
+            cx.set(Timer::Persist, self.flush_delay * factor);
         }
         self.put.insert(stamp);
         self.delete.remove(&stamp);
@@ -454,7 +454,7 @@ impl Events {
             persistence.delete.extend(delete);
         }
         if !persistence.put.is_empty() {
-            cx.set(Timer::Keep, persistence.flush_delay);
+            cx.set(Timer::Persist, persistence.flush_delay);
         }
     }
 }

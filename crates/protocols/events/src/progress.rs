@@ -86,7 +86,7 @@ impl Events {
         attempt.is_busy = false;
         self.progress.stalls.on_failure(peer, cause);
         if cx.peers.is_member(peer) {
-            cx.send(peer, Message::Check);
+            cx.send(peer, Message::DigestRequest);
         }
     }
 
@@ -113,7 +113,7 @@ impl Events {
                 self.progress.stalls.recheck(cx.now, RECHECK_INTERVAL)
             && cx.peers.is_member(peer)
         {
-            cx.send(peer, Message::Check);
+            cx.send(peer, Message::DigestRequest);
             self.open_session(cx, peer);
         }
     }

@@ -4,9 +4,9 @@
 //! Requesting it is faster than a repair session, whose stream stalls on the packet loss that
 //! caused the gap. Sessions still repair long gaps, and the last events of an origin.
 
-use crate::disguised::EventRequest;
 use crate::events::Events;
 use crate::id::EventId;
+use crate::message::Message;
 use bruit_proto::{Context, Origin, Time};
 use std::collections::BTreeMap;
 
@@ -62,7 +62,7 @@ impl Events {
                 if let Some((at, _)) = self.missing.0.get_mut(&id) {
                     *at = (*at).max(now + cx.peers.round_trip(peer));
                 }
-                cx.send(peer, EventRequest { id }.encode());
+                cx.send(peer, Message::EventRequest { id });
             }
         }
     }

@@ -3,12 +3,12 @@
 
 use crate::config::Config;
 use crate::difference::Difference;
-use crate::disguised::{RecentList, WantList};
 use crate::events::Events;
 use crate::id::Stamp;
 use crate::message::{Hello, Message, Reply};
 use crate::progress::BACKLOG_AGE;
 use crate::store::{Arrival, Transport};
+use crate::want_list::WantList;
 use bruit_data_structures::{Limits, Seen, Sessions, StallCause};
 use bruit_proto::{
     Class, CloseReason, Context, Duration, Offer, Origin, PeerId, Room, StreamId, Time, Wire,
@@ -160,13 +160,9 @@ impl Events {
         message: Message,
     ) {
         match message {
-            Message::Hello(hello) => {
-                self.on_hello(cx, from, stream, &hello, RecentList::decode(&hello.recent))
-            }
-            Message::Reply(reply) => {
-                self.on_reply(cx, from, stream, &reply, WantList::decode(&reply.want, cx.now))
-            }
-            Message::Want(list) => self.on_want(cx, from, stream, WantList::decode(&list, cx.now)),
+            Message::Hello(hello) => self.on_hello(cx, from, stream, &hello),
+            Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
+            Message::Want(want) => self.on_want(cx, from, stream, &want),
             Message::Event { age, hop, event } => {
                 let Some(peer) = self.sessions.get(stream).map(|session| session.peer) else {
                     return cx.reject(from, "event on a stream without a sync session");
@@ -213,7 +209,6 @@ impl Events {
         from: Origin,
         stream: StreamId,
         hello: &Hello,
-        recent: RecentList<'_>,
     ) {
         if self.sessions.get(stream).is_some() {
             return cx.reject(from, "duplicate start of an event sync");
@@ -242,10 +237,10 @@ impl Events {
         self.merge_clock_and_floor(hello.clock, hello.floor);
         if let Some(session) = self.sessions.get(stream) {
             let (mut reply, missing_at_peer) =
-                session.state.reply(&self.store, self.clock.now(), hello, recent);
+                session.state.reply(&self.store, self.clock.now(), hello);
             session.state.brings_backlog = may_be_behind;
             let runs = self.store.losses.ledger().newest_first();
-            reply.want = WantList { fingerprints: &reply.want, runs }.encode(cx.now);
+            reply.want = reply.want.with_ledger(&runs, cx.now);
             session.queue_message(Message::Reply(reply));
             session.queue_items(missing_at_peer);
             cx.wake(stream);
@@ -258,7 +253,6 @@ impl Events {
         from: Origin,
         stream: StreamId,
         reply: &Reply,
-        requested: WantList<'_>,
     ) {
         if !self
             .sessions
@@ -274,9 +268,9 @@ impl Events {
             let (lacking, missing_at_peer) = session.state.want(&self.store, reply);
             session.state.brings_backlog = is_calm && !lacking.is_empty();
             let runs = self.store.losses.ledger().newest_first();
-            let want = WantList { fingerprints: &lacking, runs }.encode(cx.now);
+            let want = WantList::new(lacking).with_ledger(&runs, cx.now);
             session.queue_message(Message::Want(want));
-            let mut wanted = session.state.wanted(&self.store, requested.fingerprints);
+            let mut wanted = session.state.wanted(&self.store, &reply.want.fingerprints);
             wanted.extend(missing_at_peer);
             self.confirmation.on_reply(wanted.iter().filter(|stamp| stamp.id.origin == self.me));
             session.queue_items(wanted.iter().copied());
@@ -287,7 +281,7 @@ impl Events {
             }
         }
         self.mark_joined(cx);
-        self.on_runs(cx, requested.runs.into_iter());
+        self.on_runs(cx, reply.want.runs(cx.now).into_iter());
     }
 
     fn on_want(
@@ -295,16 +289,16 @@ impl Events {
         cx: &mut Context<'_, Self>,
         from: Origin,
         stream: StreamId,
-        requested: WantList<'_>,
+        want: &WantList,
     ) {
         if let Some(session) = self.sessions.get(stream)
             && !session.is_outbound()
             && session.accept_turn()
         {
-            session.state.brings_backlog &= requested.fingerprints.is_empty();
-            session.queue_items(session.state.wanted(&self.store, requested.fingerprints));
+            session.state.brings_backlog &= want.fingerprints.is_empty();
+            session.queue_items(session.state.wanted(&self.store, &want.fingerprints));
             session.end();
-            self.on_runs(cx, requested.runs.into_iter());
+            self.on_runs(cx, want.runs(cx.now).into_iter());
             cx.wake(stream);
             self.wake_at(cx, cx.now);
         } else {

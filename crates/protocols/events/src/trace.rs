@@ -13,7 +13,7 @@ impl Events {
     /// The request is one datagram and is not retried. A caller that queries many peers should
     /// limit the concurrent requests.
     pub fn trace(&mut self, cx: &mut Context<'_, Self>, id: EventId, peer: PeerId) {
-        cx.send(peer, Message::Trace(id));
+        cx.send(peer, Message::TraceRequest { id });
     }
 
     /// Returns how an event reached the local node, or `None` if it is not stored.
@@ -30,7 +30,7 @@ impl Events {
         match from.peer {
             Some(peer) if peer != self.me && cx.peers.is_member(peer) => {
                 let trace = self.traced(id, cx.now);
-                cx.send(peer, Message::Traced { id, trace });
+                cx.send(peer, Message::TraceReply { id, trace });
             }
             _ => cx.reject(from, "event trace request from a node that is not a member"),
         }

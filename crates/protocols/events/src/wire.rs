@@ -6,6 +6,7 @@ use crate::id::{EventId, Stamp, is_node};
 use crate::message::{Answer, Have, Hello, Message, Reply, Report, Trace};
 use crate::rate::MaxRate;
 use crate::user_event::UserEvent;
+use crate::want_list::WantList;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 use std::sync::Arc;
 
@@ -15,36 +16,44 @@ const HELLO: u8 = 34;
 const REPLY: u8 = 35;
 const WANT: u8 = 36;
 const BUSY: u8 = 37;
-const CHECK: u8 = 38;
-const CHECKED: u8 = 39;
+const DIGEST_REQUEST: u8 = 38;
+const DIGEST_REPLY: u8 = 39;
 const REPORT: u8 = 40;
-const ANSWER: u8 = 41;
-const TRACE: u8 = 42;
-const TRACED: u8 = 43;
+const REPORT_REPLY: u8 = 41;
+const TRACE_REQUEST: u8 = 42;
+const TRACE_REPLY: u8 = 43;
 
-/// Maximum length of a list of fingerprints that every release accepts.
+/// Maximum length of a list of fingerprints that every node accepts.
 pub(crate) const MAX_LIST: usize = Config::MAX_WINDOW;
 /// Maximum length of a list of older events. With one other list, it takes 216 KiB of a
 /// frame's 256.
 const MAX_LONG_LIST: usize = MaxRate::MAX.window();
+
+/// The words that end the recent fingerprints of a node with a large window.
+const LARGE_WINDOW_MARKER: [u32; 2] = [0xffff_ffff, 1];
+/// Maximum number of recent fingerprints before that marker.
+pub(crate) const MAX_RECENT_IF_LARGE: usize = MAX_LIST - LARGE_WINDOW_MARKER.len();
+/// The sequence number that makes the answer "not mine" a request for the event.
+const EVENT_REQUEST_SEQ: u32 = 0;
 
 const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView, Answer::Over];
 
 /// Each message starts with its tag. The numbers after field names are sizes in bytes.
 ///
 /// ```text
-/// 32 event   age varint, ms | hop 1 | stamp | to | name | payload
-/// 33 digest  4
-/// 34 hello   clock varint | floor | salt 4 | since varint | recent list | older 4
-/// 35 reply   clock varint | floor | want list | 0, or 1 and rest list
-/// 36 want    list
+/// 32 event           age varint, ms | hop 1 | stamp | to | name | payload
+/// 33 digest          4
+/// 34 hello           clock varint | floor | salt 4 | since varint | recent list | older 4
+/// 35 reply           clock varint | floor | want list | 0, or 1 and rest list
+/// 36 want            want list
 /// 37 busy
-/// 38 check
-/// 39 checked
-/// 40 report  id | hop 1 | seq varint | have
-/// 41 answer  id | seq varint | 0 taken, 1 not mine, 2 other view, 3 over
-/// 42 trace   id
-/// 43 traced  id | 0, or 1 and via 8 (0 at the origin), hop 1, held varint, ms
+/// 38 digest request
+/// 39 digest reply
+/// 40 report          id | hop 1 | seq varint | have
+/// 41 report reply    id | seq varint | 0 taken, 1 not mine, 2 other view, 3 over
+///    event request   id | 0 | 1
+/// 42 trace request   id
+/// 43 trace reply     id | 0, or 1 and via 8 (0 at the origin), hop 1, held varint, ms
 ///    stamp   ltime varint | origin 8 | serial 4
 ///    id      origin 8 | serial 4
 ///    to      terms 1 (+ 08: a glob for names; + 10: named coverage, + 20: counted coverage)
@@ -53,7 +62,8 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///            | 2 view 4, bits: length varint (at most 250), bytes
 ///    floor   0, or 1 and a stamp
 ///    list    count varint (at most 4,096), then fingerprints, 4 each
-///            a want list may end with a ledger trailer (`disguised.rs`)
+///            the recent list of a large window ends with ffffffff 00000001
+///            a want list may end with a ledger (`want_list.rs`)
 ///            the rest list and message 36 may hold 51,200 if the hello allows it
 ///    key, glob, name, payload: length varint, then bytes
 ///            (at most 128, 128, 128, 900; the event at most 1,100 in all)
@@ -67,7 +77,7 @@ impl Wire for Message {
                 out.push(*hop);
                 event.encode(out);
             }
-            Message::Digest(digest) => {
+            Message::Digest { digest } => {
                 out.push(DIGEST);
                 out.extend_from_slice(&digest.to_be_bytes());
             }
@@ -77,26 +87,26 @@ impl Wire for Message {
                 put_floor(out, hello.floor);
                 out.extend_from_slice(&hello.salt.to_be_bytes());
                 put_varint(out, hello.since);
-                put_fingerprints(out, &hello.recent);
+                put_fingerprints(out, &[&hello.recent[..], large_window_marker(hello)].concat());
                 out.extend_from_slice(&hello.older.to_be_bytes());
             }
             Message::Reply(reply) => {
                 out.push(REPLY);
                 put_varint(out, reply.clock);
                 put_floor(out, reply.floor);
-                put_fingerprints(out, &reply.want);
+                put_fingerprints(out, &reply.want.to_words());
                 out.push(u8::from(reply.rest.is_some()));
                 if let Some(rest) = &reply.rest {
                     put_fingerprints(out, rest);
                 }
             }
-            Message::Want(fingerprints) => {
+            Message::Want(want) => {
                 out.push(WANT);
-                put_fingerprints(out, fingerprints);
+                put_fingerprints(out, &want.to_words());
             }
             Message::Busy => out.push(BUSY),
-            Message::Check => out.push(CHECK),
-            Message::Checked => out.push(CHECKED),
+            Message::DigestRequest => out.push(DIGEST_REQUEST),
+            Message::DigestReply => out.push(DIGEST_REPLY),
             Message::Report(report) => {
                 out.push(REPORT);
                 put_id(out, report.id);
@@ -104,18 +114,16 @@ impl Wire for Message {
                 put_varint(out, u64::from(report.seq));
                 put_have(out, &report.have);
             }
-            Message::Answer { id, seq, answer } => {
-                out.push(ANSWER);
-                put_id(out, *id);
-                put_varint(out, u64::from(*seq));
-                out.extend(ANSWERS.iter().position(|x| x == answer).map(|i| i as u8));
+            Message::ReportReply { id, seq, answer } => put_report_reply(out, *id, *seq, *answer),
+            Message::EventRequest { id } => {
+                put_report_reply(out, *id, EVENT_REQUEST_SEQ, Answer::NotMine);
             }
-            Message::Trace(id) => {
-                out.push(TRACE);
+            Message::TraceRequest { id } => {
+                out.push(TRACE_REQUEST);
                 put_id(out, *id);
             }
-            Message::Traced { id, trace } => {
-                out.push(TRACED);
+            Message::TraceReply { id, trace } => {
+                out.push(TRACE_REPLY);
                 put_id(out, *id);
                 out.push(u8::from(trace.is_some()));
                 if let Some(trace) = trace {
@@ -131,41 +139,37 @@ impl Wire for Message {
                 let age = u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))?;
                 Message::Event { age, hop: input.u8()?, event: Arc::new(UserEvent::decode(input)?) }
             }
-            DIGEST => Message::Digest(input.u32()?),
-            HELLO => Message::Hello(Hello {
-                clock: input.varint()?,
-                floor: floor(input)?,
-                salt: input.u32()?,
-                since: input.varint()?,
-                recent: fingerprints(input, MAX_LIST)?,
-                older: input.u32()?,
-            }),
+            DIGEST => Message::Digest { digest: input.u32()? },
+            HELLO => Message::Hello(hello(input)?),
             REPLY => Message::Reply(Reply {
                 clock: input.varint()?,
                 floor: floor(input)?,
-                want: fingerprints(input, MAX_LIST)?,
+                want: WantList::from_words(fingerprints(input, MAX_LIST)?),
                 rest: flag(input)?.then(|| fingerprints(input, MAX_LONG_LIST)).transpose()?,
             }),
-            WANT => Message::Want(fingerprints(input, MAX_LONG_LIST)?),
+            WANT => Message::Want(WantList::from_words(fingerprints(input, MAX_LONG_LIST)?)),
             BUSY => Message::Busy,
-            CHECK => Message::Check,
-            CHECKED => Message::Checked,
+            DIGEST_REQUEST => Message::DigestRequest,
+            DIGEST_REPLY => Message::DigestReply,
             REPORT => Message::Report(Report {
                 id: id(input)?,
                 hop: input.u8()?,
                 seq: varint_u32(input)?,
                 have: have(input)?,
             }),
-            ANSWER => {
+            REPORT_REPLY => {
                 let id = id(input)?;
                 let seq = varint_u32(input)?;
                 let answer = *ANSWERS
                     .get(usize::from(input.u8()?))
                     .ok_or(Malformed("unknown delivery status"))?;
-                Message::Answer { id, seq, answer }
+                match (seq, answer) {
+                    (EVENT_REQUEST_SEQ, Answer::NotMine) => Message::EventRequest { id },
+                    _ => Message::ReportReply { id, seq, answer },
+                }
             }
-            TRACE => Message::Trace(id(input)?),
-            TRACED => Message::Traced {
+            TRACE_REQUEST => Message::TraceRequest { id: id(input)? },
+            TRACE_REPLY => Message::TraceReply {
                 id: id(input)?,
                 trace: flag(input)?.then(|| trace(input)).transpose()?,
             },
@@ -177,34 +181,33 @@ impl Wire for Message {
         matches!(self, Message::Event { .. })
     }
     fn size(&self) -> usize {
-        let list = |fingerprints: &Vec<u32>| {
-            varint_size(fingerprints.len() as u64) + 4 * fingerprints.len()
-        };
+        let list = |words: usize| varint_size(words as u64) + 4 * words;
         let stamp = |floor: &Option<Stamp>| 1 + floor.as_ref().map_or(0, Stamp::size);
         1 + match self {
             Message::Event { age, event, .. } => varint_size(u64::from(*age)) + 1 + event.size(),
-            Message::Digest(_) => 4,
+            Message::Digest { .. } => 4,
             Message::Hello(x) => {
                 varint_size(x.clock)
                     + stamp(&x.floor)
                     + 4
                     + varint_size(x.since)
-                    + list(&x.recent)
+                    + list(x.recent.len() + large_window_marker(x).len())
                     + 4
             }
             Message::Reply(x) => {
                 varint_size(x.clock)
                     + stamp(&x.floor)
-                    + list(&x.want)
+                    + list(x.want.words())
                     + 1
-                    + x.rest.as_ref().map_or(0, list)
+                    + x.rest.as_ref().map_or(0, |rest| list(rest.len()))
             }
-            Message::Want(fingerprints) => list(fingerprints),
-            Message::Busy | Message::Check | Message::Checked => 0,
+            Message::Want(want) => list(want.words()),
+            Message::Busy | Message::DigestRequest | Message::DigestReply => 0,
             Message::Report(x) => ID_SIZE + 1 + varint_size(u64::from(x.seq)) + have_size(&x.have),
-            Message::Answer { seq, .. } => ID_SIZE + varint_size(u64::from(*seq)) + 1,
-            Message::Trace(_) => ID_SIZE,
-            Message::Traced { trace, .. } => {
+            Message::ReportReply { seq, .. } => ID_SIZE + varint_size(u64::from(*seq)) + 1,
+            Message::EventRequest { .. } => ID_SIZE + 2,
+            Message::TraceRequest { .. } => ID_SIZE,
+            Message::TraceReply { trace, .. } => {
                 ID_SIZE + 1 + trace.map_or(0, |x| 9 + varint_size(u64::from(x.held)))
             }
         }
@@ -230,6 +233,30 @@ fn node(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
 
 fn varint_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
+}
+
+fn large_window_marker(hello: &Hello) -> &'static [u32] {
+    if hello.has_large_window { &LARGE_WINDOW_MARKER } else { &[] }
+}
+
+fn hello(input: &mut Reader<'_>) -> Result<Hello, Malformed> {
+    let clock = input.varint()?;
+    let floor = floor(input)?;
+    let salt = input.u32()?;
+    let since = input.varint()?;
+    let mut recent = fingerprints(input, MAX_LIST)?;
+    let has_large_window = recent.ends_with(&LARGE_WINDOW_MARKER);
+    if has_large_window {
+        recent.truncate(recent.len() - LARGE_WINDOW_MARKER.len());
+    }
+    Ok(Hello { clock, floor, salt, since, recent, has_large_window, older: input.u32()? })
+}
+
+fn put_report_reply(out: &mut Vec<u8>, id: EventId, seq: u32, answer: Answer) {
+    out.push(REPORT_REPLY);
+    put_id(out, id);
+    put_varint(out, u64::from(seq));
+    out.extend(ANSWERS.iter().position(|x| *x == answer).map(|i| i as u8));
 }
 
 fn put_have(out: &mut Vec<u8>, have: &Have) {
@@ -326,7 +353,7 @@ fn fingerprints(input: &mut Reader<'_>, max: usize) -> Result<Vec<u32>, Malforme
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Filter, Wait};
+    use crate::{Filter, LedgerEntry, Wait};
 
     fn event(payload: usize, filter: Filter) -> Message {
         let id = EventId { origin: PeerId::named("node-001"), serial: 0xDEAD_BEEF };
@@ -370,6 +397,7 @@ mod tests {
             salt: 1,
             since: 7,
             recent: vec![1, 2],
+            has_large_window: false,
             older: 3,
         }));
         check(&Message::Hello(Hello {
@@ -378,14 +406,20 @@ mod tests {
             salt: 1,
             since: 7,
             recent: vec![],
+            has_large_window: false,
             older: 3,
         }));
-        check(&Message::Reply(Reply { clock: 9, floor, want: vec![4], rest: Some(vec![]) }));
-        check(&Message::Reply(Reply { clock: 9, floor, want: vec![4], rest: None }));
-        check(&Message::Want(vec![u32::MAX]));
+        check(&Message::Reply(Reply {
+            clock: 9,
+            floor,
+            want: WantList::new(vec![4]),
+            rest: Some(vec![]),
+        }));
+        check(&Message::Reply(Reply { clock: 9, floor, want: WantList::new(vec![4]), rest: None }));
+        check(&Message::Want(WantList::new(vec![u32::MAX])));
         check(&Message::Busy);
-        check(&Message::Check);
-        check(&Message::Checked);
+        check(&Message::DigestRequest);
+        check(&Message::DigestReply);
         check(&event(0, Filter::parse(["role=web"]).unwrap().node("n*").unwrap()));
         let id = inner.stamp.id;
         for have in [
@@ -397,12 +431,16 @@ mod tests {
             assert!(size <= UserEvent::MAX_SIZE, "{size}");
         }
         for answer in ANSWERS {
-            check(&Message::Answer { id, seq: 5, answer });
+            check(&Message::ReportReply { id, seq: 5, answer });
         }
-        check(&Message::Trace(id));
-        check(&Message::Traced { id, trace: None });
-        check(&Message::Traced { id, trace: Some(Trace { via: None, hop: 0, held: 9 }) });
-        check(&Message::Traced {
+        check(&Message::ReportReply { id, seq: 0, answer: Answer::Taken });
+        check(&Message::EventRequest { id });
+        let entry = LedgerEntry { first: inner.stamp, last: inner.stamp, age: None };
+        check(&Message::Want(WantList { fingerprints: vec![4], ledger: vec![entry] }));
+        check(&Message::TraceRequest { id });
+        check(&Message::TraceReply { id, trace: None });
+        check(&Message::TraceReply { id, trace: Some(Trace { via: None, hop: 0, held: 9 }) });
+        check(&Message::TraceReply {
             id,
             trace: Some(Trace { via: Some(PeerId(8)), hop: 255, held: 900 }),
         });
@@ -437,16 +475,27 @@ mod tests {
             hex(&Message::Event { age: 200, hop: 3, event }),
             format!("20c80103{stamp}01016102622a0178020707")
         );
-        assert_eq!(hex(&Message::Digest(0x0102_0304)), "2101020304");
-        let hello =
-            Hello { clock: 300, floor, salt: 1, since: 7, recent: vec![0xA0B0_C0D0], older: 3 };
+        assert_eq!(hex(&Message::Digest { digest: 0x0102_0304 }), "2101020304");
+        let hello = Hello {
+            clock: 300,
+            floor,
+            salt: 1,
+            since: 7,
+            recent: vec![0xA0B0_C0D0],
+            has_large_window: false,
+            older: 3,
+        };
         assert_eq!(
-            hex(&Message::Hello(hello)),
+            hex(&Message::Hello(hello.clone())),
             format!("22ac0201{stamp}000000010701a0b0c0d000000003")
         );
-        let reply = Reply { clock: 1, floor: None, want: vec![2], rest: Some(vec![]) };
+        let large = Message::Hello(Hello { has_large_window: true, ..hello });
+        check(&large);
+        assert!(hex(&large).ends_with("03a0b0c0d0ffffffff0000000100000003"));
+        let reply =
+            Reply { clock: 1, floor: None, want: WantList::new(vec![2]), rest: Some(vec![]) };
         assert_eq!(hex(&Message::Reply(reply)), "23010001000000020100");
-        assert_eq!(hex(&Message::Want(vec![5])), "240100000005");
+        assert_eq!(hex(&Message::Want(WantList::new(vec![5]))), "240100000005");
         let id = EventId { origin: PeerId(1), serial: 2 };
         let report = |have| hex(&Message::Report(Report { id, hop: 3, seq: 4, have }));
         let head = "280000000000000001000000020304";
@@ -454,24 +503,25 @@ mod tests {
         assert_eq!(report(Have::Ids(vec![PeerId(5)])), format!("{head}01010000000000000005"));
         assert_eq!(report(Have::Bits { view: 6, bits: vec![7] }), format!("{head}02000000060107"));
         assert_eq!(
-            hex(&Message::Answer { id, seq: 4, answer: Answer::Over }),
+            hex(&Message::ReportReply { id, seq: 4, answer: Answer::Over }),
             "290000000000000001000000020403"
         );
-        assert_eq!(hex(&Message::Trace(id)), "2a000000000000000100000002");
+        assert_eq!(hex(&Message::EventRequest { id }), "290000000000000001000000020001");
+        assert_eq!(hex(&Message::TraceRequest { id }), "2a000000000000000100000002");
         let trace = Some(Trace { via: Some(PeerId(9)), hop: 1, held: 300 });
         assert_eq!(
-            hex(&Message::Traced { id, trace }),
+            hex(&Message::TraceReply { id, trace }),
             "2b00000000000000010000000201000000000000000901ac02"
         );
         assert_eq!(
-            [Message::Busy, Message::Check, Message::Checked].map(|m| hex(&m)),
+            [Message::Busy, Message::DigestRequest, Message::DigestReply].map(|m| hex(&m)),
             ["25", "26", "27"]
         );
     }
 
     #[test]
     fn sizes() {
-        assert_eq!(check(&Message::Digest(7)), 5);
+        assert_eq!(check(&Message::Digest { digest: 7 }), 5);
         assert_eq!(check(&event(64, Filter::all())), 85);
     }
 
@@ -488,6 +538,7 @@ mod tests {
             salt: 1,
             since: 1,
             recent: vec![1; 4_097],
+            has_large_window: false,
             older: 0,
         })
         .encode(&mut hello);

@@ -3,6 +3,7 @@
 use crate::common::{self, Cluster, Node};
 use bruit_events::{
     Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait,
+    WantList,
 };
 use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
@@ -31,14 +32,15 @@ fn samples() -> Vec<Message> {
         event(1, 2),
         event(70_000, 3),
         event(u64::MAX, 4),
-        Message::Digest(0),
-        Message::Digest(7),
+        Message::Digest { digest: 0 },
+        Message::Digest { digest: 7 },
         Message::Hello(Hello {
             clock: 3,
             floor: None,
             salt: 1,
             since: 0,
             recent: vec![],
+            has_large_window: false,
             older: 0,
         }),
         Message::Hello(Hello {
@@ -47,26 +49,30 @@ fn samples() -> Vec<Message> {
             salt: 1,
             since: 9,
             recent: vec![1; 99],
+            has_large_window: false,
             older: 4,
         }),
         Message::Reply(Reply {
             clock: 9,
             floor,
-            want: (0..99).collect(),
+            want: WantList::new((0..99).collect()),
             rest: Some((0..99).collect()),
         }),
-        Message::Want((0..999).collect()),
+        Message::Want(WantList::new((0..999).collect())),
         Message::Busy,
-        Message::Check,
-        Message::Checked,
+        Message::DigestRequest,
+        Message::DigestReply,
         report(3, Have::Count(7)),
         report(1, Have::Ids((1..=5).map(PeerId).collect())),
         report(2, Have::Bits { view: 7, bits: vec![0xFF] }),
-        Message::Answer { id: id(1), seq: 1, answer: Answer::Taken },
-        Message::Answer { id: id(2), seq: 2, answer: Answer::OtherView },
-        Message::Answer { id: id(2), seq: 0, answer: Answer::NotMine },
-        Message::Trace(id(2)),
-        Message::Traced { id: id(3), trace: Some(Trace { via: Some(PeerId(1)), hop: 3, held: 7 }) },
+        Message::ReportReply { id: id(1), seq: 1, answer: Answer::Taken },
+        Message::ReportReply { id: id(2), seq: 2, answer: Answer::OtherView },
+        Message::EventRequest { id: id(2) },
+        Message::TraceRequest { id: id(2) },
+        Message::TraceReply {
+            id: id(3),
+            trace: Some(Trace { via: Some(PeerId(1)), hop: 3, held: 7 }),
+        },
     ]
 }
 
@@ -108,7 +114,15 @@ fn send_on_stream(cluster: &mut Cluster, stream: u64, message: Message) {
 }
 
 fn hello(clock: u64, floor: Option<Stamp>) -> Message {
-    Message::Hello(Hello { clock, floor, salt: 1, since: 0, recent: vec![], older: 0 })
+    Message::Hello(Hello {
+        clock,
+        floor,
+        salt: 1,
+        since: 0,
+        recent: vec![],
+        has_large_window: false,
+        older: 0,
+    })
 }
 
 #[test]
