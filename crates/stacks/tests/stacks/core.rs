@@ -79,13 +79,20 @@ fn samples() -> Vec<Message> {
         swim::Message::Who,
         swim::Message::Sent { digest: 1, clock: 9 },
     ];
-    let hello =
-        events::Hello { clock: 7, floor: None, salt: 1, since: 0, recent: vec![1, 2], older: 3 };
+    let hello = events::Hello {
+        clock: 7,
+        floor: None,
+        salt: 1,
+        since: 0,
+        recent: vec![1, 2],
+        has_large_window: false,
+        older: 3,
+    };
     let events = [
-        events::Message::Digest(7),
+        events::Message::Digest { digest: 7 },
         events::Message::Hello(hello),
-        events::Message::Want(vec![1]),
-        events::Message::Check,
+        events::Message::Want(events::WantList::new(vec![1])),
+        events::Message::DigestRequest,
     ];
     swim.map(Message::Swim).into_iter().chain(events.map(Message::Events)).collect()
 }

@@ -296,8 +296,15 @@ fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
             // Other sessions take each inbound slot as soon as it is free.
             for stream in streams.by_ref().take(4) {
                 let from = Origin { peer: None, path: Path::new(0, Some(stream)) };
-                let hello =
-                    Hello { clock: 0, floor: None, salt: 0, since: 0, recent: vec![], older: 0 };
+                let hello = Hello {
+                    clock: 0,
+                    floor: None,
+                    salt: 0,
+                    since: 0,
+                    recent: vec![],
+                    has_large_window: false,
+                    older: 0,
+                };
                 world.command(i, |full, cx| {
                     full.in_events(cx, |events, cx| {
                         events.on_message(cx, from, Message::Hello(hello))
