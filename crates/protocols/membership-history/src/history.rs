@@ -18,9 +18,9 @@ use std::sync::Arc;
 pub enum Timer {
     /// Sends the digest to a random peer, and retries pending replication and failed writes.
     Compare,
-    /// Closes the sync sessions that have nothing left to send, and pushes the entries that are
-    /// due.
-    Finish,
+    /// The earliest deadline of the sync sessions that are due to be closed, and of the entries
+    /// that are due to be pushed.
+    Deadline,
 }
 
 /// Notifications that [`History`] emits to the enclosing protocol stack.
@@ -312,7 +312,8 @@ impl History {
         let mut out = Vec::new();
         cx.pick(1, &|_| false, &mut out);
         for peer in out {
-            cx.send(peer, Message::Digest(short_digest(self.log.digest(), self.me, peer)));
+            let digest = short_digest(self.log.digest(), self.me, peer);
+            cx.send(peer, Message::Digest { digest });
             self.counters.compared += 1;
         }
         self.digest_sent_at = cx.now;
@@ -330,9 +331,8 @@ impl History {
     ) {
         let due = cx.now.since(self.digest_sent_at) >= self.config.compare * 9 / 10
             && !self.push.suspends_comparison(cx.now, self.digest_sent_at);
-        if due
-            && cx.peers.is_member(to)
-            && room.offer(Message::Digest(short_digest(self.log.digest(), self.me, to))).is_ok()
+        let digest = || short_digest(self.log.digest(), self.me, to);
+        if due && cx.peers.is_member(to) && room.offer(Message::Digest { digest: digest() }).is_ok()
         {
             self.counters.compared += 1;
             self.digest_sent_at = cx.now;
@@ -378,7 +378,7 @@ impl Protocol for History {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match (from.path.stream(), message) {
             (Some(stream), message) => self.on_stream_message(cx, from, stream, message),
-            (None, Message::Digest(digest)) => self.on_digest(cx, from, digest),
+            (None, Message::Digest { digest }) => self.on_digest(cx, from, digest),
             (None, Message::Entry(entry)) => self.on_pushed_entry(cx, from, entry),
             (None, _) => cx.reject(from, "sync message in a datagram instead of a stream"),
         }
@@ -393,7 +393,7 @@ impl Protocol for History {
                 }
                 self.flush(cx);
             }
-            Timer::Finish => {
+            Timer::Deadline => {
                 self.sessions.finish(|stream| cx.close(stream));
                 self.advance_push(cx);
             }

@@ -7,7 +7,10 @@ use std::sync::Arc;
 pub enum Message {
     /// A 16-bit digest of the sender's history, sent in a datagram to one peer each second. It is
     /// salted with the sender and the receiver, so a collision affects only one pair of nodes.
-    Digest(u16),
+    Digest {
+        /// The digest.
+        digest: u16,
+    },
     /// An entry that the receiver lacks, sent in a sync session, or a new entry pushed in a
     /// datagram.
     Entry(Arc<Entry>),

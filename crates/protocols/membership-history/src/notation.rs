@@ -6,7 +6,7 @@ use bruit_proto::{Notation, PeerId};
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
-            Message::Digest(_) => "history.digest",
+            Message::Digest { .. } => "history.digest",
             Message::Entry(_) => "history.entry",
             Message::Turn(_) => "history.turn",
             Message::Busy => "history.busy",
@@ -15,7 +15,7 @@ impl Notation for Message {
 
     fn note(&self, _: &dyn Fn(PeerId) -> String) -> String {
         match self {
-            Message::Digest(digest) => format!("history {digest:04x}"),
+            Message::Digest { digest } => format!("history {digest:04x}"),
             Message::Entry(entry) => {
                 format!("history {} {} by {}", entry.what, entry.node, entry.by)
             }

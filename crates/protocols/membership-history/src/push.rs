@@ -95,7 +95,7 @@ impl History {
         if is_sent {
             let deadline = cx.now + MAX_GATHER_TIME + PROPAGATION_TIME;
             self.push.outstanding = Some(Outstanding { id, deadline, is_only_unreplicated });
-            cx.set(Timer::Finish, Duration::ZERO);
+            cx.set(Timer::Deadline, Duration::ZERO);
         }
         is_sent
     }
@@ -156,7 +156,7 @@ impl History {
         if let Some(at) =
             send_at.into_iter().chain(self.push.outstanding.as_ref().map(|it| it.deadline)).min()
         {
-            cx.set(Timer::Finish, at.since(now));
+            cx.set(Timer::Deadline, at.since(now));
         }
     }
 
@@ -174,7 +174,7 @@ impl History {
         }
         if push.gathered.is_empty() {
             push.gathering_since = cx.now;
-            cx.set(Timer::Finish, Duration::ZERO);
+            cx.set(Timer::Deadline, Duration::ZERO);
         }
         if push.gathered.len() < Config::MAX_LIMIT {
             push.gathered.insert(id);

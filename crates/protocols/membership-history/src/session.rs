@@ -96,9 +96,9 @@ impl History {
                     session.transferred |= is_new;
                 }
             }
-            Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Finish, Duration::ZERO),
+            Message::Busy if self.sessions.stop(stream) => cx.set(Timer::Deadline, Duration::ZERO),
             Message::Busy => cx.reject(from, "unexpected busy response"),
-            Message::Digest(_) => cx.reject(from, "datagram message on a stream"),
+            Message::Digest { .. } => cx.reject(from, "datagram message on a stream"),
         }
     }
 
@@ -124,7 +124,7 @@ impl History {
         session.transferred |= adopted;
         if turn.is_last() {
             session.end();
-            cx.set(Timer::Finish, Duration::ZERO);
+            cx.set(Timer::Deadline, Duration::ZERO);
             self.on_reconciled(cx, stream);
         } else {
             queue_turn(session, Response::to_turn(&self.log, turn));
@@ -159,7 +159,7 @@ impl History {
             |turn: &Turn| Message::Turn(Turn { checkpoint: log.checkpoint(), ..turn.clone() });
         let sent = session.fill(room, turn, |id| log.get(id).cloned().map(Message::Entry));
         if session.is_done() {
-            cx.set(Timer::Finish, Duration::ZERO);
+            cx.set(Timer::Deadline, Duration::ZERO);
             if session.has_peer_responded() {
                 self.on_reconciled(cx, stream);
             }

@@ -33,7 +33,7 @@ const LIST: u8 = 2;
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Digest(digest) => {
+            Message::Digest { digest } => {
                 out.push(DIGEST);
                 out.extend_from_slice(&digest.to_be_bytes());
             }
@@ -59,7 +59,7 @@ impl Wire for Message {
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         Ok(match input.u8()? {
-            DIGEST => Message::Digest(input.u16()?),
+            DIGEST => Message::Digest { digest: input.u16()? },
             ENTRY => Message::Entry(Arc::new(Entry::decode(input)?)),
             TURN => Message::Turn(turn(input)?),
             BUSY => Message::Busy,
@@ -80,7 +80,7 @@ impl Wire for Message {
             range.upto.size() + 1 + holds
         };
         1 + match self {
-            Message::Digest(_) => 2,
+            Message::Digest { .. } => 2,
             Message::Entry(entry) => entry.size(),
             Message::Turn(turn) => {
                 let ranges = varint_size(turn.ranges.len() as u64)
@@ -227,10 +227,14 @@ mod tests {
     fn round_trips() {
         let longest = "n".repeat(128);
         let turns = [Message::Turn(turn()), Message::Turn(Turn::default())];
-        for message in
-            [Message::Digest(7), Message::Busy, entry("n", ""), entry(&longest, &longest)]
-                .iter()
-                .chain(&turns)
+        for message in [
+            Message::Digest { digest: 7 },
+            Message::Busy,
+            entry("n", ""),
+            entry(&longest, &longest),
+        ]
+        .iter()
+        .chain(&turns)
         {
             let out = bytes(message);
             assert_eq!(out.len(), message.size(), "{message:?}");
@@ -253,7 +257,7 @@ mod tests {
             bytes(message).iter().map(|byte| format!("{byte:02x}")).collect::<String>()
         };
         let tail = "490d5a3a4498a0c6deadbeef";
-        assert_eq!(hex(&Message::Digest(0x0102)), "300102");
+        assert_eq!(hex(&Message::Digest { digest: 0x0102 }), "300102");
         assert_eq!(hex(&entry("n", "ops")), format!("31ac02{tail}0305016e036f7073"));
         let ranges =
             format!("0301{tail}0002{tail}01ac02000000000000000709{tail}020208{tail}09{tail}");

@@ -1,7 +1,7 @@
 //! The receiving side of connections: acknowledges messages, and decides which connections are kept
 //! after their first one.
 
-use crate::codec::Decoded;
+use crate::meaning::Meaning;
 use crate::{Message, Timer, Unicast};
 use bruit_proto::{Context, Duration, StreamId, Time};
 use std::collections::BTreeMap;
@@ -46,10 +46,10 @@ impl Inbound {
         &mut self,
         cx: &mut Context<'_, Unicast>,
         stream: StreamId,
-        taken: bool,
+        accepted: bool,
     ) {
         self.send_batch(cx, stream);
-        self.write_ack(cx, stream, taken);
+        self.write_ack(cx, stream, accepted);
         if let Some(undecided) = self.undecided.get_mut(&stream) {
             undecided.is_acknowledged = true;
             // An offer is in the same frame as the first message, so it is handled before this
@@ -89,8 +89,8 @@ impl Inbound {
         }
     }
 
-    fn write_ack(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId, taken: bool) {
-        if cx.write(stream, Message::Ack { taken }).is_err() {
+    fn write_ack(&mut self, cx: &mut Context<'_, Unicast>, stream: StreamId, accepted: bool) {
+        if cx.write(stream, Message::Ack { accepted }).is_err() {
             // The sender would take a later acknowledgement for this one.
             self.close(cx, stream);
         }
@@ -109,7 +109,7 @@ impl Inbound {
             self.undecided.get(&stream).is_some_and(|it| it.is_acknowledged && it.is_offered);
         if is_complete
             && self.kept.len() < MAX_KEPT
-            && cx.write(stream, Decoded::Acceptance.encode()).is_ok()
+            && cx.write(stream, Meaning::Acceptance.encode()).is_ok()
         {
             self.undecided.remove(&stream);
             self.kept.insert(stream, Kept { unacknowledged: 0, acknowledged_at: cx.now });

@@ -9,26 +9,27 @@
 //! deduplication state. Messages that are in flight at the same time may arrive out of order.
 //!
 //! **Kept connections.** A sender follows its first message to a peer with an offer to keep the
-//! connection. The offer is an acknowledgement, on which earlier releases close their side, as they
-//! do anyway. Once it is accepted, all messages to that peer share the connection, and are
+//! connection. Once it is accepted, all messages to that peer share the connection, and are
 //! acknowledged in order. It closes when it has been idle for [`IDLE_TIMEOUT`], when a message
 //! times out, or when the peer's membership changes. A message that finds no kept connection gets
 //! one of its own.
 
-mod codec;
 mod inbound;
 mod link;
+mod meaning;
 mod message;
 
-pub use message::{DirectMessage, Message};
+pub use message::{
+    APPLICATION_PORT, DRAIN_PORT, DirectMessage, KEY_ROTATION_PORT, Message, QUERY_PORT,
+};
 
 use bruit_proto::{
     Change, Class, Context, Duration, Origin, Outlet, PeerId, Protocol, Room, StreamEvent,
     StreamId, Time,
 };
-use codec::{Decoded, Role};
 use inbound::Inbound;
 use link::{InFlight, Link};
+use meaning::{Meaning, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a sender waits for an acknowledgement. This gives TCP time for three attempts to
@@ -158,8 +159,8 @@ impl Unicast {
 
     /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The
     /// messages of one stream must be acknowledged in the order of their arrival.
-    pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
-        self.inbound.acknowledge(cx, stream, taken);
+    pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, accepted: bool) {
+        self.inbound.acknowledge(cx, stream, accepted);
     }
 
     /// Accepts a message like [`acknowledge`](Unicast::acknowledge), for a sender that does not
@@ -247,8 +248,8 @@ impl Unicast {
         }
     }
 
-    fn on_ack(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, taken: bool) {
-        let outcome = if taken { Ok(()) } else { Err(Undelivered::Refused) };
+    fn on_ack(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, accepted: bool) {
+        let outcome = if accepted { Ok(()) } else { Err(Undelivered::Refused) };
         if let Some((_, link)) = self.link_on(stream) {
             let completed = link.on_ack(cx.now);
             link.close_if_done(cx);
@@ -323,21 +324,21 @@ impl Protocol for Unicast {
         let Some(stream) = from.path.stream() else {
             return cx.reject(from, "direct message in a datagram instead of a stream");
         };
-        match (Decoded::new(message, self.role_on(stream)), from.peer) {
+        match (Meaning::new(message, self.role_on(stream)), from.peer) {
             // The sender may have just joined, so membership is not checked. The cluster label and
             // keys exclude outsiders.
-            (Decoded::Direct(direct), Some(peer)) => {
+            (Meaning::Direct(direct), Some(peer)) => {
                 self.inbound.on_message(stream);
                 cx.notify(Event::Came(stream, peer, direct));
             }
-            (Decoded::Direct(_), None) => {
+            (Meaning::Direct(_), None) => {
                 cx.reject(from, "direct message from an unidentified sender");
                 cx.close(stream);
             }
-            (Decoded::Ack { taken }, _) => self.on_ack(cx, stream, taken),
-            (Decoded::Offer, _) => self.inbound.on_offer(cx, stream),
-            (Decoded::Acceptance, _) => self.on_acceptance(cx, stream),
-            (Decoded::End, _) => self.inbound.close(cx, stream),
+            (Meaning::Ack { accepted }, _) => self.on_ack(cx, stream, accepted),
+            (Meaning::Offer, _) => self.inbound.on_offer(cx, stream),
+            (Meaning::Acceptance, _) => self.on_acceptance(cx, stream),
+            (Meaning::End, _) => self.inbound.close(cx, stream),
         }
     }
 
@@ -366,7 +367,7 @@ impl Protocol for Unicast {
             }
             (StreamEvent::Opened, None, Some((_, direct))) => {
                 // The write cannot fail: the largest message fits in an empty stream buffer.
-                _ = cx.write(stream, Message::Letter(direct));
+                _ = cx.write(stream, Message::Direct(direct));
                 cx.close(stream);
             }
             (StreamEvent::Opened, None, None) => {}

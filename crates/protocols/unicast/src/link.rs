@@ -1,6 +1,6 @@
 //! The sending side of the connections that are kept for further messages.
 
-use crate::codec::Decoded;
+use crate::meaning::Meaning;
 use crate::{DirectMessage, IDLE_TIMEOUT, Message, Unicast};
 use bruit_proto::{Context, Room, StreamId, Time};
 use std::collections::VecDeque;
@@ -72,7 +72,7 @@ impl Link {
         // Neither write can fail: the largest message takes half of an empty stream buffer.
         self.write(|message| cx.write(stream, message));
         if self.stage == Stage::Offering {
-            _ = cx.write(stream, Decoded::Offer.encode());
+            _ = cx.write(stream, Meaning::Offer.encode());
         }
     }
 
@@ -84,7 +84,7 @@ impl Link {
     fn write(&mut self, mut write: impl FnMut(Message) -> Result<(), Message>) {
         for entry in self.queue.iter_mut().flatten() {
             if let Some(message) = entry.unsent.take()
-                && let Err(Message::Letter(message)) = write(Message::Letter(message))
+                && let Err(Message::Direct(message)) = write(Message::Direct(message))
             {
                 entry.unsent = Some(message);
                 return;
@@ -144,7 +144,7 @@ impl Link {
     pub(crate) fn close_if_done(&mut self, cx: &mut Context<'_, Unicast>) {
         if self.stage == Stage::Retired && self.is_open && self.queue.iter().all(Option::is_none) {
             self.stage = Stage::Closed;
-            _ = cx.write(self.stream, Decoded::End.encode());
+            _ = cx.write(self.stream, Meaning::End.encode());
             cx.close(self.stream);
         }
     }

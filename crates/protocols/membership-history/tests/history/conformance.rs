@@ -41,8 +41,8 @@ fn samples() -> Vec<Message> {
     };
     let checkpoint = |ltime| Some(Checkpoint { upto: id(ltime), count: 3, sum: 4 });
     vec![
-        Message::Digest(0),
-        Message::Digest(7),
+        Message::Digest { digest: 0 },
+        Message::Digest { digest: 7 },
         entry(1),
         entry(9),
         entry(70_000),
@@ -145,7 +145,7 @@ fn messages_from_non_members_or_on_the_wrong_transport_are_rejected() {
         cluster.net.rejected(1).last().copied().unwrap_or_default()
     };
     assert_eq!(
-        rejection(77, None, Message::Digest(1)),
+        rejection(77, None, Message::Digest { digest: 1 }),
         "history digest from a node that is not a member"
     );
     assert_eq!(rejection(77, None, entry(1)), "history entry from a node that is not a member");
@@ -157,6 +157,9 @@ fn messages_from_non_members_or_on_the_wrong_transport_are_rejected() {
         rejection(2, Some(1_000), entry(1)),
         "history entry on a stream without a sync session"
     );
-    assert_eq!(rejection(2, Some(1_000), Message::Digest(1)), "datagram message on a stream");
+    assert_eq!(
+        rejection(2, Some(1_000), Message::Digest { digest: 1 }),
+        "datagram message on a stream"
+    );
     assert_eq!(rejection(2, Some(1_000), Message::Busy), "unexpected busy response");
 }

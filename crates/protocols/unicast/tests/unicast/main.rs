@@ -24,8 +24,8 @@ fn each_message_completes_once_with_the_receivers_reply() {
         let events = net.events(2);
         let [Event::Came(stream, PeerId(1), received)] = &events[..] else { panic!("{events:?}") };
         assert_eq!(*received, direct_message(9));
-        if let Some(taken) = answer {
-            net.turn(2, |node, cx| node.acknowledge(cx, *stream, taken));
+        if let Some(accepted) = answer {
+            net.turn(2, |node, cx| node.acknowledge(cx, *stream, accepted));
         }
         net.run(ACK_TIMEOUT);
         assert_eq!(net.events(1), [Event::Done(id, outcome)]);
@@ -49,9 +49,9 @@ fn send_fails_immediately_beyond_a_limit() {
 #[test]
 fn passes_conformance_tests() {
     let samples = [
-        Message::Letter(direct_message(0)),
-        Message::Letter(direct_message(200)),
-        Message::Ack { taken: true },
+        Message::Direct(direct_message(0)),
+        Message::Direct(direct_message(200)),
+        Message::Ack { accepted: true },
     ];
     round_trips(&samples);
     corrupted_round_trips(&samples);
