@@ -160,6 +160,6 @@ fn passes_conformance_tests() {
         .expect("the tag is in the range for custom protocols");
     assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
     let samples: Vec<<Full as Protocol>::Message> =
-        vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest(7))];
+        vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest { digest: 7 })];
     Conformance::new(24, 6_000).check(|process| node(&process, drop), &samples);
 }

@@ -67,7 +67,11 @@ fn each_protocol_persists_under_its_own_prefix() {
 fn samples() -> Vec<<Full as Protocol>::Message> {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
     let core = Message::Swim(ping);
-    vec![core, Message::Own(history::Message::Digest(7)), Message::Own(history::Message::Busy)]
+    vec![
+        core,
+        Message::Own(history::Message::Digest { digest: 7 }),
+        Message::Own(history::Message::Busy),
+    ]
 }
 
 #[test]

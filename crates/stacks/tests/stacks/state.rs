@@ -137,7 +137,7 @@ fn samples() -> Vec<<Full as Protocol>::Message> {
     let sums = RangeChecksums { first: PeerId(1), parts: vec![(PeerId(9), 5)] };
     vec![
         Message::Swim(ping),
-        Message::Own(history::Message::Digest(7)),
+        Message::Own(history::Message::Digest { digest: 7 }),
         Message::Also(state::Message::Checksum { sum: 7 }),
         Message::Also(state::Message::RangeChecksums(sums)),
         Message::Also(state::Message::Syn(syn)),
