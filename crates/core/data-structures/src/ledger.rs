@@ -87,7 +87,7 @@ impl<K: Wire> Wire for Version<K> {
 pub enum Order {
     /// By key hash. Hashes are uniform, so ranges of equal width hold about the same number of
     /// items.
-    Place,
+    KeyHash,
     /// By activation timestamp.
     Time,
 }
@@ -199,7 +199,7 @@ pub trait Ledger: Set<Id = Version<Self::Key>> {
     fn position(order: Order, version: &Version<Self::Key>) -> Position {
         let key_hash = Self::key_hash(version.key);
         match order {
-            Order::Place => Position(key_hash, 0),
+            Order::KeyHash => Position(key_hash, 0),
             Order::Time => Position(version.active.0, key_hash),
         }
     }

@@ -1,12 +1,13 @@
-use crate::config::{Compare, Config};
+use crate::config::Config;
 use crate::fetch::FetchState;
 use crate::findings::Findings;
-use crate::message::{Flow, Message, NextMethod};
+use crate::message::{Flow, Message};
+use crate::outbox::{Destination, Outbox};
 use crate::pace::Pace;
+use crate::part::Part;
 use crate::session::{Coverage, Session};
 use crate::sketching::PartialSketch;
-use crate::turn::{Destination, Turn};
-use bruit_data_structures::{Invalid, Ledger, Position, Transfers};
+use bruit_data_structures::{Invalid, Ledger, Transfers};
 use bruit_proto::{
     Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
 };
@@ -93,8 +94,6 @@ pub struct Counters {
     pub crowded: u64,
 }
 
-const STREAM_ONLY: &str = "anti-entropy stream message in a datagram";
-
 /// Anti-entropy over the items of `L`.
 #[derive(Debug)]
 pub struct AntiEntropy<L: Ledger> {
@@ -176,17 +175,15 @@ where
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
         let to = Destination::Stream(self.sessions[at].stream);
-        self.turn(cx, to, |this, turn| this.send_sketch(turn, flow));
+        self.with_outbox(cx, to, |this, out| this.send_sketch(out, flow));
     }
 
     /// Starts a Merkle exchange that only fetches items. It needs no stream to find a large
     /// difference, but sends more than a sketch.
     pub fn pull_by_datagram(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         self.counters.begun += 1;
-        let flow = Flow { gives: false, takes: true };
-        self.turn(cx, Destination::Peer(peer), |this, turn| {
-            this.check(turn, flow, NextMethod::Merkle, Position::EDGE)
-        });
+        let flow = Flow { pushes: false, pulls: true };
+        self.with_outbox(cx, Destination::Peer(peer), |this, out| this.begin_merkle(out, flow));
     }
 
     /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has
@@ -195,94 +192,29 @@ where
         self.pace.resume();
     }
 
-    /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a
-    /// checksum precedes the larger sketch.
-    pub fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.config.rest == 1 || self.config.compare != Compare::Sketch {
-            return self.begin(cx, peer);
-        }
-        self.counters.begun += 1;
-        let flow = Flow::of(self.config.exchange);
-        self.turn(cx, Destination::Peer(peer), |this, turn| {
-            this.check(turn, flow, NextMethod::Sketch, Position::EDGE)
-        });
-    }
-
     /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues
     /// the remainder on a stream.
-    pub(crate) fn turn(
+    pub(crate) fn with_outbox(
         &mut self,
         cx: &mut Context<'_, Self>,
         to: Destination,
-        f: impl FnOnce(&mut Self, &mut Turn<'_, '_, L>),
+        f: impl FnOnce(&mut Self, &mut Outbox<'_, '_, L>),
     ) {
         let left = usize::try_from(self.config.most - self.cycle_bytes).unwrap_or(usize::MAX);
-        let mut turn = Turn::new(cx, to, left.min(self.config.burst));
-        f(self, &mut turn);
-        self.counters.cut += u64::from(!turn.fits(self.config.packet) && left < self.config.burst);
-        self.counters.messages += u64::from(turn.messages);
-        self.counters.bytes += turn.bytes;
-        self.counters.longest = self.counters.longest.max(turn.longest as u64);
-        self.cycle_bytes += turn.bytes;
-        let output = turn.output;
-        let lacks_most = turn.lacks_most;
+        let mut out = Outbox::new(cx, to, left.min(self.config.burst));
+        f(self, &mut out);
+        self.counters.cut += u64::from(!out.fits(self.config.packet) && left < self.config.burst);
+        self.counters.messages += u64::from(out.messages);
+        self.counters.bytes += out.bytes;
+        self.counters.longest = self.counters.longest.max(out.longest as u64);
+        self.cycle_bytes += out.bytes;
+        let output = out.output;
+        let lacks_most = out.lacks_most;
         self.queue_on_stream(cx, to, output);
         if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) =
             (lacks_most, self.fetching, to)
         {
             self.fetch(cx, peer);
-        }
-    }
-
-    /// Returns `true` if an exchange with `peer` may start. Slow ones do not overlap.
-    pub(crate) fn admit_exchange(&mut self, cx: &Context<'_, Self>, peer: PeerId) -> bool {
-        // Arriving bulk data fills the queue sooner than a probe shows it.
-        let is_busy = self.is_busy_beside(Destination::Peer(peer));
-        let least = if is_busy { self.config.every } else { Duration::ZERO };
-        self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every)
-    }
-}
-
-impl<L: Ledger> AntiEntropy<L>
-where
-    L::Key: Wire,
-    L::Item: Wire,
-{
-    /// Handles a self-contained message, which may arrive in a datagram or on a stream.
-    pub(crate) fn on_packet(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        message: Message<L::Key, L::Item>,
-    ) {
-        let to =
-            from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
-        self.turn(cx, to, |this, turn| {
-            turn.output.is_requested = to.stream().is_some() && message.is_request();
-            this.dispatch(turn, from, message);
-        });
-    }
-
-    /// Handles the messages that [`dispatch`](Self::dispatch) does not: those of sketches, and
-    /// those that are valid only on a stream.
-    pub(crate) fn dispatch_extension(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
-        from: Origin,
-        message: Message<L::Key, L::Item>,
-    ) {
-        match message {
-            Message::Sketch { flow, sum, counts, cells } => {
-                self.on_sketch(turn, flow, sum, &counts, &cells)
-            }
-            Message::Cells { flow, sum, first, upto, cells } => {
-                self.on_cells(turn, (flow, from.peer), sum, (first, upto), &cells);
-            }
-            Message::Further { flow, sum, first, upto } => {
-                self.on_further(turn, flow, sum, (first, upto))
-            }
-            Message::Places(key_hashes) => self.on_key_hashes(turn, &key_hashes),
-            _ => turn.cx.reject(from, STREAM_ONLY),
         }
     }
 }
@@ -308,13 +240,14 @@ where
         // A peer that only fetches shows nothing about the items that are missing here.
         self.findings.is_located = matches!(
             message,
-            Message::Give(_)
+            Message::Item(_)
                 | Message::Items(_)
-                | Message::Places(_)
-                | Message::List { flow: Flow { gives: true, .. }, .. }
+                | Message::KeysRequest { .. }
+                | Message::Busy
+                | Message::List { flow: Flow { pushes: true, .. }, .. }
         );
         match (message, from.path.stream()) {
-            (Message::Give(item), _) => self.on_item(cx, item),
+            (Message::Item(item), _) => self.on_item(cx, item),
             (message, Some(stream)) => {
                 self.on_stream_message(cx, from, stream, message);
                 self.update_transfers(cx);
@@ -330,7 +263,9 @@ where
                 self.update_transfers(cx);
                 self.ledger.expire(cx.wall);
                 cx.set(Timer::Cycle, self.config.every);
-                self.on_cycle(cx);
+                if self.pace.next(self.checksum_of(Part::ALL), self.config.rest) {
+                    self.on_cycle(cx);
+                }
             }
             Timer::Close => self.close_done(cx),
             Timer::Fetch => self.resume_fetch(cx),

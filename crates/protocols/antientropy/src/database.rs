@@ -241,15 +241,16 @@ impl<K: Key, V: Clone + Debug + Wire> Ledger for Database<K, V> {
 
     fn checksum(&self, order: Order, span: Span) -> Checksum {
         match order {
-            Order::Place => self.items.sum(span),
+            Order::KeyHash => self.items.sum(span),
             Order::Time => self.times.sum(span),
         }
     }
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = Version<K>> {
         let of = |wanted| (order == wanted).then_some(span).into_iter();
-        let by_hash =
-            of(Order::Place).flat_map(|span| self.items.iter(span)).map(|(_, entry)| entry.version);
+        let by_hash = of(Order::KeyHash)
+            .flat_map(|span| self.items.iter(span))
+            .map(|(_, entry)| entry.version);
         let times = of(Order::Time).flat_map(|span| self.times.iter(span));
         by_hash.chain(times.filter_map(|(_, key)| Some(self.entry(*key)?.version)))
     }

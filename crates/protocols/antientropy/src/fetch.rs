@@ -5,8 +5,8 @@
 
 use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
+use crate::outbox::StreamOutput;
 use crate::sketching::total_checksum;
-use crate::turn::StreamOutput;
 use bruit_data_structures::{Ledger, Position, Span};
 use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
 
@@ -95,7 +95,7 @@ where
 
     /// Handles a donor's report that it has sent everything before `upto`. `received` is the
     /// checksum of the items that arrived.
-    pub(crate) fn on_upto(
+    pub(crate) fn on_transfer_progress(
         &mut self,
         cx: &mut Context<'_, Self>,
         stream: StreamId,
@@ -138,7 +138,7 @@ where
             let messages = vec![fetching.request()];
             self.queue_on_stream(
                 cx,
-                crate::turn::Destination::Stream(stream),
+                crate::outbox::Destination::Stream(stream),
                 StreamOutput { messages, ..StreamOutput::default() },
             );
         }
@@ -192,14 +192,16 @@ where
 impl FetchState {
     /// Returns the request for the remaining range.
     fn request<K, Item>(&self) -> Message<K, Item> {
-        Message::Fetch(Span {
-            from: self.at,
-            upto: if self.wrapped && self.supplier == Some(self.donor) {
-                self.since
-            } else {
-                Position::EDGE
+        Message::TransferRequest {
+            span: Span {
+                from: self.at,
+                upto: if self.wrapped && self.supplier == Some(self.donor) {
+                    self.since
+                } else {
+                    Position::EDGE
+                },
             },
-        })
+        }
     }
 
     /// Returns the share of the key space received from any donor, in thousandths.

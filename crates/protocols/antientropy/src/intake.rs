@@ -16,8 +16,8 @@
 
 use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
+use crate::outbox::{Destination, Outbox};
 use crate::session::Session;
-use crate::turn::{Destination, Turn};
 use bruit_data_structures::{Ledger, Order, Span, Transfers, Version};
 use bruit_proto::{Context, Duration, PeerId, Wire};
 
@@ -68,8 +68,8 @@ impl<K: Copy + Ord> Offer<K> {
         let count = self.versions.len();
         let sample = (0..count).rev().step_by(count.div_ceil(SAMPLE_SIZE));
         Some(Message::List {
-            flow: Flow { gives: true, takes: false },
-            order: Order::Place,
+            flow: Flow { pushes: true, pulls: false },
+            order: Order::KeyHash,
             span: Span::ALL,
             versions: sample.map(|at| self.versions.swap_remove(at)).collect(),
             then: NextStep::Stop,
@@ -80,11 +80,7 @@ impl<K: Copy + Ord> Offer<K> {
 impl<K, Item> Message<K, Item> {
     /// Returns `true` if the message asks for items that its sender is known to lack.
     pub(crate) fn is_request(&self) -> bool {
-        match self {
-            Message::Want(_) => true,
-            Message::Places(key_hashes) => !key_hashes.is_empty(),
-            _ => false,
-        }
+        matches!(self, Message::ItemRequest { .. } | Message::KeysRequest { .. })
     }
 }
 
@@ -161,13 +157,13 @@ where
     }
 
     /// Ends a comparison if this node is busy, and returns whether it has. While data is arriving,
-    /// the peer gets an empty request, so that it does not take the silence for a fault. A stream
+    /// the peer gets `Busy`, so that it does not take the silence for a fault. A stream
     /// without progress is no such assurance, and neither is another comparison.
-    pub(crate) fn decline_if_busy(&self, turn: &mut Turn<'_, '_, L>) -> bool {
+    pub(crate) fn decline_if_busy(&self, out: &mut Outbox<'_, '_, L>) -> bool {
         let has_progress = |it: &Session<L>| self.transfers.received_for(it.stream).is_some();
-        if self.is_busy_elsewhere || self.sources_beside(turn.to).any(has_progress) {
-            turn.send(Message::Places(Vec::new()));
+        if self.is_busy_elsewhere || self.sources_beside(out.to).any(has_progress) {
+            out.send(Message::Busy);
         }
-        self.is_busy_beside(turn.to)
+        self.is_busy_beside(out.to)
     }
 }

@@ -3,24 +3,26 @@
 
 use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
-use crate::turn::Turn;
+use crate::outbox::Outbox;
 use crate::wire::LIST_OVERHEAD;
 use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::Wire;
+
+const START_OF_TIME: Position = Span::ALL.from;
 
 impl<L: Ledger> AntiEntropy<L>
 where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Sends the versions in `whole`, with one `message` for each packet. If the turn's budget runs
-    /// out, `NextStep::Next` makes the peer request the rest.
-    pub(crate) fn send_in_packets(
-        &mut self,
-        turn: &mut Turn<'_, '_, L>,
+    /// Lists the versions in `whole`. Each packet is a list of its own, of one part of that span.
+    /// If the turn's budget runs out, the last makes the peer request the rest.
+    pub(crate) fn send_list(
+        &self,
+        out: &mut Outbox<'_, '_, L>,
+        flow: Flow,
         order: Order,
         whole: Span,
-        message: impl Fn(Span, Vec<Version<L::Key>>, NextStep) -> Message<L::Key, L::Item>,
     ) {
         // A span that passes the highest key hash and continues at the lowest is listed as two.
         for mut rest in split_at_edge(whole) {
@@ -29,9 +31,13 @@ where
                 let span = Span { from: rest.from, upto: packet_end };
                 let ends_rest = packet_end == rest.upto;
                 let ends_list = ends_rest && rest.upto == whole.upto;
-                let must_pause = !ends_list && !self.has_room_for_two_packets(turn);
-                let then = if must_pause { NextStep::Next(whole.upto) } else { NextStep::Stop };
-                turn.send(message(span, versions, then));
+                let must_pause = !ends_list && !self.has_room_for_two_packets(out);
+                let then = if must_pause {
+                    NextStep::RequestRest { upto: whole.upto }
+                } else {
+                    NextStep::Stop
+                };
+                out.send(Message::List { flow, order, span, versions, then });
                 if must_pause {
                     return;
                 }
@@ -44,17 +50,13 @@ where
     }
 
     /// Returns `true` if the turn's budget allows the next packet of a list, and one after it.
-    pub(crate) fn has_room_for_two_packets(&self, turn: &Turn<'_, '_, L>) -> bool {
-        turn.fits(2 * self.config.packet)
+    fn has_room_for_two_packets(&self, out: &Outbox<'_, '_, L>) -> bool {
+        out.fits(2 * self.config.packet)
     }
 
     /// Returns the first versions of a span that fit in one message, and their end. Versions at one
     /// position are never split.
-    pub(crate) fn first_packet(
-        &self,
-        order: Order,
-        span: Span,
-    ) -> (Vec<Version<L::Key>>, Position) {
+    fn first_packet(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.from;
@@ -71,15 +73,16 @@ where
         (versions, span.upto)
     }
 
-    /// Lists a time `range` newest first, in at most `bytes`. Returns the versions and the span of
-    /// the last packet, which the caller sends together with the peer's next step.
-    pub(crate) fn send_all_but_last_packet(
+    /// Lists a time `range` newest first, in at most `bytes`. `next_step` returns the peer's reply
+    /// to a list that reaches back to a given position, unless nothing can be older.
+    pub(crate) fn send_newest_first(
         &self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
         range: Span,
         mut bytes: usize,
-    ) -> (Vec<Version<L::Key>>, Span) {
+        next_step: impl Fn(Position) -> NextStep,
+    ) {
         let mut upto = range.upto;
         loop {
             let (versions, from) = self.newest_packet(Span { upto, ..range });
@@ -87,12 +90,13 @@ where
             bytes = bytes.saturating_sub(self.config.packet);
             let is_last = from == range.from
                 || bytes < self.config.packet
-                || !self.has_room_for_two_packets(turn);
+                || !self.has_room_for_two_packets(out);
+            let then =
+                if is_last && from != START_OF_TIME { next_step(from) } else { NextStep::Stop };
+            out.send(Message::List { flow, order: Order::Time, span, versions, then });
             if is_last {
-                return (versions, span);
+                return;
             }
-            let then = NextStep::Stop;
-            turn.send(Message::List { flow, order: Order::Time, span, versions, then });
             upto = from;
         }
     }
@@ -116,11 +120,17 @@ where
         (versions, span.from)
     }
 
+    /// Requests an item that is missing or outdated locally.
+    pub(crate) fn request_item(&mut self, out: &mut Outbox<'_, '_, L>, version: Version<L::Key>) {
+        self.findings.missing.push(L::key_hash(version.key));
+        out.send(Message::ItemRequest { version });
+    }
+
     /// Sends the items that the peer lacks in `span`. If the budget runs out, asks the peer to list
     /// the rest of the span again.
     pub(crate) fn send_items(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
         order: Order,
         span: Span,
@@ -128,30 +138,30 @@ where
     ) {
         for version in versions {
             let Some(item) = self.ledger.get(version) else { continue };
-            if !turn.fits(self.config.packet) {
+            if !out.fits(self.config.packet) {
                 let span = Span { from: L::position(order, &version), ..span };
-                turn.send(Message::More { flow, order, span });
+                out.send(Message::ListRequest { flow, order, span });
                 return;
             }
-            self.send_item(turn, item);
+            self.send_item(out, item);
         }
     }
 
     /// Sends one item, by stream if it does not fit in a packet.
-    pub(crate) fn send_item(&mut self, turn: &mut Turn<'_, '_, L>, item: L::Item) {
+    pub(crate) fn send_item(&mut self, out: &mut Outbox<'_, '_, L>, item: L::Item) {
         let size = item.size();
         if size > self.config.item {
             self.counters.too_long += 1;
-        } else if size >= self.config.packet || turn.is_by_stream() {
-            turn.output.items.push(L::id(&item));
-        } else if turn.send(Message::Give(item)) {
+        } else if size >= self.config.packet || out.is_by_stream() {
+            out.output.items.push(L::id(&item));
+        } else if out.send(Message::Item(item)) {
             self.counters.given += 1;
         }
     }
 }
 
 /// Splits a span in two if it wraps around, which it does if its end is not after its start.
-pub(crate) fn split_at_edge(Span { from, upto }: Span) -> impl Iterator<Item = Span> {
+fn split_at_edge(Span { from, upto }: Span) -> impl Iterator<Item = Span> {
     let wraps = upto != Position::EDGE && upto <= from;
     let first = Span { from, upto: if wraps { Position::EDGE } else { upto } };
     let second = wraps.then_some(Span { from: Position::EDGE, upto });

@@ -2,32 +2,31 @@ use crate::config::Exchange;
 use crate::part::{FANOUT, Part};
 use bruit_data_structures::{Checksum, Order, Position, RatelessIblt, Span, Version};
 
-/// The directions in which items flow, from the point of view of a message's sender.
+/// The directions in which items flow, from the point of view of one node. In a message, that node
+/// is the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Flow {
-    /// Whether the sender supplies the items that the receiver lacks.
-    pub gives: bool,
-    /// Whether the sender accepts the items that it lacks.
-    pub takes: bool,
+    /// Whether the node sends the items that its peer lacks.
+    pub pushes: bool,
+    /// Whether the node fetches the items that it lacks.
+    pub pulls: bool,
 }
 
 impl Flow {
     /// Returns the flow from the initiator's point of view.
     pub(crate) fn of(exchange: Exchange) -> Flow {
-        Flow { gives: exchange != Exchange::Pull, takes: exchange != Exchange::Push }
+        Flow { pushes: exchange != Exchange::Pull, pulls: exchange != Exchange::Push }
     }
 
     /// Returns the flow from the other side's point of view.
     pub(crate) fn reversed(self) -> Flow {
-        Flow { gives: self.takes, takes: self.gives }
+        Flow { pushes: self.pulls, pulls: self.pushes }
     }
 }
 
-/// The method to continue with if the checksums differ.
+/// The method to continue with if the checksums of all versions differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NextMethod {
-    /// List all versions.
-    Full,
+pub enum Method {
     /// List versions from the newest backwards.
     PeelBack,
     /// Compare the checksums of subranges.
@@ -41,28 +40,37 @@ pub enum NextMethod {
 pub enum NextStep {
     /// No further step.
     Stop,
-    /// Request the range from the end of the list up to this position, wrapping around at the end
-    /// of the order.
-    Next(Position),
-    /// Acknowledge the list with [`Message::Heard`], so that the sender continues with older
-    /// versions.
-    Heard,
-    /// Compare this checksum of the versions older than the list. If it differs, list twice as many
-    /// as in the previous step. The second field is the number of doublings so far.
-    Peel(u64, u8),
+    /// Request the part of a long list that its sender has held back.
+    RequestRest {
+        /// The end of that part, which may wrap around the end of the order.
+        upto: Position,
+    },
+    /// Reply with [`Message::ListAck`], so that the sender continues with older versions.
+    Acknowledge,
+    /// Compare the versions older than the list. If they differ, list twice as many as in the
+    /// previous step.
+    Peel {
+        /// The sender's checksum of those versions.
+        checksum: u64,
+        /// The number of doublings so far.
+        step: u8,
+    },
 }
 
 /// An anti-entropy message.
 ///
 /// Messages sent in datagrams are self-contained: the responder keeps no state, and the next
-/// exchange recovers from a loss. The last five variants are valid only on streams, which may carry
-/// all others too.
+/// exchange recovers from a loss. The variants from [`Items`](Message::Items) on are valid only on
+/// streams, which may carry all others too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<K, Item> {
     /// An item that the receiver lacks.
-    Give(Item),
-    /// A request for the item with this version.
-    Want(Version<K>),
+    Item(Item),
+    /// A request for an item.
+    ItemRequest {
+        /// The version of the item.
+        version: Version<K>,
+    },
     /// The complete list of the sender's versions in a range.
     List {
         /// The directions in which items flow.
@@ -78,7 +86,7 @@ pub enum Message<K, Item> {
     },
     /// A request to list a range, in order to continue an exchange that was cut short. The range
     /// may wrap around.
-    More {
+    ListRequest {
         /// The directions in which items flow.
         flow: Flow,
         /// The order that the range refers to.
@@ -86,33 +94,49 @@ pub enum Message<K, Item> {
         /// The range to list.
         span: Span,
     },
-    /// The checksum of the sender's versions older than `upto`. The receiver continues the exchange
-    /// if its own differs.
-    Check {
-        /// The directions in which items flow.
-        flow: Flow,
-        /// The method to continue with.
-        how: NextMethod,
-        /// A position in time order, or [`Position::EDGE`] to cover all versions.
-        upto: Position,
-        /// The sum of the versions' fingerprints.
-        sum: u64,
-    },
     /// Acknowledges a list of recent versions.
-    Heard {
+    ListAck {
         /// The directions in which items flow.
         flow: Flow,
         /// The position in time order that the list reached back to.
         since: Position,
     },
-    /// The sender's checksums of the sixteen children of a Merkle tree node.
-    Sums {
+    /// Follows a list of recent versions. If the older ones differ, the receiver lists all.
+    OlderChecksum {
         /// The directions in which items flow.
         flow: Flow,
-        /// The parent node.
-        part: Part,
+        /// The position in time order at which the recent versions start.
+        before: Position,
+        /// The checksum of the sender's versions before that position.
+        checksum: u64,
+    },
+    /// Opens an exchange, which the receiver continues if its own checksum differs.
+    Checksum {
+        /// The directions in which items flow.
+        flow: Flow,
+        /// The method to continue with.
+        method: Method,
+        /// The checksum of all the sender's versions.
+        checksum: u64,
+    },
+    /// The sender's checksums of the sixteen children of a Merkle tree node.
+    ChildChecksums {
+        /// The directions in which items flow.
+        flow: Flow,
+        /// The node.
+        parent: Part,
         /// The checksums of its children, in order.
-        sums: [u64; FANOUT],
+        checksums: [u64; FANOUT],
+    },
+    /// A request for [`RangeChecksums`](Message::RangeChecksums). It repairs nothing.
+    RangeChecksumsRequest {
+        /// The checksum of all the sender's versions.
+        checksum: u64,
+    },
+    /// The reply to that request, for the application to evaluate.
+    RangeChecksums {
+        /// The sender's checksums of sixteen equal ranges of key hashes.
+        checksums: [u64; FANOUT],
     },
     /// The sender's total checksum and the first cells of its sketch. If the checksums differ, the
     /// receiver reconciles the decoded difference, or replies with as many of its own cells as
@@ -121,7 +145,7 @@ pub enum Message<K, Item> {
         /// The directions in which items flow.
         flow: Flow,
         /// The checksum of all the sender's versions.
-        sum: Checksum,
+        checksum: Checksum,
         /// The number of symbols in each of the first cells, modulo 256.
         counts: Box<[u8; RatelessIblt::COUNTED]>,
         /// The first cells.
@@ -133,7 +157,7 @@ pub enum Message<K, Item> {
         flow: Flow,
         /// The checksum of all the sender's versions. Runs with equal checksums belong to the same
         /// sketch.
-        sum: Checksum,
+        checksum: Checksum,
         /// The index of the first cell in this message.
         first: u16,
         /// The exclusive end index of the whole batch that this message belongs to.
@@ -142,19 +166,24 @@ pub enum Message<K, Item> {
         cells: Vec<u128>,
     },
     /// A request for more cells, because those received could not be decoded.
-    Further {
+    CellsRequest {
         /// The directions in which items flow.
         flow: Flow,
         /// The checksum that came with the earlier cells. If the receiver's has changed since, it
         /// restarts from the first cell.
-        sum: Checksum,
+        checksum: Checksum,
         /// The index of the first requested cell.
         first: u16,
         /// The exclusive end index of the requested cells.
         upto: u16,
     },
-    /// A request for the items with these key hashes.
-    Places(Vec<u64>),
+    /// A request for the items that a sketch has shown to be missing.
+    KeysRequest {
+        /// The hashes of their keys; at least one.
+        key_hashes: Vec<u64>,
+    },
+    /// Declines a comparison, because the sender is receiving bulk data.
+    Busy,
     /// A batch of items that the receiver lacks.
     Items(Vec<Item>),
     /// A fragment of an item that is too large for one message.
@@ -166,17 +195,21 @@ pub enum Message<K, Item> {
         /// The content of the fragment.
         bytes: Vec<u8>,
     },
-    /// A request for all items in a range of key hashes, in order.
-    Fetch(Span),
+    /// A request for a full transfer.
+    TransferRequest {
+        /// The range of key hashes whose items are to be sent, in order.
+        span: Span,
+    },
     /// Reports the progress of a full transfer.
-    Upto {
+    TransferProgress {
         /// The position in key hash order before which all requested items have been sent.
         upto: Position,
         /// At the end of the requested range, the checksum of everything that the donor holds.
         /// Before it, the checksum of all items sent on this stream so far.
-        sum: u64,
+        checksum: u64,
     },
-    /// Ends the sender's turn on a stream. `false` means that it sent nothing in this turn and will
-    /// send nothing more.
-    Over(bool),
+    /// The sender has sent something in its turn on a stream, and now awaits the reply.
+    EndOfTurn,
+    /// The sender will send nothing more on this stream.
+    EndOfStream,
 }

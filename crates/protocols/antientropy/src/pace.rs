@@ -22,12 +22,9 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Records a checksum that matched a peer's. `all` is whether it covered all items; a partial
-    /// match is ignored.
-    pub(crate) fn agreed(&mut self, all: bool, sum: u64) {
-        if all {
-            self.agreed = Some(sum);
-        }
+    /// Records a checksum of all items that matched a peer's.
+    pub(crate) fn agreed(&mut self, sum: u64) {
+        self.agreed = Some(sum);
     }
 
     /// Returns to the full rate, because a peer with different data may have appeared.
@@ -72,12 +69,10 @@ mod tests {
         let mut pace = Pace::default();
         let count = |pace: &mut Pace, sum| (0..60).filter(|_| pace.next(sum, 30)).count();
         assert_eq!(count(&mut pace, 7), 60, "no peer has confirmed the checksum");
-        pace.agreed(true, 7);
+        pace.agreed(7);
         assert_eq!(count(&mut pace, 7), 2);
         assert_eq!(count(&mut pace, 8), 60);
-        pace.agreed(false, 8);
-        assert_eq!(count(&mut pace, 8), 60, "a partial match does not count");
-        pace.agreed(true, 8);
+        pace.agreed(8);
         pace.resume();
         assert_eq!(count(&mut pace, 8), 6);
         pace.wake();

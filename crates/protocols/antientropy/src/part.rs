@@ -19,7 +19,7 @@ impl Part {
     pub const ALL: Part = Part { depth: 0, first: 0 };
 
     /// Returns the sixteen children in order, or none if this node covers a single key hash.
-    pub fn parts(self) -> impl Iterator<Item = Part> {
+    pub fn children(self) -> impl Iterator<Item = Part> {
         let depth = (self.depth + 1).min(MAX_DEPTH);
         let parts = if self.is_single() { 0 } else { FANOUT as u64 };
         (0..parts)
@@ -79,7 +79,7 @@ mod tests {
         let mut part = Part::ALL;
         assert_eq!(part.span(), Span::ALL);
         for depth in 0..16usize {
-            let parts: Vec<Part> = part.parts().collect();
+            let parts: Vec<Part> = part.children().collect();
             assert_eq!(
                 (parts[0].span().from, parts[15].span().upto),
                 (part.span().from, part.span().upto)
@@ -93,7 +93,7 @@ mod tests {
                 (part.size(), Ok(part))
             );
         }
-        assert!(part.is_single() && part.parts().next().is_none());
+        assert!(part.is_single() && part.children().next().is_none());
         assert_eq!(part.span().upto.0, part.span().from.0 + 1);
     }
 

@@ -2,10 +2,10 @@
 //! versions, newest first, until the checksums of the rest match.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, Message, NextStep};
-use crate::reconcile::checksum_before;
-use crate::turn::Turn;
-use bruit_data_structures::{Ledger, Order, Position, Span};
+use crate::message::{Flow, NextStep};
+use crate::outbox::Outbox;
+use crate::spans::all_before;
+use bruit_data_structures::{Ledger, Position, Span};
 use bruit_proto::Wire;
 
 /// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
@@ -16,40 +16,42 @@ where
     L::Key: Wire,
     L::Item: Wire,
 {
-    /// Lists the newest versions before `upto`, and sends the checksum of the rest. Each `step`
-    /// lists twice as much as the previous one.
-    pub(crate) fn peel(
+    /// Takes the first step if the peer's checksum of all versions differs.
+    pub(crate) fn on_peel_checksum(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
-        upto: Position,
-        step: u8,
+        peer_sum: u64,
     ) {
+        if self.differs_from(peer_sum) {
+            self.peel(out, flow, Span::ALL, 0);
+        }
+    }
+
+    /// Lists the newest versions in `period`, and sends the checksum of the rest. Each `step` lists
+    /// twice as much as the previous one.
+    fn peel(&self, out: &mut Outbox<'_, '_, L>, flow: Flow, period: Span, step: u8) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
-        let older = Span { from: Position::EDGE, upto };
-        let (versions, span) = self.send_all_but_last_packet(turn, flow, older, bytes);
-        let then = if span.from == older.from {
-            NextStep::Stop
-        } else {
-            NextStep::Peel(checksum_before(&self.ledger, span.from), step)
-        };
-        turn.send(Message::List { flow, order: Order::Time, span, versions, then });
+        self.send_newest_first(out, flow, period, bytes, |listed_since| NextStep::Peel {
+            checksum: self.checksum_before(listed_since),
+            step,
+        });
     }
 
     /// Handles the peer's checksum of the versions before `upto`. If it differs, this node performs
     /// the next step.
     pub(crate) fn on_peel(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
         upto: Position,
         peer_sum: u64,
         step: u8,
     ) {
-        if checksum_before(&self.ledger, upto) == peer_sum {
+        if self.checksum_before(upto) == peer_sum {
             self.counters.equal += 1;
         } else {
-            self.peel(turn, flow, upto, step.saturating_add(1));
+            self.peel(out, flow, all_before(upto), step.saturating_add(1));
         }
     }
 }

@@ -1,7 +1,7 @@
 use crate::config::Config;
 use crate::intake::Offer;
 use crate::message::Message;
-use crate::turn::{MAX_STREAM_BYTES, StreamOutput};
+use crate::outbox::{MAX_STREAM_BYTES, StreamOutput};
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
 use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
@@ -42,9 +42,9 @@ pub(crate) enum Coverage {
 ///
 /// ```text
 ///   initiator                          responder
-///   messages, Over(true)   -->
-///                                <--   replies, Over(true)
-///   Over(false), close     -->
+///   messages, EndOfTurn    -->
+///                                <--   replies, EndOfTurn
+///   EndOfStream, close     -->
 ///                                      close
 /// ```
 ///
@@ -350,7 +350,8 @@ where
         }
         self.stage =
             if self.has_sent && !self.peer_finished { Stage::Receiving } else { Stage::Done };
-        (!self.peer_finished).then_some(Message::Over(self.has_sent))
+        let end = if self.has_sent { Message::EndOfTurn } else { Message::EndOfStream };
+        (!self.peer_finished).then_some(end)
     }
 
     fn next_items(
@@ -420,10 +421,10 @@ where
             // checksum.
             let upto =
                 if reached == *upto { Position(reached.0.wrapping_sub(1), 0) } else { reached };
-            return Some(Message::Upto { upto, sum: self.sent });
+            return Some(Message::TransferProgress { upto, checksum: self.sent });
         }
         let mut batch = Batch::default();
-        for version in rest.iter().flat_map(|span| ledger.versions(Order::Place, *span)) {
+        for version in rest.iter().flat_map(|span| ledger.versions(Order::KeyHash, *span)) {
             let Some(item) = ledger.get(version) else { continue };
             match batch.take(item, config) {
                 BatchResult::Added => {}
@@ -445,9 +446,9 @@ where
             .filter(|span| span.from != Position::EDGE);
         if is_finished {
             self.donation = None;
-            return Some(Message::Upto {
+            return Some(Message::TransferProgress {
                 upto: end,
-                sum: crate::sketching::total_checksum(ledger).prints,
+                checksum: crate::sketching::total_checksum(ledger).prints,
             });
         }
         batch
@@ -465,7 +466,7 @@ fn checksum<L: Ledger>(item: &L::Item) -> u64 {
 /// Returns the number of items that a message delivers. A large item counts with its last fragment.
 fn item_count<K, Item>(message: &Message<K, Item>) -> u64 {
     match message {
-        Message::Give(_) => 1,
+        Message::Item(_) => 1,
         Message::Items(items) => items.len() as u64,
         Message::Piece { at, size, bytes } => {
             u64::from(*at as usize + bytes.len() == *size as usize)

@@ -5,11 +5,11 @@
 //! then sent the items that it lacks.
 
 use crate::antientropy::AntiEntropy;
-use crate::message::{Flow, Message, NextMethod, NextStep};
+use crate::message::{Flow, Message, Method, NextStep};
+use crate::outbox::Outbox;
 use crate::part::Part;
-use crate::turn::Turn;
 use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
-use bruit_data_structures::{Checksum, Ledger, Order, Position, RatelessIblt, Span, Version};
+use bruit_data_structures::{Checksum, Ledger, Order, RatelessIblt, Span, Version};
 use bruit_proto::{PeerId, Wire};
 
 /// The number of cells in the opening message. They decode 10 differences 95% of the time
@@ -29,7 +29,7 @@ const MAX_DATAGRAM_CONFLICTS: usize = 8;
 pub(crate) struct PartialSketch {
     peer: PeerId,
     /// The peer's total checksum when it sent the cells.
-    sum: Checksum,
+    checksum: Checksum,
     cells: Vec<Option<u128>>,
     /// The number of cells that were available at the last attempt to decode.
     tried: usize,
@@ -51,37 +51,42 @@ where
     L::Item: Wire,
 {
     /// Starts a sketch exchange. A node that is busy with bulk data sends only a checksum.
-    pub(crate) fn begin_with_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        if self.is_busy_beside(turn.to) {
-            self.check(turn, flow, NextMethod::Sketch, Position::EDGE);
+    pub(crate) fn begin_with_sketch(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
+        if self.is_busy_beside(out.to) {
+            self.send_checksum(out, flow, Method::Sketch);
         } else {
-            self.send_sketch(turn, flow);
+            self.send_sketch(out, flow);
         }
     }
 
     /// Answers a checksum that differs with a sketch, unless this node is busy.
-    pub(crate) fn answer_with_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
-        if !self.decline_if_busy(turn) {
-            self.send_sketch(turn, flow);
+    pub(crate) fn on_sketch_checksum(
+        &mut self,
+        out: &mut Outbox<'_, '_, L>,
+        flow: Flow,
+        theirs: u64,
+    ) {
+        if self.differs_from(theirs) && !self.decline_if_busy(out) {
+            self.send_sketch(out, flow);
         }
     }
 
     /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger
     /// keeps no sketch.
-    pub(crate) fn send_sketch(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow) {
+    pub(crate) fn send_sketch(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
         let Some(sketch) = self.ledger.iblt() else {
-            return self.check(turn, flow, NextMethod::Merkle, Position::EDGE);
+            return self.begin_merkle(out, flow);
         };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let counts = Box::new(*sketch.counts());
         let cells = sketch.cells()[..cells].to_vec();
-        turn.send(Message::Sketch { flow, sum: total_checksum(&self.ledger), counts, cells });
+        out.send(Message::Sketch { flow, checksum: total_checksum(&self.ledger), counts, cells });
     }
 
     /// Handles the opening message of a peer's sketch.
     pub(crate) fn on_sketch(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
         theirs: Checksum,
         counts: &[u8; RatelessIblt::COUNTED],
@@ -90,58 +95,58 @@ where
         let mine = total_checksum(&self.ledger);
         if mine == theirs {
             self.counters.equal += 1;
-            self.pace.agreed(true, theirs.prints);
+            self.pace.agreed(theirs.prints);
             return;
         }
         let Some(sketch) = self.ledger.iblt() else {
-            return self.send_checksums(turn, flow.reversed(), Part::ALL);
+            return self.descend(out, flow, Part::ALL);
         };
         let received: Vec<_> = cells.iter().copied().map(Some).collect();
         if let Some(difference) = self.decode_difference(theirs, &received) {
-            return self.reconcile_difference(turn, flow, difference);
+            return self.reconcile_difference(out, flow, difference);
         }
-        if self.decline_if_busy(turn) {
+        if self.decline_if_busy(out) {
             return;
         }
         let enough = RatelessIblt::cells_needed(sketch.estimate(mine.count, counts, theirs.count))
             .max(2 * cells.len());
-        if mine.count < theirs.count / 2 && flow.gives {
-            turn.lacks_most = true;
-        } else if theirs.count < mine.count / 2 && flow.takes {
+        if mine.count < theirs.count / 2 && flow.pulls {
+            out.lacks_most = true;
+        } else if theirs.count < mine.count / 2 && flow.pushes {
             // The peer will see from the item counts that it lacks most items, and start a full
             // transfer.
-            self.send_sketch(turn, flow.reversed());
+            self.send_sketch(out, flow);
         } else if enough > RatelessIblt::CELLS + RatelessIblt::CELLS / 8 {
             // The estimate can be off by an eighth, so all cells are tried unless it exceeds the
             // sketch by more than that.
-            self.send_checksums(turn, flow.reversed(), Part::ALL);
+            self.descend(out, flow, Part::ALL);
         } else {
-            self.send_cells(turn, flow.reversed(), 0, enough);
+            self.send_cells(out, flow, 0, enough);
         }
     }
 
     /// Sends a range of sketch cells. Up to a few packets go in datagrams, few enough that
     /// loss is rare. More goes by stream with 25% extra cells, because another round trip costs
     /// more there than the extra bytes.
-    fn send_cells(&mut self, turn: &mut Turn<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
+    fn send_cells(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
         let Some(sketch) = self.ledger.iblt() else { return };
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
-        if turn.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
-            if self.has_earlier_comparison(turn.to) {
+        if out.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
+            if self.has_earlier_comparison(out.to) {
                 return;
             }
-            turn.by_stream();
+            out.by_stream();
             upto = (upto + upto / 4).min(RatelessIblt::CELLS);
             per_message = PIECE_SIZE / 16;
         }
-        let sum = total_checksum(&self.ledger);
+        let checksum = total_checksum(&self.ledger);
         for (cells, at) in
             sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message))
         {
-            turn.send(Message::Cells {
+            out.send(Message::Cells {
                 flow,
-                sum,
+                checksum,
                 first: at as u16,
                 upto: upto as u16,
                 cells: cells.to_vec(),
@@ -150,16 +155,16 @@ where
     }
 
     /// Handles a request for more cells, restarting from the first cell if the sketch has changed.
-    pub(crate) fn on_further(
+    pub(crate) fn on_cells_request(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
-        sum: Checksum,
+        checksum: Checksum,
         (first, upto): (u16, u16),
     ) {
-        let first = if sum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
+        let first = if checksum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
         if first < usize::from(upto) && usize::from(upto) <= RatelessIblt::CELLS {
-            self.send_cells(turn, flow.reversed(), first, upto.into());
+            self.send_cells(out, flow, first, upto.into());
         }
     }
 
@@ -167,9 +172,9 @@ where
     /// arrives.
     pub(crate) fn on_cells(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         (flow, from): (Flow, Option<PeerId>),
-        sum: Checksum,
+        checksum: Checksum,
         (first, upto): (u16, u16),
         cells: &[u128],
     ) {
@@ -180,14 +185,19 @@ where
         if cells.is_empty() || end > upto || upto > RatelessIblt::CELLS {
             return;
         }
-        if total_checksum(&self.ledger) == sum || self.decline_if_busy(turn) {
+        if total_checksum(&self.ledger) == checksum || self.decline_if_busy(out) {
             return;
         }
         let at = self.partial_sketches.iter().position(|partial| partial.peer == peer);
-        let mut partial =
-            at.map(|at| self.partial_sketches.remove(at)).filter(|partial| partial.sum == sum);
-        let known =
-            partial.get_or_insert_with(|| PartialSketch { peer, sum, cells: Vec::new(), tried: 0 });
+        let mut partial = at
+            .map(|at| self.partial_sketches.remove(at))
+            .filter(|partial| partial.checksum == checksum);
+        let known = partial.get_or_insert_with(|| PartialSketch {
+            peer,
+            checksum,
+            cells: Vec::new(),
+            tried: 0,
+        });
         known.cells.resize(known.cells.len().max(end), None);
         for (known, cell) in known.cells[first..end].iter_mut().zip(cells) {
             *known = Some(*cell);
@@ -197,18 +207,18 @@ where
         // cells whatever a peer sends.
         if end == upto && cells > known.tried + known.tried / 8 {
             known.tried = cells;
-            if let Some(difference) = self.decode_difference(sum, &known.cells) {
+            if let Some(difference) = self.decode_difference(checksum, &known.cells) {
                 self.counters.told += 1;
-                return self.reconcile_difference(turn, flow, difference);
+                return self.reconcile_difference(out, flow, difference);
             }
             self.counters.untold += 1;
             if upto == RatelessIblt::CELLS {
-                return self.send_checksums(turn, flow.reversed(), Part::ALL);
+                return self.descend(out, flow, Part::ALL);
             }
             let more = (upto + (upto / 4).max(INITIAL_CELLS)).min(RatelessIblt::CELLS);
-            turn.send(Message::Further {
-                flow: flow.reversed(),
-                sum,
+            out.send(Message::CellsRequest {
+                flow,
+                checksum,
                 first: upto as u16,
                 upto: more as u16,
             });
@@ -231,10 +241,10 @@ where
             missing_there: Vec::new(),
             conflicting: Vec::new(),
         };
-        let mut sum = total_checksum(&self.ledger);
+        let mut checksum = total_checksum(&self.ledger);
         for here in symbols.chunk_by(|one, other| one.key_hash == other.key_hash) {
             let key_hash = here[0].key_hash;
-            let versions = self.ledger.versions(Order::Place, Span::of_key_hash(key_hash));
+            let versions = self.ledger.versions(Order::KeyHash, Span::of_key_hash(key_hash));
             let mine: Vec<_> = versions
                 .filter(|version| here.contains(&L::symbol(version)))
                 .take(here.len())
@@ -246,9 +256,9 @@ where
                 } else {
                     (1, symbol.fingerprint.into())
                 };
-                sum = Checksum {
-                    count: sum.count.wrapping_add(one),
-                    prints: sum.prints.wrapping_add(fingerprint),
+                checksum = Checksum {
+                    count: checksum.count.wrapping_add(one),
+                    prints: checksum.prints.wrapping_add(fingerprint),
                 };
             }
             match (mine.len(), here.len() - mine.len()) {
@@ -259,8 +269,8 @@ where
         }
         // A symbol carries only the low 32 bits of a fingerprint.
         (!symbols.is_empty()
-            && sum.count == theirs.count
-            && sum.prints as u32 == theirs.prints as u32)
+            && checksum.count == theirs.count
+            && checksum.prints as u32 == theirs.prints as u32)
             .then_some(difference)
     }
 
@@ -268,72 +278,68 @@ where
     /// both sides it sends the version first, so that only the newer item is transferred.
     fn reconcile_difference(
         &mut self,
-        turn: &mut Turn<'_, '_, L>,
+        out: &mut Outbox<'_, '_, L>,
         flow: Flow,
         difference: Difference<L::Key>,
     ) {
         self.findings.is_located = true;
         self.findings.missing.extend(&difference.missing_here);
-        let order = Order::Place;
+        let order = Order::KeyHash;
         let per_message = (self.config.packet - 4) / 8;
         if difference.missing_here.len() > per_message {
             // The requests need more than one packet, so the replies would be too many for
             // datagrams.
-            turn.by_stream();
+            out.by_stream();
         }
-        if flow.gives {
+        if flow.pulls {
             for key_hashes in difference.missing_here.chunks(per_message) {
-                turn.send(Message::Places(key_hashes.to_vec()));
+                out.send(Message::KeysRequest { key_hashes: key_hashes.to_vec() });
             }
         }
         for (listed, span) in difference.conflicting.into_iter().map(Span::of_key_hash).enumerate()
         {
-            if listed == MAX_DATAGRAM_CONFLICTS || !turn.fits(self.config.packet) {
-                turn.by_stream();
+            if listed == MAX_DATAGRAM_CONFLICTS || !out.fits(self.config.packet) {
+                out.by_stream();
             }
             let versions = self.ledger.versions(order, span).take(per_message / 8).collect();
-            turn.send(Message::List {
-                flow: flow.reversed(),
-                order,
-                span,
-                versions,
-                then: NextStep::Stop,
-            });
+            out.send(Message::List { flow, order, span, versions, then: NextStep::Stop });
         }
-        if flow.takes {
+        if flow.pushes {
             for version in difference.missing_there {
-                self.send_version(turn, version);
+                self.send_version(out, version);
             }
         }
     }
 
     /// Sends the items with the requested key hashes.
-    pub(crate) fn on_key_hashes(&mut self, turn: &mut Turn<'_, '_, L>, key_hashes: &[u64]) {
+    pub(crate) fn on_keys_request(&mut self, out: &mut Outbox<'_, '_, L>, key_hashes: &[u64]) {
         for key_hash in key_hashes {
-            let versions: Vec<_> =
-                self.ledger.versions(Order::Place, Span::of_key_hash(*key_hash)).take(2).collect();
+            let versions: Vec<_> = self
+                .ledger
+                .versions(Order::KeyHash, Span::of_key_hash(*key_hash))
+                .take(2)
+                .collect();
             for version in versions {
-                self.send_version(turn, version);
+                self.send_version(out, version);
             }
         }
     }
 
     /// Sends an item, switching to a stream after a few packets.
-    fn send_version(&mut self, turn: &mut Turn<'_, '_, L>, version: Version<L::Key>) {
-        if turn.bytes >= (MAX_DATAGRAMS * self.config.packet) as u64
-            || !turn.fits(self.config.packet)
+    fn send_version(&mut self, out: &mut Outbox<'_, '_, L>, version: Version<L::Key>) {
+        if out.bytes >= (MAX_DATAGRAMS * self.config.packet) as u64 || !out.fits(self.config.packet)
         {
-            turn.by_stream();
+            out.by_stream();
         }
-        if turn.is_by_stream() {
-            turn.output.items.push(version);
+        if out.is_by_stream() {
+            out.output.items.push(version);
         } else if let Some(item) = self.ledger.get(version) {
-            self.send_item(turn, item);
+            self.send_item(out, item);
         }
     }
 }
 
 /// Returns the checksum of all versions.
 pub(crate) fn total_checksum<L: Ledger>(ledger: &L) -> Checksum {
-    ledger.checksum(Order::Place, Span::ALL)
+    ledger.checksum(Order::KeyHash, Span::ALL)
 }

@@ -3,8 +3,8 @@
 
 use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
+use crate::outbox::{Destination, StreamOutput};
 use crate::session::{Coverage, Session};
-use crate::turn::{Destination, StreamOutput};
 use bruit_data_structures::{Ledger, Version};
 use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
 
@@ -51,7 +51,7 @@ where
     /// unrelated data.
     pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {
         for session in std::mem::take(&mut self.sessions) {
-            _ = cx.write(session.stream, Message::Over(false));
+            _ = cx.write(session.stream, Message::EndOfStream);
             cx.close(session.stream);
         }
     }
@@ -146,7 +146,7 @@ where
             self.add_session(Session::new(stream, from.peer, false, cx.now));
         } else {
             self.counters.refused += 1;
-            cx.reply(from.path, Message::Over(false));
+            cx.reply(from.path, Message::EndOfStream);
             cx.close(stream);
         }
         room
@@ -171,7 +171,7 @@ where
             // Items may arrive without an offer.
             Message::Items(_) | Message::Piece { .. } => session.awaits_items = true,
             Message::Cells { .. } => session.is_comparing = true,
-            Message::Want(_) => session.on_request(),
+            Message::ItemRequest { .. } => session.on_request(),
             _ => {}
         }
         match message {
@@ -200,24 +200,25 @@ where
             }
             // A node that is itself fetching must not donate, or the peer would take a partial copy
             // as complete.
-            Message::Fetch(_) if self.fetching.is_some() => self.counters.refused += 1,
-            Message::Fetch(span) => {
+            Message::TransferRequest { .. } if self.fetching.is_some() => {
+                self.counters.refused += 1
+            }
+            Message::TransferRequest { span } => {
                 self.counters.served += 1;
                 session.start_transfer(span);
             }
-            Message::Upto { .. } if !session.is_outbound => {
+            Message::TransferProgress { .. } if !session.is_outbound => {
                 cx.reject(from, "transfer progress that was not requested")
             }
-            Message::Upto { upto, sum } => {
+            Message::TransferProgress { upto, checksum } => {
                 let received = session.received();
-                self.on_upto(cx, stream, upto, sum, received);
+                self.on_transfer_progress(cx, stream, upto, checksum, received);
             }
-            Message::Over(has_sent) => {
-                session.on_turn_end(has_sent);
+            Message::EndOfTurn | Message::EndOfStream => {
+                session.on_turn_end(matches!(message, Message::EndOfTurn));
                 cx.wake(stream);
             }
-            // The peer is busy, and has declined the comparison.
-            Message::Places(key_hashes) if key_hashes.is_empty() => {}
+            Message::Busy => {}
             message => {
                 self.on_packet(cx, from, message);
                 self.note_coverage(stream);

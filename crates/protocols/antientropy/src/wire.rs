@@ -1,28 +1,38 @@
-use crate::message::{Flow, Message, NextMethod, NextStep};
+//! The encoding of [`Message`]. Some variants share a code, and differ in a value that the other
+//! never has.
+
+use crate::message::{Flow, Message, Method, NextStep};
 use crate::part::{FANOUT, Part};
 use bruit_data_structures::{Checksum, Order, Position, RatelessIblt, Span, Version};
 use bruit_proto::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
 
-const GIVE: u8 = 0;
-const WANT: u8 = 1;
+const ITEM: u8 = 0;
+const ITEM_REQUEST: u8 = 1;
 const LIST: u8 = 2;
-const MORE: u8 = 3;
-const CHECK: u8 = 4;
-const HEARD: u8 = 5;
-const SUMS: u8 = 6;
-/// The tag of the extended messages, whose kind follows in a second byte.
+const LIST_REQUEST: u8 = 3;
+const CHECKSUM: u8 = 4;
+const LIST_ACK: u8 = 5;
+const CHILD_CHECKSUMS: u8 = 6;
+/// The tag of the remaining messages, whose kind follows in a second byte.
 const EXTENDED: u8 = 7;
 const SKETCH: u8 = 0;
 const CELLS: u8 = 1;
-const FURTHER: u8 = 2;
-const PLACES: u8 = 3;
+const CELLS_REQUEST: u8 = 2;
+const KEYS_REQUEST: u8 = 3;
 const ITEMS: u8 = 4;
 const PIECE: u8 = 5;
-const FETCH: u8 = 6;
-const UPTO: u8 = 7;
-const OVER: u8 = 8;
-/// The flow bits of messages that have no flow field.
-const NO_FLOW: Flow = Flow { gives: false, takes: false };
+const TRANSFER_REQUEST: u8 = 6;
+const TRANSFER_PROGRESS: u8 = 7;
+const END: u8 = 8;
+/// The codes that say what follows a checksum that differs.
+const FULL: u8 = 0;
+const PEEL_BACK: u8 = 1;
+const MERKLE: u8 = 2;
+const BY_SKETCH: u8 = 3;
+/// The flow bits of messages that have no flow field. No exchange has this flow.
+const NO_FLOW: Flow = Flow { pushes: false, pulls: false };
+/// The bound of a checksum of all versions.
+const UNBOUNDED: Position = Span::ALL.upto;
 /// The maximum number of items in a message. Each may cause two events, and
 /// [`bruit_proto::MAX_PER_TURN`] limits a turn.
 pub(crate) const MAX_ITEMS: usize = 4096;
@@ -36,10 +46,10 @@ pub(crate) const CELLS_OVERHEAD: usize = 2 + 18 + 4 + 3;
 /// The maximum overhead of [`Message::Sketch`] besides its cells.
 pub(crate) const SKETCH_OVERHEAD: usize = 2 + 18 + RatelessIblt::COUNTED + 3;
 /// The low three bits of the header byte are the tag. Above them are the flow, the order, and a
-/// [`NextMethod`] or [`NextStep`] code.
+/// [`Method`] or [`NextStep`] code.
 const TAG: u8 = 0b111;
-const GIVES: u8 = 1 << 3;
-const TAKES: u8 = 1 << 4;
+const PUSHES: u8 = 1 << 3;
+const PULLS: u8 = 1 << 4;
 const TIME: u8 = 1 << 5;
 const CODE_SHIFT: u8 = 6;
 /// The maximum overhead of a list besides its versions: header, two positions, a third or a
@@ -48,8 +58,8 @@ pub(crate) const LIST_OVERHEAD: usize = 1 + 3 * 17 + 3;
 
 fn head(tag: u8, flow: Flow, order: Order, code: u8) -> u8 {
     let bit = |set, bit| if set { bit } else { 0 };
-    tag | bit(flow.gives, GIVES)
-        | bit(flow.takes, TAKES)
+    tag | bit(flow.pushes, PUSHES)
+        | bit(flow.pulls, PULLS)
         | bit(order == Order::Time, TIME)
         | code << CODE_SHIFT
 }
@@ -96,18 +106,18 @@ impl NextStep {
     fn code(self) -> u8 {
         match self {
             NextStep::Stop => 0,
-            NextStep::Next(_) => 1,
-            NextStep::Heard => 2,
-            NextStep::Peel(..) => 3,
+            NextStep::RequestRest { .. } => 1,
+            NextStep::Acknowledge => 2,
+            NextStep::Peel { .. } => 3,
         }
     }
 
     fn encode(self, out: &mut Vec<u8>) {
         match self {
-            NextStep::Stop | NextStep::Heard => {}
-            NextStep::Next(stop) => put_position(out, stop),
-            NextStep::Peel(sum, step) => {
-                out.extend(sum.to_be_bytes());
+            NextStep::Stop | NextStep::Acknowledge => {}
+            NextStep::RequestRest { upto } => put_position(out, upto),
+            NextStep::Peel { checksum, step } => {
+                out.extend(checksum.to_be_bytes());
                 out.push(step);
             }
         }
@@ -116,17 +126,17 @@ impl NextStep {
     fn decode(code: u8, input: &mut Reader<'_>) -> Result<NextStep, Malformed> {
         Ok(match code {
             0 => NextStep::Stop,
-            1 => NextStep::Next(position(input)?),
-            2 => NextStep::Heard,
-            _ => NextStep::Peel(input.u64()?, input.u8()?),
+            1 => NextStep::RequestRest { upto: position(input)? },
+            2 => NextStep::Acknowledge,
+            _ => NextStep::Peel { checksum: input.u64()?, step: input.u8()? },
         })
     }
 
     fn size(self) -> usize {
         match self {
-            NextStep::Stop | NextStep::Heard => 0,
-            NextStep::Next(stop) => position_size(stop),
-            NextStep::Peel(..) => 9,
+            NextStep::Stop | NextStep::Acknowledge => 0,
+            NextStep::RequestRest { upto } => position_size(upto),
+            NextStep::Peel { .. } => 9,
         }
     }
 }
@@ -173,27 +183,74 @@ fn count(input: &mut Reader<'_>, min_size: usize) -> Result<u64, Malformed> {
     }
 }
 
-impl NextMethod {
-    const ALL: [NextMethod; 4] =
-        [NextMethod::Full, NextMethod::PeelBack, NextMethod::Merkle, NextMethod::Sketch];
-
-    fn of_code(code: u8) -> Result<NextMethod, Malformed> {
-        NextMethod::ALL
-            .get(usize::from(code))
-            .copied()
-            .ok_or(Malformed("unknown reconciliation method"))
+impl Method {
+    fn code(self) -> u8 {
+        match self {
+            Method::PeelBack => PEEL_BACK,
+            Method::Merkle => MERKLE,
+            Method::Sketch => BY_SKETCH,
+        }
     }
+}
+
+fn put_checksum(out: &mut Vec<u8>, flow: Flow, code: u8, before: Position, checksum: u64) {
+    out.push(head(CHECKSUM, flow, Order::KeyHash, code));
+    put_position(out, before);
+    out.extend(checksum.to_be_bytes());
+}
+
+fn decode_checksum<K, Item>(
+    flow: Flow,
+    code: u8,
+    input: &mut Reader<'_>,
+) -> Result<Message<K, Item>, Malformed> {
+    let before = position(input)?;
+    let checksum = input.u64()?;
+    let method = match code {
+        FULL => return Ok(Message::OlderChecksum { flow, before, checksum }),
+        _ if before != UNBOUNDED => return Err(Malformed("unknown reconciliation method")),
+        MERKLE if flow == NO_FLOW => {
+            return Ok(Message::RangeChecksumsRequest { checksum: !checksum });
+        }
+        PEEL_BACK => Method::PeelBack,
+        MERKLE => Method::Merkle,
+        _ => Method::Sketch,
+    };
+    Ok(Message::Checksum { flow, method, checksum })
+}
+
+fn put_child_checksums(out: &mut Vec<u8>, flow: Flow, parent: Part, checksums: &[u64; FANOUT]) {
+    out.push(head(CHILD_CHECKSUMS, flow, Order::KeyHash, 0));
+    parent.encode(out);
+    for checksum in checksums {
+        out.extend(checksum.to_be_bytes());
+    }
+}
+
+fn decode_child_checksums<K, Item>(
+    flow: Flow,
+    input: &mut Reader<'_>,
+) -> Result<Message<K, Item>, Malformed> {
+    let parent = Part::decode(input)?;
+    let mut checksums = [0; FANOUT];
+    for checksum in &mut checksums {
+        *checksum = input.u64()?;
+    }
+    Ok(match (flow, parent) {
+        (NO_FLOW, Part::ALL) => Message::RangeChecksums { checksums },
+        _ => Message::ChildChecksums { flow, parent, checksums },
+    })
 }
 
 impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Message::Give(item) => {
-                out.push(GIVE);
+            Message::Item(item) => {
+                out.push(ITEM);
                 item.encode(out);
             }
-            Message::Want(version) => {
-                out.push(WANT);
+            Message::ItemRequest { version } => {
+                out.push(ITEM_REQUEST);
                 version.encode(out);
             }
             Message::List { flow, order, span, versions, then } => {
@@ -205,54 +262,59 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                     version.encode(out);
                 }
             }
-            Message::More { flow, order, span } => {
-                out.push(head(MORE, *flow, *order, 0));
+            Message::ListRequest { flow, order, span } => {
+                out.push(head(LIST_REQUEST, *flow, *order, 0));
                 put_span(out, *span);
             }
-            Message::Check { flow, how, upto, sum } => {
-                out.push(head(CHECK, *flow, Order::Place, *how as u8));
-                put_position(out, *upto);
-                out.extend(sum.to_be_bytes());
+            Message::OlderChecksum { flow, before, checksum } => {
+                put_checksum(out, *flow, FULL, *before, *checksum)
             }
-            Message::Heard { flow, since } => {
-                out.push(head(HEARD, *flow, Order::Place, 0));
+            Message::Checksum { flow, method, checksum } => {
+                put_checksum(out, *flow, method.code(), UNBOUNDED, *checksum)
+            }
+            // The checksum is inverted, because the reply to a matching one would be silence.
+            Message::RangeChecksumsRequest { checksum } => {
+                put_checksum(out, NO_FLOW, MERKLE, UNBOUNDED, !checksum)
+            }
+            Message::ListAck { flow, since } => {
+                out.push(head(LIST_ACK, *flow, Order::KeyHash, 0));
                 put_position(out, *since);
             }
-            Message::Sums { flow, part, sums } => {
-                out.push(head(SUMS, *flow, Order::Place, 0));
-                part.encode(out);
-                for sum in sums.iter() {
-                    out.extend(sum.to_be_bytes());
-                }
+            Message::ChildChecksums { flow, parent, checksums } => {
+                put_child_checksums(out, *flow, *parent, checksums)
             }
-            Message::Sketch { flow, sum, counts, cells } => {
+            Message::RangeChecksums { checksums } => {
+                put_child_checksums(out, NO_FLOW, Part::ALL, checksums)
+            }
+            Message::Sketch { flow, checksum, counts, cells } => {
                 out.extend([extended_head(*flow), SKETCH]);
-                put_sum(out, *sum);
+                put_sum(out, *checksum);
                 out.extend(&counts[..]);
                 put_cells(out, cells);
             }
-            Message::Cells { flow, sum, first, upto, cells } => {
+            Message::Cells { flow, checksum, first, upto, cells } => {
                 out.extend([extended_head(*flow), CELLS]);
-                put_sum(out, *sum);
+                put_sum(out, *checksum);
                 for at in [first, upto].iter() {
                     out.extend(at.to_be_bytes());
                 }
                 put_cells(out, cells);
             }
-            Message::Further { flow, sum, first, upto } => {
-                out.extend([extended_head(*flow), FURTHER]);
-                put_sum(out, *sum);
+            Message::CellsRequest { flow, checksum, first, upto } => {
+                out.extend([extended_head(*flow), CELLS_REQUEST]);
+                put_sum(out, *checksum);
                 for at in [first, upto].iter() {
                     out.extend(at.to_be_bytes());
                 }
             }
-            Message::Places(key_hashes) => {
-                out.extend([extended_head(NO_FLOW), PLACES]);
+            Message::KeysRequest { key_hashes } => {
+                out.extend([extended_head(NO_FLOW), KEYS_REQUEST]);
                 put_varint(out, key_hashes.len() as u64);
                 for key_hash in key_hashes.iter() {
                     out.extend(key_hash.to_be_bytes());
                 }
             }
+            Message::Busy => out.extend([extended_head(NO_FLOW), KEYS_REQUEST, 0]),
             Message::Items(items) => {
                 out.extend([extended_head(NO_FLOW), ITEMS]);
                 put_varint(out, items.len() as u64);
@@ -267,57 +329,44 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                 }
                 put_bytes(out, bytes);
             }
-            Message::Fetch(span) => {
-                out.extend([extended_head(NO_FLOW), FETCH]);
+            Message::TransferRequest { span } => {
+                out.extend([extended_head(NO_FLOW), TRANSFER_REQUEST]);
                 put_span(out, *span);
             }
-            Message::Upto { upto, sum } => {
-                out.extend([extended_head(NO_FLOW), UPTO]);
+            Message::TransferProgress { upto, checksum } => {
+                out.extend([extended_head(NO_FLOW), TRANSFER_PROGRESS]);
                 put_position(out, *upto);
-                out.extend(sum.to_be_bytes());
+                out.extend(checksum.to_be_bytes());
             }
-            Message::Over(has_sent) => {
-                out.extend([extended_head(NO_FLOW), OVER, u8::from(*has_sent)])
-            }
+            Message::EndOfTurn => out.extend([extended_head(NO_FLOW), END, 1]),
+            Message::EndOfStream => out.extend([extended_head(NO_FLOW), END, 0]),
         }
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
         let head = input.u8()?;
-        let flow = Flow { gives: head & GIVES != 0, takes: head & TAKES != 0 };
-        let order = if head & TIME != 0 { Order::Time } else { Order::Place };
+        let flow = Flow { pushes: head & PUSHES != 0, pulls: head & PULLS != 0 };
+        let order = if head & TIME != 0 { Order::Time } else { Order::KeyHash };
         Ok(match head & TAG {
-            GIVE => Message::Give(Item::decode(input)?),
-            WANT => Message::Want(Version::decode(input)?),
+            ITEM => Message::Item(Item::decode(input)?),
+            ITEM_REQUEST => Message::ItemRequest { version: Version::decode(input)? },
             LIST => {
                 let span = span(input)?;
                 let then = NextStep::decode(head >> CODE_SHIFT, input)?;
                 Message::List { flow, order, span, versions: versions(input)?, then }
             }
-            MORE => Message::More { flow, order, span: span(input)? },
-            CHECK => Message::Check {
-                flow,
-                how: NextMethod::of_code(head >> CODE_SHIFT)?,
-                upto: position(input)?,
-                sum: input.u64()?,
-            },
-            HEARD => Message::Heard { flow, since: position(input)? },
-            SUMS => {
-                let part = Part::decode(input)?;
-                let mut sums = [0; FANOUT];
-                for sum in &mut sums {
-                    *sum = input.u64()?;
-                }
-                Message::Sums { flow, part, sums }
-            }
+            LIST_REQUEST => Message::ListRequest { flow, order, span: span(input)? },
+            CHECKSUM => decode_checksum(flow, head >> CODE_SHIFT, input)?,
+            LIST_ACK => Message::ListAck { flow, since: position(input)? },
+            CHILD_CHECKSUMS => decode_child_checksums(flow, input)?,
             _ => return decode_extended(flow, input),
         })
     }
 
     fn size(&self) -> usize {
         match self {
-            Message::Give(item) => 1 + item.size(),
-            Message::Want(version) => 1 + version.size(),
+            Message::Item(item) => 1 + item.size(),
+            Message::ItemRequest { version } => 1 + version.size(),
             Message::List { span, versions, then, .. } => {
                 let versions_size: usize = versions.iter().map(Wire::size).sum();
                 1 + span_size(*span)
@@ -325,31 +374,37 @@ impl<K: Wire, Item: Wire> Wire for Message<K, Item> {
                     + varint_size(versions.len() as u64)
                     + versions_size
             }
-            Message::More { span, .. } => 1 + span_size(*span),
-            Message::Check { upto, .. } => 1 + position_size(*upto) + 8,
-            Message::Heard { since, .. } => 1 + position_size(*since),
-            Message::Sums { part, .. } => 1 + part.size() + 8 * FANOUT,
-            Message::Sketch { sum, counts, cells, .. } => {
-                2 + sum_size(*sum) + counts.len() + cells_size(cells)
+            Message::ListRequest { span, .. } => 1 + span_size(*span),
+            Message::OlderChecksum { before, .. } => 1 + position_size(*before) + 8,
+            Message::Checksum { .. } | Message::RangeChecksumsRequest { .. } => {
+                1 + position_size(UNBOUNDED) + 8
             }
-            Message::Cells { sum, cells, .. } => 2 + sum_size(*sum) + 4 + cells_size(cells),
-            Message::Further { sum, .. } => 2 + sum_size(*sum) + 4,
-            Message::Places(key_hashes) => {
+            Message::ListAck { since, .. } => 1 + position_size(*since),
+            Message::ChildChecksums { parent, .. } => 1 + parent.size() + 8 * FANOUT,
+            Message::RangeChecksums { .. } => 1 + Part::ALL.size() + 8 * FANOUT,
+            Message::Sketch { checksum, counts, cells, .. } => {
+                2 + sum_size(*checksum) + counts.len() + cells_size(cells)
+            }
+            Message::Cells { checksum, cells, .. } => {
+                2 + sum_size(*checksum) + 4 + cells_size(cells)
+            }
+            Message::CellsRequest { checksum, .. } => 2 + sum_size(*checksum) + 4,
+            Message::KeysRequest { key_hashes } => {
                 2 + varint_size(key_hashes.len() as u64) + 8 * key_hashes.len()
             }
             Message::Items(items) => {
                 2 + varint_size(items.len() as u64) + items.iter().map(Wire::size).sum::<usize>()
             }
             Message::Piece { bytes, .. } => 2 + 8 + varint_size(bytes.len() as u64) + bytes.len(),
-            Message::Fetch(span) => 2 + span_size(*span),
-            Message::Upto { upto, .. } => 2 + position_size(*upto) + 8,
-            Message::Over(_) => 3,
+            Message::TransferRequest { span } => 2 + span_size(*span),
+            Message::TransferProgress { upto, .. } => 2 + position_size(*upto) + 8,
+            Message::Busy | Message::EndOfTurn | Message::EndOfStream => 3,
         }
     }
 }
 
 fn extended_head(flow: Flow) -> u8 {
-    head(EXTENDED, flow, Order::Place, 0)
+    head(EXTENDED, flow, Order::KeyHash, 0)
 }
 
 /// Decodes an extended message, starting at its second byte.
@@ -359,23 +414,28 @@ fn decode_extended<K: Wire, Item: Wire>(
 ) -> Result<Message<K, Item>, Malformed> {
     Ok(match input.u8()? {
         SKETCH => {
-            let sum = sum(input)?;
+            let checksum = sum(input)?;
             let counts = Box::new(input.array()?);
-            Message::Sketch { flow, sum, counts, cells: cells(input)? }
+            Message::Sketch { flow, checksum, counts, cells: cells(input)? }
         }
         CELLS => {
-            let sum = sum(input)?;
+            let checksum = sum(input)?;
             let first = input.u16()?;
             let upto = input.u16()?;
-            Message::Cells { flow, sum, first, upto, cells: cells(input)? }
+            Message::Cells { flow, checksum, first, upto, cells: cells(input)? }
         }
-        FURTHER => {
-            Message::Further { flow, sum: sum(input)?, first: input.u16()?, upto: input.u16()? }
-        }
-        PLACES => {
-            let n = count(input, 8)?;
-            Message::Places((0..n).map(|_| input.u64()).collect::<Result<_, _>>()?)
-        }
+        CELLS_REQUEST => Message::CellsRequest {
+            flow,
+            checksum: sum(input)?,
+            first: input.u16()?,
+            upto: input.u16()?,
+        },
+        KEYS_REQUEST => match count(input, 8)? {
+            0 => Message::Busy,
+            n => Message::KeysRequest {
+                key_hashes: (0..n).map(|_| input.u64()).collect::<Result<_, _>>()?,
+            },
+        },
         ITEMS => {
             let n = count(input, 1)?;
             if n > MAX_ITEMS as u64 {
@@ -388,10 +448,13 @@ fn decode_extended<K: Wire, Item: Wire>(
             size: input.u32()?,
             bytes: input.bytes(PIECE_SIZE)?.to_vec(),
         },
-        FETCH => Message::Fetch(span(input)?),
-        UPTO => Message::Upto { upto: position(input)?, sum: input.u64()? },
-        OVER => match input.u8()? {
-            has_sent @ 0..=1 => Message::Over(has_sent == 1),
+        TRANSFER_REQUEST => Message::TransferRequest { span: span(input)? },
+        TRANSFER_PROGRESS => {
+            Message::TransferProgress { upto: position(input)?, checksum: input.u64()? }
+        }
+        END => match input.u8()? {
+            0 => Message::EndOfStream,
+            1 => Message::EndOfTurn,
             _ => return Err(Malformed("invalid boolean")),
         },
         _ => return Err(Malformed::UNKNOWN),

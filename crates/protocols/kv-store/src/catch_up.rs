@@ -47,7 +47,8 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a replica reports about itself in the reply to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Freshness {
+pub enum Freshness {
+    /// It has all writes that are not still being replicated.
     Synced = 0,
     /// It may lack the same writes as the asker.
     Stale = 1,

@@ -9,15 +9,12 @@ use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::message::Message;
 use crate::table::Table;
-use bruit_antientropy::{self as antientropy, Flow, NextMethod, Part};
-use bruit_data_structures::{Ledger, Order, Position, Span};
+use bruit_antientropy::{self as antientropy, Part};
+use bruit_data_structures::{Ledger, Order, Span};
 use bruit_proto::{Duration, Time};
 
 /// The interval between probes.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
-/// A comparison in which no entries flow. Anti-entropy never starts one, so this identifies a probe
-/// and its reply. It is listed in [`bruit_proto::reserved`].
-const PROBE: Flow = Flow { gives: false, takes: false };
 
 pub(crate) type Repair = antientropy::Message<KeyHash, Item>;
 
@@ -54,28 +51,18 @@ impl Ranges {
 }
 
 fn each_range() -> impl Iterator<Item = (Ranges, Span)> {
-    Part::ALL.parts().enumerate().map(|(i, part)| (Ranges(1 << i), part.span()))
+    Part::ALL.children().enumerate().map(|(i, part)| (Ranges(1 << i), part.span()))
 }
 
-/// Builds a request for a peer's range checksums. A peer replies only if the total checksum
-/// differs, so a wrong one is sent.
+/// Builds a request for a peer's range checksums.
 pub(crate) fn probe(table: &Table) -> Message {
-    Message::Repair(Repair::Check {
-        flow: PROBE,
-        how: NextMethod::Merkle,
-        upto: Position::EDGE,
-        sum: !table.checksum(),
-    })
-}
-
-pub(crate) fn is_probe(message: &Repair) -> bool {
-    matches!(message, Repair::Check { flow: PROBE, .. })
+    Message::Repair(Repair::RangeChecksumsRequest { checksum: table.checksum() })
 }
 
 pub(crate) fn range_checksums(table: &Table) -> RangeChecksums {
     let mut checksums = RangeChecksums::default();
     for (checksum, (_, span)) in checksums.iter_mut().zip(each_range()) {
-        *checksum = Ledger::checksum(table, Order::Place, span).prints;
+        *checksum = Ledger::checksum(table, Order::KeyHash, span).prints;
     }
     checksums
 }
@@ -83,13 +70,7 @@ pub(crate) fn range_checksums(table: &Table) -> RangeChecksums {
 /// Returns `true` if `message` opens an exchange with the checksum that `table` has too, so that it
 /// causes no reply.
 pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
-    matches!(message, Repair::Check { upto: Position::EDGE, sum, .. } if *sum == table.checksum())
-}
-
-/// Returns the ranges that match, if `message` is the reply to a probe.
-pub(crate) fn matching_ranges(table: &Table, message: &Repair) -> Option<Ranges> {
-    let Repair::Sums { flow: PROBE, part: Part::ALL, sums } = message else { return None };
-    Some(Ranges::matching(&range_checksums(table), sums))
+    matches!(message, Repair::Checksum { checksum, .. } if *checksum == table.checksum())
 }
 
 /// The outcome of the latest comparisons with readable replicas.
@@ -116,21 +97,21 @@ impl Comparisons {
     /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that
     /// both replicas are identical.
     pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
-        let mine = || Ledger::checksum(table, Order::Place, Span::ALL);
+        let mine = || Ledger::checksum(table, Order::KeyHash, Span::ALL);
         let is_equal = match message {
-            Repair::Check { upto: Position::EDGE, sum, .. } => *sum == mine().prints,
-            Repair::Sketch { sum, counts, .. } => {
+            Repair::Checksum { checksum, .. } => *checksum == mine().prints,
+            Repair::Sketch { checksum, counts, .. } => {
                 let count = mine().count;
                 let differing =
-                    table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, sum.count));
+                    table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, checksum.count));
                 // differing = lacking here + lacking there, and the difference of the counts is
                 // lacking here - lacking there.
-                let lacking = differing.saturating_add(sum.count).saturating_sub(count) / 2;
-                self.lag = lacking.max(sum.count.saturating_sub(count));
-                *sum == mine()
+                let lacking = differing.saturating_add(checksum.count).saturating_sub(count) / 2;
+                self.lag = lacking.max(checksum.count.saturating_sub(count));
+                *checksum == mine()
             }
-            Repair::Cells { sum, .. } => {
-                self.lag = self.lag.max(sum.count.saturating_sub(mine().count));
+            Repair::Cells { checksum, .. } => {
+                self.lag = self.lag.max(checksum.count.saturating_sub(mine().count));
                 false
             }
             _ => false,
@@ -139,23 +120,5 @@ impl Comparisons {
             self.on_success(now);
         }
         is_equal
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn probe_is_a_comparison_in_which_no_entries_flow() {
-        let table = Table::new(1 << 20);
-        let flow = Flow { gives: false, takes: false };
-        let sum = !table.checksum();
-        let check = Repair::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum };
-        assert_eq!(probe(&table), Message::Repair(check));
-
-        let reply = |flow| Repair::Sums { flow, part: Part::ALL, sums: [0; 16] };
-        assert!(matching_ranges(&table, &reply(flow)).is_some_and(Ranges::is_all));
-        assert_eq!(matching_ranges(&table, &reply(Flow { gives: true, ..flow })), None);
     }
 }

@@ -109,11 +109,12 @@ impl Deferred {
             self.peers.iter_mut().filter(|(_, waiting)| waiting.request_at <= now)
         {
             let mut interval = RETRY_INTERVAL;
-            if waiting
-                .messages
-                .iter()
-                .any(|pending| matches!(pending, Pending::Outbound(Message::Tell(..))))
-            {
+            if waiting.messages.iter().any(|pending| {
+                matches!(
+                    pending,
+                    Pending::Outbound(Message::Update { .. } | Message::UpdateNotice { .. })
+                )
+            }) {
                 interval =
                     interval.min(timeout(*peer) * 2u32.saturating_pow(waiting.urgent_requests));
                 waiting.urgent_requests += 1;

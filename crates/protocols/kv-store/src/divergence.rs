@@ -7,9 +7,8 @@
 //! Finding the reason takes a copy, in which the other part's writes arrive. So a refusal is stored,
 //! and the other replicas of its generation take it over if their data shows the same reason.
 
-use crate::extended::Stance;
 use crate::generation::{Generation, MAX_REFUSALS, Refusal, Source};
-use crate::peer_generations::{PeerGeneration, PeerGenerations};
+use crate::peer_generations::{PeerGeneration, PeerGenerations, Stance};
 use crate::protection::ALWAYS;
 use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Wall, mutant};

@@ -171,7 +171,7 @@ fn decode_ids(input: &mut Reader<'_>, limit: usize) -> Result<Vec<u64>, Malforme
 
 /// Identifies one generation of one database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Source {
+pub struct Source {
     pub(crate) database: u64,
     pub(crate) generation: u64,
 }

@@ -1,170 +1,263 @@
-use crate::extended::{self, ExtendedMessage};
+//! The messages between replicas. [`wire`] encodes them.
+
+mod wire;
+
+pub(crate) use self::wire::{PIECE_OVERHEAD, UPDATE_OVERHEAD, entry_request, piece_of_update};
+
+use crate::catch_up::Freshness;
+use crate::compare::{RangeChecksums, Repair};
+use crate::generation::Source;
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
-use bruit_antientropy as antientropy;
-use bruit_proto::{Malformed, Notation, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
+use crate::peer_generations::GenerationProgress;
+use crate::row::Lifetime;
+use crate::tree::Root;
+use bruit_data_structures::Hlc;
+use bruit_proto::{Notation, PeerId, Wall};
 
 /// The maximum number of items or versions in one message. A default-sized packet holds 40 of the
 /// shortest.
 pub(crate) const MAX_ITEMS: usize = 1000;
+/// The number of tombstones that a report can list, in half a packet.
+pub(crate) const MAX_KEPT: usize = 64;
+
+/// The last message of any stream: a session of anti-entropy, a tunnel, or a stream of updates.
+pub(crate) const END: Message = Message::Repair(Repair::EndOfStream);
 
 /// A message between replicas.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// Updates on the broadcast tree: `(root, last, items)`. The receiver relays them to the
-    /// replicas after itself, up to `last`, on the ring of ids that starts at `root`.
-    Tell(PeerId, PeerId, Vec<Item>),
-    /// An acknowledgement request: `(id, versions)`. The receiver replies with
-    /// [`Kept`](Message::Kept) once it has stored them.
-    Have(u32, Vec<KeyVersion>),
-    /// An acknowledgement: `(id, on_disk)`. `on_disk` is `false` if the sender has no disk and
-    /// holds the versions in memory.
-    Kept(u32, bool),
-    /// A handshake: `(origin, is_request)`. It identifies the sender's database, and a request
-    /// solicits the receiver's.
-    Meet(Origin, bool),
+    /// Identifies the sender's database.
+    Handshake {
+        /// The database, and the state of the sender's copy.
+        origin: Origin,
+        /// Whether the receiver is to answer with its own.
+        is_request: bool,
+        /// The sender's generation, once either side has been purged.
+        progress: Option<Box<GenerationProgress>>,
+    },
+
+    /// Writes that travel down the broadcast tree.
+    Update {
+        /// The start of the ring of ids that the tree divides.
+        root: Root,
+        /// The receiver relays the items to the replicas after itself, up to this id.
+        last: PeerId,
+        /// The values and tombstones; at least one.
+        items: Vec<Item>,
+    },
+    /// Announces an update that is on its way to the same subtree.
+    UpdateNotice {
+        /// The root of that update.
+        root: Root,
+        /// The end of the receiver's subtree.
+        last: PeerId,
+    },
+    /// A part of an encoded update, in a datagram. The last one is answered with a receipt.
+    UpdatePiece(UpdatePiece),
+    /// Confirms that an update has arrived in full.
+    Receipt {
+        /// The header of its pieces.
+        header: Header,
+    },
+
+    /// Asks for an [`Ack`](Message::Ack) once the receiver has stored a write.
+    AckRequest {
+        /// Identifies the request.
+        id: u32,
+        /// The versions to store; at least one.
+        versions: Vec<KeyVersion>,
+    },
+    /// Asks for an [`Ack`](Message::Ack) once the receiver has stored all that it holds now.
+    Barrier {
+        /// Identifies the request.
+        id: u32,
+    },
+    /// The answer to either request.
+    Ack {
+        /// The id of the request.
+        id: u32,
+        /// `false` if the sender has no disk, and holds the versions in memory.
+        on_disk: bool,
+    },
+
     /// An anti-entropy message.
-    Repair(antientropy::Message<KeyHash, Item>),
+    Repair(Repair),
+    /// Asks for a [`ProbeReply`](Message::ProbeReply).
+    Probe,
+    /// Tells a replica that is catching up which key ranges match.
+    ProbeReply {
+        /// Whether the sender is synced itself.
+        freshness: Freshness,
+        /// The sender's checksums.
+        checksums: RangeChecksums,
+    },
+
+    /// Asks how long a value that the sender has will live.
+    LifetimeRequest {
+        /// The version of the value.
+        version: KeyVersion,
+        /// Identifies the request.
+        id: u16,
+    },
+    /// The answer, as remaining durations. If the value has expired, its tombstone is sent instead.
+    Lifetime(LifetimeAnswer),
+    /// The answer of a replica that has the version, but is still verifying its own deadlines.
+    Verifying,
+    /// Asks for a whole entry, whose value has expired on the sender, to check its deadline.
+    EntryRequest {
+        /// The version of the entry.
+        version: KeyVersion,
+    },
+
+    /// Asks for a [`Report`](Message::Report) before a purge, or before a copy.
+    Survey {
+        /// The id of the generation in question.
+        id: u64,
+        /// Its horizon.
+        horizon: Hlc,
+    },
+    /// The answer to a survey.
+    Report(Box<Report>),
+    /// Precedes a full transfer on its stream.
+    Donation {
+        /// The copy that follows.
+        source: Source,
+    },
+
+    /// A message of a later release, which is ignored.
+    Unknown {
+        /// Its kind and its fields.
+        bytes: Vec<u8>,
+    },
 }
 
-const TELL: u8 = 120;
-const HAVE: u8 = 121;
-const KEPT: u8 = 122;
-const MEET: u8 = 123;
-const REPAIR: u8 = 124;
-const EXTENDED: u8 = 125;
-
-/// The bytes that a [`Message::Tell`] takes besides its items.
-pub(crate) const UPDATE_OVERHEAD: usize = 1 + 16 + 2;
-
-fn put_list<T: Wire>(out: &mut Vec<u8>, list: &[T]) {
-    put_varint(out, list.len() as u64);
-    for element in list.iter() {
-        element.encode(out);
-    }
-}
-
-fn take_list<T: Wire>(input: &mut Reader<'_>) -> Result<Vec<T>, Malformed> {
-    let count = input.varint()?;
-    if count > MAX_ITEMS as u64 {
-        return Err(Malformed("too many items in one message"));
-    }
-    (0..count).map(|_| T::decode(input)).collect()
-}
-
-fn list_size<T: Wire>(list: &[T]) -> usize {
-    varint_size(list.len() as u64) + list.iter().map(Wire::size).sum::<usize>()
-}
-
-pub(crate) fn take_bool(input: &mut Reader<'_>) -> Result<bool, Malformed> {
-    match input.u8()? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(Malformed("invalid boolean")),
-    }
-}
-
-fn take_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
-    u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
-}
-
-impl Wire for Message {
-    fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(bytes) = extended::payload(self) {
-            out.push(EXTENDED);
-            return put_bytes(out, bytes);
-        }
-        match self {
-            Message::Tell(root, last, items) => {
-                out.push(TELL);
-                out.extend_from_slice(&root.0.to_be_bytes());
-                out.extend_from_slice(&last.0.to_be_bytes());
-                put_list(out, items);
-            }
-            Message::Have(id, versions) => {
-                out.push(HAVE);
-                put_varint(out, (*id).into());
-                put_list(out, versions);
-            }
-            Message::Kept(id, disk) => {
-                out.push(KEPT);
-                put_varint(out, (*id).into());
-                out.push((*disk).into());
-            }
-            Message::Meet(origin, is_request) => {
-                out.push(MEET);
-                origin.encode(out);
-                out.push((*is_request).into());
-            }
-            Message::Repair(message) => {
-                out.push(REPAIR);
-                message.encode(out);
-            }
+impl Message {
+    /// Returns the request to acknowledge `versions`, or a barrier if there are none.
+    pub(crate) fn ack_request(id: u32, versions: Vec<KeyVersion>) -> Message {
+        if versions.is_empty() {
+            Message::Barrier { id }
+        } else {
+            Message::AckRequest { id, versions }
         }
     }
+}
 
-    fn decode(input: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Ok(match input.u8()? {
-            TELL => Message::Tell(PeerId(input.u64()?), PeerId(input.u64()?), take_list(input)?),
-            HAVE => Message::Have(take_u32(input)?, take_list(input)?),
-            KEPT => Message::Kept(take_u32(input)?, take_bool(input)?),
-            MEET => Message::Meet(Origin::decode(input)?, take_bool(input)?),
-            REPAIR => Message::Repair(antientropy::Message::decode(input)?),
-            EXTENDED => extended::wrap(input.bytes(antientropy::PIECE_SIZE)?.to_vec()),
-            _ => return Err(Malformed::UNKNOWN),
-        })
-    }
+/// Identifies one transmission of an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header {
+    pub(crate) id: u16,
+    /// The sender's clock in milliseconds, modulo 2^16. The receipt returns it, which measures the
+    /// round trip.
+    pub(crate) sent: u16,
+}
 
-    fn size(&self) -> usize {
-        if let Some(bytes) = extended::payload(self) {
-            return 1 + varint_size(bytes.len() as u64) + bytes.len();
-        }
-        1 + match self {
-            Message::Tell(_, _, items) => 16 + list_size(items),
-            Message::Have(id, versions) => varint_size((*id).into()) + list_size(versions),
-            Message::Kept(id, _) => varint_size((*id).into()) + 1,
-            Message::Meet(origin, _) => origin.size() + 1,
-            Message::Repair(message) => message.size(),
-        }
-    }
+/// The part at offset `at` of an encoded update of `size` bytes.
+#[derive(Clone, Debug, PartialEq)]
+pub struct UpdatePiece {
+    pub(crate) header: Header,
+    pub(crate) at: usize,
+    pub(crate) size: usize,
+    pub(crate) part: Vec<u8>,
+}
+
+/// How long a value will live on the sender.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LifetimeAnswer {
+    pub(crate) key: KeyHash,
+    pub(crate) lifetime: Lifetime,
+    /// The id of the request, which names the version.
+    pub(crate) id: u16,
+    /// Whether the sender's own deadline is known to include no delay.
+    pub(crate) is_confirmed: bool,
+}
+
+/// A replica's clock, generation and old values.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Report {
+    pub(crate) id: u64,
+    pub(crate) source: Source,
+    pub(crate) wall: Wall,
+    /// Whether the replica is synced and settled, and its disk works.
+    pub(crate) can_follow: bool,
+    /// The checksums of its values up to the survey's horizon.
+    pub(crate) checksums: RangeChecksums,
+    /// The positions of the old tombstones that its generation still needs. `None` if there are
+    /// more than [`MAX_KEPT`].
+    pub(crate) kept: Option<Vec<u64>>,
 }
 
 impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
-            Message::Tell(..) => "kv.tell",
-            Message::Have(..) => "kv.have",
-            Message::Kept(..) => "kv.kept",
-            Message::Meet(..) => "kv.meet",
-            Message::Repair(_) if extended::is_purge(self) => "kv.purge",
+            Message::Handshake { .. } => "kv.handshake",
+            Message::Update { .. } => "kv.update",
+            Message::UpdateNotice { .. } => "kv.update-notice",
+            Message::UpdatePiece(_) => "kv.update-piece",
+            Message::Receipt { .. } => "kv.receipt",
+            Message::AckRequest { .. } => "kv.ack-request",
+            Message::Barrier { .. } => "kv.barrier",
+            Message::Ack { .. } => "kv.ack",
             Message::Repair(_) => "kv.repair",
+            Message::Probe => "kv.probe",
+            Message::ProbeReply { .. } => "kv.probe-reply",
+            Message::LifetimeRequest { .. } => "kv.lifetime-request",
+            Message::Lifetime(_) => "kv.lifetime",
+            Message::Verifying => "kv.verifying",
+            Message::EntryRequest { .. } => "kv.entry-request",
+            Message::Survey { .. } => "kv.survey",
+            Message::Report(_) => "kv.report",
+            Message::Donation { .. } => "kv.donation",
+            Message::Unknown { .. } => "kv.unknown",
         }
     }
 
     fn note(&self, name: &dyn Fn(PeerId) -> String) -> String {
-        if let Some(Ok(Some(decoded))) = extended::payload(self).map(ExtendedMessage::decode) {
-            return format!("{} {decoded:x?}", decoded.topic());
-        }
+        let subtree = |root: &Root, last: &PeerId| match root {
+            Root::Writer(writer) => format!("from {} on up to {}", name(*writer), name(*last)),
+            Root::Zoned => format!("within the zone up to {}", name(*last)),
+        };
         match self {
-            Message::Tell(root, last, items) => {
-                let shown = items.iter().take(3).map(|item| match item {
-                    Item::Value(row) => format!("{} {}", row.key(), row.version()),
-                    Item::Gone(key, gone) => format!("{key:?} gone {}", gone.stamp),
-                });
-                let shown = shown.collect::<Vec<_>>().join(", ");
-                let more = items.len().saturating_sub(3);
-                let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-                format!("tell {shown}{more}, from {} on up to {}", name(*root), name(*last))
+            Message::Handshake { origin, is_request, progress } => {
+                let role = if *is_request { "request" } else { "reply" };
+                let generation = progress.as_ref().map(|it| it.generation.id());
+                let generation =
+                    generation.map_or(String::new(), |id| format!(", generation {id:x}"));
+                format!("handshake {role}: database {:x}{generation}", origin.id)
             }
-            Message::Have(id, versions) => format!("have {id}: {} versions", versions.len()),
-            Message::Kept(id, disk) => {
-                format!("kept {id} {}", if *disk { "on disk" } else { "in memory" })
+            Message::Update { root, last, items } => {
+                format!("update {}, {}", summarise(items), subtree(root, last))
             }
-            Message::Meet(origin, is_request) => {
-                format!("meet {:x}{}", origin.id, if *is_request { ", and you?" } else { "" })
+            Message::UpdateNotice { root, last } => {
+                format!("update notice, {}", subtree(root, last))
+            }
+            Message::UpdatePiece(UpdatePiece { header, at, size, part }) => {
+                format!("piece of update {}: {} of {size} B at {at}", header.id, part.len())
+            }
+            Message::Receipt { header } => format!("receipt for update {}", header.id),
+            Message::AckRequest { id, versions } => {
+                format!("ack request {id}: {} versions", versions.len())
+            }
+            Message::Barrier { id } => format!("barrier {id}"),
+            Message::Ack { id, on_disk } => {
+                format!("ack {id} {}", if *on_disk { "on disk" } else { "in memory" })
             }
             Message::Repair(message) => format!("repair {message:?}"),
+            other => format!("kv {other:x?}"),
         }
+    }
+}
+
+/// Names the first few items.
+fn summarise(items: &[Item]) -> String {
+    let shown = items.iter().take(3).map(|item| match item {
+        Item::Value(row) => format!("{} {}", row.key(), row.version()),
+        Item::Gone(key, tombstone) => format!("{key:?} deleted {}", tombstone.stamp),
+    });
+    let shown = shown.collect::<Vec<_>>().join(", ");
+    match items.len().saturating_sub(3) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }

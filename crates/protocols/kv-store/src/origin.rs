@@ -1,12 +1,17 @@
 //! Database identity, which keeps independently created databases from being merged when their
 //! nodes are connected by accident.
 //!
-//! This module also encodes and decodes the [reserved](bruit_proto::reserved) values of the
-//! handshake: the id that stands for no database, and the marks of automatic merges.
+//! This module also encodes and decodes the special values of the handshake: the id that stands for
+//! no database, and the marks of automatic merges.
 
-use bruit_proto::reserved::{KV_AUTOMATIC_MERGE_BIT, KV_DATABASE_ID_PREFIX, KV_NO_DATABASE_ID};
 use bruit_proto::{Malformed, Reader, Rng, Wire, mix, mutant, put_varint, varint_size};
 
+/// The id in the handshake of a node that has no database, or declines to donate it.
+const NO_DATABASE_ID: u64 = 0;
+/// The bits that are set in a new id, which therefore is never [`NO_DATABASE_ID`].
+const DATABASE_ID_PREFIX: u64 = 0xfff << 52;
+/// After an automatic merge, a handshake lists the merged id a second time, with this bit inverted.
+const AUTOMATIC_MERGE_BIT: u64 = 1;
 /// The maximum number of merged database ids that are recorded; more than operators merge in
 /// practice.
 const MAX_MERGED: usize = 16;
@@ -16,14 +21,14 @@ const AUTO_MERGE_AGE_MS: u64 = 60_000;
 
 /// Returns the id for a new database.
 pub(crate) fn new_id(rng: &mut Rng) -> u64 {
-    rng.bits() | KV_DATABASE_ID_PREFIX
+    rng.bits() | DATABASE_ID_PREFIX
 }
 
 /// Returns the entry that accompanies `id` in [`Origin::merged`] if that database was merged
-/// automatically. An id and its mark cannot be told apart, so the list can
-/// only be searched for a known id.
+/// automatically. An id and its mark cannot be told apart, so the list can only be searched for a
+/// known id.
 fn automatic_mark(id: u64) -> u64 {
-    id ^ KV_AUTOMATIC_MERGE_BIT
+    id ^ AUTOMATIC_MERGE_BIT
 }
 
 /// Returns `true` unless the mutant is enabled that merges all databases by last write wins.
@@ -67,20 +72,20 @@ pub(crate) enum Claim {
 impl Origin {
     /// The origin of a node without a database.
     pub(crate) const NONE: Origin =
-        Origin { id: KV_NO_DATABASE_ID, age: 0, filled: false, whole: false, merged: Vec::new() };
+        Origin { id: NO_DATABASE_ID, age: 0, filled: false, whole: false, merged: Vec::new() };
 
     pub(crate) fn has_database(&self) -> bool {
-        self.id != KV_NO_DATABASE_ID
+        self.id != NO_DATABASE_ID
     }
 
     /// Removes and returns the id, after which the origin names no database.
     pub(crate) fn take_id(&mut self) -> u64 {
-        std::mem::replace(&mut self.id, KV_NO_DATABASE_ID)
+        std::mem::replace(&mut self.id, NO_DATABASE_ID)
     }
 
     /// Turns the answer to a handshake into a refusal to donate the database.
     pub(crate) fn decline(&mut self) {
-        self.id = KV_NO_DATABASE_ID;
+        self.id = NO_DATABASE_ID;
     }
 
     /// Decodes the origin in a peer's handshake.
@@ -116,7 +121,7 @@ impl Origin {
         let id = if self.id == other.id {
             self.id
         } else {
-            mix(self.id ^ other.id) | KV_DATABASE_ID_PREFIX
+            mix(self.id ^ other.id) | DATABASE_ID_PREFIX
         };
         let mut union = Origin { id, age: self.age.max(other.age), ..self.clone() };
         union.add_merged(&[&[self.id, other.id][..], &other.merged].concat());

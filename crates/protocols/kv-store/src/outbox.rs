@@ -1,5 +1,6 @@
 use crate::item::Item;
 use crate::message::{MAX_ITEMS, Message, UPDATE_OVERHEAD};
+use crate::tree::Root;
 use bruit_data_structures::Segment;
 use bruit_proto::{Duration, PeerId, Time, Wire};
 use std::collections::VecDeque;
@@ -26,7 +27,7 @@ pub(crate) struct Outbox {
 
 #[derive(Debug)]
 struct Update {
-    root: PeerId,
+    root: Root,
     segment: Segment,
     item: Item,
     size: usize,
@@ -35,7 +36,7 @@ struct Update {
 impl Outbox {
     /// Queues an item for the other replicas in `segment`. Returns the number of older updates
     /// dropped to make room.
-    pub(crate) fn add(&mut self, root: PeerId, segment: Segment, item: Item) -> u64 {
+    pub(crate) fn add(&mut self, root: Root, segment: Segment, item: Item) -> u64 {
         let size = item.size();
         self.queue.push_back(Update { root, segment, item, size });
         self.bytes += size;
@@ -72,7 +73,7 @@ impl Outbox {
         &mut self,
         now: Time,
         packet: usize,
-        children_of: impl Fn(PeerId, Segment) -> Vec<(PeerId, Segment)>,
+        children_of: impl Fn(Root, Segment) -> Vec<(PeerId, Segment)>,
     ) -> Vec<(PeerId, Message)> {
         self.not_before = now + BATCH_INTERVAL;
         self.drained_at = Some(now);
@@ -99,11 +100,11 @@ impl Outbox {
                 for (child, subtree) in &children {
                     out.push((
                         *child,
-                        Message::Tell(
+                        Message::Update {
                             root,
-                            PeerId(root.0.wrapping_add(subtree.last())),
-                            items.clone(),
-                        ),
+                            last: root.last_of(*subtree),
+                            items: items.clone(),
+                        },
                     ));
                 }
                 if size > budget || out.len() > MAX_ITEMS {

@@ -1,11 +1,33 @@
 //! What the peers have reported of their generations.
 
-use crate::extended::GenerationProgress;
-use crate::generation::{Refusal, Source};
+use crate::generation::{Generation, Refusal, Source};
 use crate::meeting::Join;
 use crate::origin::Origin;
-use bruit_proto::{PeerId, Time};
+use bruit_proto::{PeerId, Time, Wall};
 use std::collections::BTreeMap;
+
+/// How far a replica has followed the purges of its database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GenerationProgress {
+    pub(crate) generation: Generation,
+    /// Whether the generation is complete and on disk, and the replica is not moving to another.
+    pub(crate) is_settled: bool,
+    /// Whether the replica is readable. The origin denies that while its database is withheld.
+    pub(crate) is_readable: bool,
+    /// Whether its copy of a later generation is stalled.
+    pub(crate) is_stalled: bool,
+    pub(crate) stance: Stance,
+}
+
+/// Which generations a replica does not follow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Stance {
+    /// It drops no value for an earlier horizon.
+    pub(crate) protected_until: Wall,
+    /// Whether it has diverged from any live replica.
+    pub(crate) is_divided: bool,
+    pub(crate) refusals: Vec<Refusal>,
+}
 
 /// The last handshake of each live peer that has reported a generation. It is empty in a cluster
 /// that has never purged.
@@ -43,11 +65,8 @@ impl PeerGeneration {
 #[cfg(test)]
 pub(crate) mod fixtures {
     use super::*;
-    use crate::extended::Stance;
-    use crate::generation::Generation;
     use crate::key_hash::KeyHash;
     use bruit_data_structures::Hlc;
-    use bruit_proto::Wall;
 
     pub(crate) const DATABASE: u64 = 10;
 

@@ -1,17 +1,18 @@
 //! The streams on which a node pushes large items, and bursts of small ones, to its children in the
 //! broadcast tree.
 //!
-//! Data follows an update without items, which names the receiver's segment and tells it that
+//! Data follows a notice, which names the receiver's segment and tells it that
 //! something is [on its way](crate::reassembly). Items of up to [`PIECE_SIZE`] bytes then travel in
 //! an ordinary update, and a larger one in pieces. A stream stays open for further items, and ends
 //! with [`END`].
 
-use crate::codec::{self, END};
+use crate::compare::Repair;
 use crate::item::{Item, KeyVersion};
 use crate::kv::Kv;
-use crate::message::{MAX_ITEMS, Message};
+use crate::message::{END, MAX_ITEMS, Message};
 use crate::replicas::Replicas;
 use crate::table::Table;
+use crate::tree::Root;
 use bruit_antientropy::{IDLE_TIMEOUT, PIECE_SIZE};
 use bruit_data_structures::{Segment, Set};
 use bruit_proto::{Class, Context, Duration, PeerId, Room, StreamId, Time, Wire};
@@ -29,7 +30,7 @@ const LINGER: Duration = Duration::from_secs(5);
 /// A version to deliver to the replicas in a segment of the tree of `root`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Push {
-    pub(crate) root: PeerId,
+    pub(crate) root: Root,
     pub(crate) segment: Segment,
     pub(crate) version: KeyVersion,
 }
@@ -61,7 +62,7 @@ struct Link {
 
 fn piece(item: &Item, remaining: usize, bytes: Vec<u8>) -> Message {
     let size = item.size();
-    codec::item_piece(size - remaining, size, bytes)
+    Message::Repair(Repair::Piece { at: (size - remaining) as u32, size: size as u32, bytes })
 }
 
 impl Link {
@@ -83,8 +84,8 @@ impl Link {
     /// Starts sending `item`, and the next queued items that fit in the same update. Returns their
     /// number.
     fn start_update(&mut self, Push { root, segment, .. }: Push, item: Item, table: &Table) -> u64 {
-        let last = PeerId(root.0.wrapping_add(segment.last()));
-        self.ready.push_back(codec::item_start(root, last));
+        let last = root.last_of(segment);
+        self.ready.push_back(Message::UpdateNotice { root, last });
         let mut size = item.size();
         if size > PIECE_SIZE {
             let mut head = Vec::new();
@@ -106,7 +107,7 @@ impl Link {
             self.queue.pop_front();
         }
         let count = items.len() as u64;
-        self.ready.push_back(Message::Tell(root, last, items));
+        self.ready.push_back(Message::Update { root, last, items });
         count
     }
 }

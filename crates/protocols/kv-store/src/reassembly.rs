@@ -4,6 +4,7 @@
 use crate::item::Item;
 use crate::message::Message;
 use crate::row::{MAX_KEY, MAX_VALUE};
+use crate::tree::Root;
 use bruit_proto::{Duration, PeerId, Reader, StreamId, Time, Wire};
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ pub(crate) struct Reassembly {
 
 #[derive(Debug)]
 pub(crate) struct PartialItem {
-    pub(crate) root: PeerId,
+    pub(crate) root: Root,
     pub(crate) last: PeerId,
     pub(crate) started: Time,
     size: usize,
@@ -44,7 +45,7 @@ pub(crate) enum Progress {
 
 impl Reassembly {
     /// Starts an item that is to be relayed up to `last` in the tree of `root`.
-    pub(crate) fn start(&mut self, stream: StreamId, root: PeerId, last: PeerId, now: Time) {
+    pub(crate) fn start(&mut self, stream: StreamId, root: Root, last: PeerId, now: Time) {
         if self.items.len() < MAX_ITEMS {
             self.items.insert(
                 stream,
@@ -110,7 +111,7 @@ impl Reassembly {
             return Err(MISFIT);
         }
         Ok(Progress::Complete(
-            Message::Tell(item.root, item.last, vec![decoded]),
+            Message::Update { root: item.root, last: item.last, items: vec![decoded] },
             now.since(item.started),
         ))
     }
@@ -125,7 +126,7 @@ mod tests {
         stream: u64,
         size: usize,
     ) -> Result<Progress, &'static str> {
-        reassembly.start(StreamId(stream), PeerId(1), PeerId(2), Time::ZERO);
+        reassembly.start(StreamId(stream), Root::Writer(PeerId(1)), PeerId(2), Time::ZERO);
         reassembly.add(StreamId(stream), 0, size, &[0], Time::ZERO)
     }
 

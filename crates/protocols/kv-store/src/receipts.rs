@@ -1,13 +1,12 @@
 //! Updates that a child in the broadcast tree confirms, so that its parent repeats a lost one
 //! within a few round trips.
 //!
-//! A parent sends an update as up to [`MAX_PIECES`] datagrams. Each is a piece of the
-//! encoded update, whose bytes start with a [`Header`]. The child replies to a complete update
-//! with a *receipt*: a copy of that header. [`codec`] encodes both.
+//! A parent sends an encoded update in up to [`MAX_PIECES`] datagrams, each with the same
+//! [`Header`]. The child replies to a complete update with a *receipt*: a copy of that header.
 
-use crate::codec::{self, Header, Piece};
 use crate::item::KeyVersion;
-use crate::message::Message;
+use crate::message::{Header, Message, UpdatePiece};
+use crate::tree::Root;
 use bruit_proto::{Duration, PeerId, Peers, Reader, Time, Wire};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -49,7 +48,14 @@ pub(crate) fn pieces(update: &Message, id: u16, now: Time, length: usize) -> Vec
     encoded
         .chunks(length)
         .enumerate()
-        .map(|(index, part)| codec::update_piece(header, index * length, encoded.len(), part))
+        .map(|(index, part)| {
+            Message::UpdatePiece(UpdatePiece {
+                header,
+                at: index * length,
+                size: encoded.len(),
+                part: part.to_vec(),
+            })
+        })
         .collect()
 }
 
@@ -57,7 +63,7 @@ pub(crate) fn pieces(update: &Message, id: u16, now: Time, length: usize) -> Vec
 #[derive(Clone, Debug)]
 pub(crate) struct Sent {
     pub(crate) child: PeerId,
-    pub(crate) root: PeerId,
+    pub(crate) root: Root,
     pub(crate) last: PeerId,
     pub(crate) versions: Vec<KeyVersion>,
     pub(crate) size: usize,
@@ -195,18 +201,23 @@ pub(crate) struct Arrivals {
 }
 
 impl Arrivals {
-    pub(crate) fn add(&mut self, now: Time, piece: Piece) -> Result<Arrival, &'static str> {
+    pub(crate) fn add(
+        &mut self,
+        now: Time,
+        from: PeerId,
+        piece: UpdatePiece,
+    ) -> Result<Arrival, &'static str> {
         while self.received.front().is_some_and(|(.., at)| now.since(*at) > RECEIVED_LIFETIME) {
             self.received.pop_front();
         }
-        let Piece { from, header, .. } = piece;
+        let header = piece.header;
         if self.received.iter().any(|(peer, id, _)| (*peer, *id) == (from, header.id)) {
             return Ok(Arrival::Duplicate);
         }
-        let Some(encoded) = self.join(piece)? else { return Ok(Arrival::Incomplete) };
+        let Some(encoded) = self.join(from, piece)? else { return Ok(Arrival::Incomplete) };
         let mut input = Reader::new(&encoded);
         let update = Message::decode(&mut input).map_err(|malformed| malformed.0)?;
-        if !input.is_empty() || !matches!(update, Message::Tell(..)) {
+        if !input.is_empty() || !matches!(update, Message::Update { .. }) {
             return Err(MISFIT);
         }
         if self.received.len() == MAX_RECEIVED {
@@ -220,7 +231,8 @@ impl Arrivals {
     /// because a TTL counts down.
     fn join(
         &mut self,
-        Piece { from, header, at, size, part }: Piece,
+        from: PeerId,
+        UpdatePiece { header, at, size, part }: UpdatePiece,
     ) -> Result<Option<Vec<u8>>, &'static str> {
         let index = self
             .partial
@@ -251,7 +263,9 @@ const MISFIT: &str = "fragment with a wrong offset or size";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::{Channel, Incoming};
+    use crate::item::{Gone, Item};
+    use crate::key_hash::KeyHash;
+    use crate::version::Version;
     use bruit_proto::NoPeers;
 
     const CHILD: PeerId = PeerId(7);
@@ -261,20 +275,31 @@ mod tests {
     }
 
     fn sent(size: usize) -> Sent {
-        Sent { child: CHILD, root: PeerId(1), last: PeerId(9), versions: Vec::new(), size }
+        Sent {
+            child: CHILD,
+            root: Root::Writer(PeerId(1)),
+            last: PeerId(9),
+            versions: Vec::new(),
+            size,
+        }
+    }
+
+    fn update() -> Message {
+        let item = Item::Gone(KeyHash::of("key"), Gone::new(Version::default(), None));
+        Message::Update { root: Root::Writer(PeerId(1)), last: PeerId(2), items: vec![item] }
     }
 
     fn receive(arrivals: &mut Arrivals, message: &Message) -> Result<Arrival, &'static str> {
-        match codec::decode(message.clone(), Channel::Datagram { peer: CHILD }) {
-            Incoming::UpdatePiece(piece) => arrivals.add(Time::ZERO, piece),
+        match message.clone() {
+            Message::UpdatePiece(piece) => arrivals.add(Time::ZERO, CHILD, piece),
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn pieces_are_joined_in_any_order_and_only_once() {
-        let update = Message::Tell(PeerId(1), PeerId(2), Vec::new());
-        let pieces = pieces(&update, 5, at(1), 6);
+        let update = update();
+        let pieces = pieces(&update, 5, at(1), update.size().div_ceil(3));
         let mut arrivals = Arrivals::default();
         let results = [2, 0, 0, 1, 2].map(|index| receive(&mut arrivals, &pieces[index]).unwrap());
         let expected = [
@@ -289,11 +314,11 @@ mod tests {
 
     #[test]
     fn incomplete_updates_are_bounded() {
-        let update = Message::Tell(PeerId(1), PeerId(2), Vec::new());
+        let update = update();
         let mut arrivals = Arrivals::default();
         for id in 0..1000 {
             assert_eq!(
-                receive(&mut arrivals, &pieces(&update, id, at(1), 6)[0]),
+                receive(&mut arrivals, &pieces(&update, id, at(1), update.size().div_ceil(3))[0]),
                 Ok(Arrival::Incomplete)
             );
         }

@@ -427,7 +427,7 @@ impl Saver {
             return;
         }
         let hashes: Vec<KeyHash> = table
-            .versions(Order::Place, rest)
+            .versions(Order::KeyHash, rest)
             .take(REWRITE_STEP + 1)
             .map(|version| version.key)
             .collect();

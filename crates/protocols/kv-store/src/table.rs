@@ -214,7 +214,7 @@ impl Table {
 
     /// Returns a checksum of all versions. Replicas with the same data have the same checksum.
     pub fn checksum(&self) -> u64 {
-        Ledger::checksum(self, Order::Place, Span::ALL).prints
+        Ledger::checksum(self, Order::KeyHash, Span::ALL).prints
     }
 
     fn entry(&self, hash: KeyHash) -> Option<&Entry> {
@@ -553,7 +553,7 @@ impl Ledger for Table {
     /// The table has no time index. Only the total can be requested in time order; comparisons use
     /// key hash order.
     fn checksum(&self, order: Order, span: Span) -> Checksum {
-        if order == Order::Place || span == Span::ALL {
+        if order == Order::KeyHash || span == Span::ALL {
             self.rows.sum(span)
         } else {
             Checksum::default()
@@ -561,7 +561,7 @@ impl Ledger for Table {
     }
 
     fn versions(&self, order: Order, span: Span) -> impl DoubleEndedIterator<Item = KeyVersion> {
-        let spans = (order == Order::Place).then_some(span).into_iter();
+        let spans = (order == Order::KeyHash).then_some(span).into_iter();
         spans
             .flat_map(|span| self.rows.iter(span))
             .map(|(position, entry)| key_version(KeyHash::at(position), entry.version()))

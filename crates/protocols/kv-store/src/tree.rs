@@ -1,16 +1,52 @@
 //! The shape of the broadcast tree.
 //!
-//! An update names the `root` from which the ring of ids is divided among the children. That is
-//! normally the writer. For a large write in a cluster with zones it is [`KV_ZONED_ROOT`]: the writer
-//! sends one copy to each other zone, and every receiver relays only within its own.
+//! An update names the [`Root`] from which the ring of ids is divided among the children.
 
 use bruit_data_structures::{Segment, SpanningTree};
-use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{PeerId, Peers, Sorted};
 use std::collections::BTreeMap;
 
 /// The maximum number of zones, since the writer has a stream to each.
 const MAX_ZONES: usize = 32;
+
+/// The start of the ring of ids that a broadcast tree divides into subtrees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Root {
+    /// The tree of a large write in a cluster with zones. The writer sends one copy to each other
+    /// zone, and every receiver relays only within its own.
+    Zoned,
+    /// The ordinary tree, which starts at the writer.
+    Writer(PeerId),
+}
+
+impl Root {
+    /// Returns the id at which the ring starts. That of a zoned tree belongs to no node.
+    pub(crate) fn id(self) -> PeerId {
+        match self {
+            Root::Zoned => PeerId::NONE,
+            Root::Writer(writer) => writer,
+        }
+    }
+
+    pub(crate) fn from_id(id: PeerId) -> Root {
+        if id == PeerId::NONE { Root::Zoned } else { Root::Writer(id) }
+    }
+
+    /// Returns the distance from the root to `peer` along the ring, in which segments are measured.
+    pub(crate) fn offset(self, peer: PeerId) -> u64 {
+        peer.0.wrapping_sub(self.id().0)
+    }
+
+    /// Returns the segment from the id `first` to the id `last`, unless it is empty.
+    pub(crate) fn segment(self, first: PeerId, last: PeerId) -> Option<Segment> {
+        Segment::between(self.offset(first), self.offset(last))
+    }
+
+    /// Returns the id at which `segment` ends.
+    pub(crate) fn last_of(self, segment: Segment) -> PeerId {
+        PeerId(self.id().0.wrapping_add(segment.last()))
+    }
+}
 
 /// The tree of `root`, as the local node sees it.
 #[derive(Clone, Copy)]
@@ -19,21 +55,22 @@ pub(crate) struct Tree<'a> {
     pub(crate) replicas: &'a [PeerId],
     pub(crate) members: &'a dyn Peers,
     pub(crate) me: PeerId,
-    pub(crate) root: PeerId,
+    pub(crate) root: Root,
     pub(crate) fan_out: u32,
 }
 
 impl Tree<'_> {
     /// Returns the root for a large local write.
-    pub(crate) fn root_for_bulk(&self) -> PeerId {
+    pub(crate) fn root_for_bulk(&self) -> Root {
         let has_zones = (1..MAX_ZONES).contains(&self.gateways().len());
-        if has_zones { KV_ZONED_ROOT } else { self.me }
+        if has_zones { Root::Zoned } else { Root::Writer(self.me) }
     }
 
     /// Returns the children of `holder` in its segment, each with its own segment.
     pub(crate) fn children(&self, segment: Segment, holder: PeerId) -> Vec<(PeerId, Segment)> {
-        let Tree { me, root, fan_out, .. } = *self;
-        if root != KV_ZONED_ROOT {
+        let Tree { me, fan_out, .. } = *self;
+        let root = self.root.id();
+        if self.root != Root::Zoned {
             return SpanningTree { peers: &Sorted(self.replicas), me, root, fan_out }
                 .children(segment, holder);
         }
@@ -94,7 +131,7 @@ mod tests {
             while let Some((me, segment)) = holders.pop() {
                 let replicas = &others(me);
                 let members = &Sorted(replicas);
-                let tree = Tree { replicas, members, me, root: KV_ZONED_ROOT, fan_out: 4 };
+                let tree = Tree { replicas, members, me, root: Root::Zoned, fan_out: 4 };
                 let children = tree.children(segment, me);
                 reached.extend(children.iter().map(|(child, _)| *child));
                 holders.extend(children);

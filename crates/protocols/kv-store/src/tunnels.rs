@@ -4,8 +4,8 @@
 //! is a *tunnel*: both sides send all their datagrams for each other on it, until a handshake
 //! succeeds by datagram again.
 
-use crate::codec::END;
 use crate::kv::Kv;
+use crate::message::END;
 use crate::message::Message;
 use bruit_antientropy::IDLE_TIMEOUT;
 use bruit_proto::{

@@ -223,7 +223,7 @@ fn oversized_item_is_skipped_and_counted() {
     });
     net.run(5 * SECOND);
     assert!(net.site(1).counters().too_long > 0);
-    assert_eq!(net.site(2).ledger().checksum(Order::Place, Span::ALL).count, 1);
+    assert_eq!(net.site(2).ledger().checksum(Order::KeyHash, Span::ALL).count, 1);
 }
 
 #[test]

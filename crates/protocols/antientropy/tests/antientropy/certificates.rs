@@ -101,7 +101,7 @@ fn reactivated_certificate_does_not_delete_a_newer_value() {
         MergeOutcome::New,
         "the newer value supersedes the certificate"
     );
-    assert_eq!(site.checksum(Order::Place, Span::ALL), other.checksum(Order::Place, Span::ALL));
+    assert_eq!(site.checksum(Order::KeyHash, Span::ALL), other.checksum(Order::KeyHash, Span::ALL));
 }
 
 /// Section 2.1: a dormant certificate is excluded from comparisons, and a newer value removes it.
@@ -114,7 +114,7 @@ fn dormant_certificate_is_not_replicated_and_yields_to_a_newer_value() {
     assert_eq!(
         (
             site.checksum(Order::Time, Span::ALL).count,
-            site.versions(Order::Place, Span::ALL).count()
+            site.versions(Order::KeyHash, Span::ALL).count()
         ),
         (0, 0)
     );
@@ -165,7 +165,7 @@ fn hash_and_time_indexes_stay_consistent() {
         assert!(base.len() + base.dormant() <= 1_000);
     }
     assert!(base.refused() > 0 && base.dormant() > 0);
-    let orders = [Order::Place, Order::Time];
+    let orders = [Order::KeyHash, Order::Time];
     let [by_hash, by_time] = orders.map(|order| base.checksum(order, Span::ALL));
     assert_eq!((by_hash, by_hash.count), (by_time, base.len() as u64));
     for order in orders {

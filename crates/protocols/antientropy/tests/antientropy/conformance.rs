@@ -2,7 +2,7 @@
 
 use crate::common::{self, ALL, Item, Node, Number, item, timestamp};
 use bruit_antientropy::{
-    Compare, Config, Entry, Exchange, Flow, NextMethod, NextStep, Part, Retention,
+    Compare, Config, Entry, Exchange, Flow, Method, NextStep, Part, Retention,
 };
 use bruit_data_structures::{Checksum, Order, Position, Set, Span, Version};
 use bruit_proto::conformance::{ConformanceTest, corrupted, round_trips};
@@ -15,22 +15,22 @@ type Message = bruit_antientropy::Message<Number, Item>;
 const ITEMS: usize = 120;
 
 fn samples() -> Vec<Message> {
-    let flow = Flow { gives: true, takes: true };
+    let flow = Flow { pushes: true, pulls: true };
     let versions = vec![
         Version::new(Number(3), timestamp(3)),
         Version { active: timestamp(9), ..Version::new(Number(500), timestamp(4)) },
     ];
     let part = Part::ALL
-        .parts()
+        .children()
         .nth(11)
-        .and_then(|part| part.parts().nth(3))
+        .and_then(|part| part.children().nth(3))
         .expect("the root has grandchildren");
     let span = Span { from: Position(1 << 60, 0), upto: Position(u64::MAX, 7) };
-    let (order, then) = (Order::Place, NextStep::Next(Position(5 << 40, 0)));
+    let (order, then) = (Order::KeyHash, NextStep::RequestRest { upto: Position(5 << 40, 0) });
     vec![
-        Message::Give(item(3)),
-        Message::Give(Entry::deleted(Number(3), timestamp(4), &[PeerId(1), PeerId(2)])),
-        Message::Want(versions[1]),
+        Message::Item(item(3)),
+        Message::Item(Entry::deleted(Number(3), timestamp(4), &[PeerId(1), PeerId(2)])),
+        Message::ItemRequest { version: versions[1] },
         Message::List {
             flow,
             order,
@@ -44,38 +44,41 @@ fn samples() -> Vec<Message> {
             order: Order::Time,
             span,
             versions: versions.clone(),
-            then: NextStep::Peel(7, 3),
+            then: NextStep::Peel { checksum: 7, step: 3 },
         },
-        Message::List { flow, order: Order::Time, span, versions, then: NextStep::Heard },
-        Message::More { flow: Flow { gives: false, takes: true }, order, span },
-        Message::Check { flow, how: NextMethod::Full, upto: span.upto, sum: 9 },
-        Message::Check { flow, how: NextMethod::PeelBack, upto: Position::EDGE, sum: 9 },
-        Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0 },
-        Message::Heard { flow, since: span.from },
-        Message::Sums { flow, part, sums: [5; 16] },
+        Message::List { flow, order: Order::Time, span, versions, then: NextStep::Acknowledge },
+        Message::ListRequest { flow: Flow { pushes: false, pulls: true }, order, span },
+        Message::OlderChecksum { flow, before: span.upto, checksum: 9 },
+        Message::Checksum { flow, method: Method::PeelBack, checksum: 9 },
+        Message::Checksum { flow, method: Method::Merkle, checksum: 0 },
+        Message::ListAck { flow, since: span.from },
+        Message::ChildChecksums { flow, parent: part, checksums: [5; 16] },
+        Message::RangeChecksumsRequest { checksum: 9 },
+        Message::RangeChecksums { checksums: [5; 16] },
+        Message::Busy,
         Message::Sketch {
             flow,
-            sum: Checksum { count: 300, prints: 7 },
+            checksum: Checksum { count: 300, prints: 7 },
             counts: Box::new([3; 128]),
             cells: vec![1, 2, 3],
         },
         Message::Cells {
             flow,
-            sum: Checksum { count: 3, prints: 7 },
+            checksum: Checksum { count: 3, prints: 7 },
             first: 2,
             upto: 4,
             cells: vec![1 << 90, 2],
         },
-        Message::Further { flow, sum: Checksum::default(), first: 20, upto: 400 },
-        Message::Places(vec![5, 1 << 50]),
+        Message::CellsRequest { flow, checksum: Checksum::default(), first: 20, upto: 400 },
+        Message::KeysRequest { key_hashes: vec![5, 1 << 50] },
         Message::Items(vec![item(3), item(4)]),
         Message::Piece { at: 0, size: 5, bytes: vec![1, 2, 3] },
         Message::Piece { at: 3, size: 5, bytes: vec![1, 2] },
-        Message::Fetch(part.span()),
-        Message::Upto { upto: span.from, sum: 0 },
-        Message::Upto { upto: Position::EDGE, sum: 17 },
-        Message::Over(true),
-        Message::Over(false),
+        Message::TransferRequest { span: part.span() },
+        Message::TransferProgress { upto: span.from, checksum: 0 },
+        Message::TransferProgress { upto: Position::EDGE, checksum: 17 },
+        Message::EndOfTurn,
+        Message::EndOfStream,
     ]
 }
 
@@ -129,24 +132,27 @@ fn messages_round_trip() {
 
 #[test]
 fn encoding_matches_known_bytes() {
-    let flow = Flow { gives: true, takes: false };
+    let flow = Flow { pushes: true, pulls: false };
     let hex = |message: Message| {
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
         bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()
     };
     let versions = vec![Version::new(Number(5), timestamp(2))];
-    let span = Part::ALL.parts().nth(15).expect("the root has sixteen children").span();
-    let list = Message::List { flow, order: Order::Place, span, versions, then: NextStep::Stop };
+    let span = Part::ALL.children().nth(15).expect("the root has sixteen children").span();
+    let list = Message::List { flow, order: Order::KeyHash, span, versions, then: NextStep::Stop };
     assert_eq!(hex(list), "0a01f0000100000000000200000005");
     assert_eq!(
-        hex(Message::Check { flow, how: NextMethod::Merkle, upto: Position::EDGE, sum: 0x0102 }),
+        hex(Message::Checksum { flow, method: Method::Merkle, checksum: 0x0102 }),
         "8c000000000000000102"
     );
-    assert_eq!(hex(Message::Give(item(5))), "00000000000005000000050005");
+    assert_eq!(hex(Message::RangeChecksumsRequest { checksum: 1 }), "8400fffffffffffffffe");
+    assert!(hex(Message::RangeChecksums { checksums: [0; 16] }).starts_with("0600"));
+    assert_eq!(hex(Message::Busy), "070300");
+    assert_eq!(hex(Message::Item(item(5))), "00000000000005000000050005");
     let span = Span { from: Position(1 << 16, 1), upto: Position::EDGE };
     assert_eq!(
-        hex(Message::More { flow, order: Order::Time, span }),
+        hex(Message::ListRequest { flow, order: Order::Time, span }),
         "2b100000000000010000000000000000000100"
     );
 }

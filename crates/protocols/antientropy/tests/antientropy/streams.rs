@@ -2,10 +2,10 @@
 
 use crate::common::{Node, Number, Text, cluster, equal, item, sum, timestamp, write};
 use bruit_antientropy::{
-    AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Flow, Message, NextMethod,
+    AntiEntropy, Compare, Config, Counters, Database, Entry, Event, Flow, Message, Method,
     Retention,
 };
-use bruit_data_structures::{Position, Set};
+use bruit_data_structures::Set;
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{CloseReason, Duration, Origin, Path, PeerId, Protocol, StreamId};
 
@@ -169,9 +169,9 @@ fn stream_without_progress_is_not_announced_as_arriving_data() {
         for (is_arriving, replies) in [(false, 0), (true, 1)] {
             node.set_busy(is_arriving);
             let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
-            let flow = Flow { gives: true, takes: true };
-            let how = NextMethod::Sketch;
-            node.on_message(cx, from, Message::Check { flow, how, upto: Position::EDGE, sum: 1 });
+            let flow = Flow { pushes: true, pulls: true };
+            let method = Method::Sketch;
+            node.on_message(cx, from, Message::Checksum { flow, method, checksum: 1 });
             assert_eq!(node.counters().messages, replies);
         }
     });

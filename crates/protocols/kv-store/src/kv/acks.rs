@@ -1,16 +1,16 @@
 //! Write acknowledgements: the writer's pending writes, and the requests that a replica has yet to
 //! answer.
 //!
-//! The writer lists the versions of a write in [`Have`](Message::Have) requests of one
-//! packet each. A replica answers a request with [`Kept`](Message::Kept) once it has
-//! received and persisted all of its versions, whether the request or the data arrived first. This
-//! is an extension of [replication](super::replicate).
+//! The writer lists the versions of a write in [requests](Message::AckRequest) of one packet each.
+//! A replica answers a request with an [`Ack`](Message::Ack) once it has received and persisted all
+//! of its versions, whether the request or the data arrived first.
 
 use super::{Cx, Event, Kv};
 use crate::item::KeyVersion;
 use crate::message::Message;
 use crate::replicas::choose;
 use crate::table::Table;
+use crate::tree::Root;
 use bruit_data_structures::{Segment, Set};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::{BTreeMap, BTreeSet};
@@ -338,13 +338,13 @@ impl Kv {
                 self.send_handshake(cx, *peer);
             }
             for (id, versions) in write.unanswered(*peer) {
-                self.send_to_replica(cx, *peer, Message::Have(id, versions));
+                self.send_to_replica(cx, *peer, Message::AckRequest { id, versions });
             }
         }
         write.on_requests_sent(cx, &peers);
     }
 
-    /// On a replica: keeps a `Have` request, which may have overtaken its data, until it can be
+    /// On a replica: keeps a request, which may have overtaken its data, until it can be
     /// answered.
     pub(super) fn on_ack_request(
         &mut self,
@@ -354,9 +354,19 @@ impl Kv {
         versions: Vec<KeyVersion>,
     ) {
         // A replica that is leaving the cluster does not count as a copy.
-        if !self.may_acknowledge(writer, versions.is_empty()) {
-            return;
+        if !self.is_leaving() {
+            self.accept_request(now, writer, id, versions);
         }
+    }
+
+    /// On a replica: keeps a barrier until the disk has everything that the table holds now.
+    pub(super) fn on_barrier(&mut self, now: Time, peer: PeerId, id: u32) {
+        if self.admit_barrier(peer) {
+            self.accept_request(now, peer, id, Vec::new());
+        }
+    }
+
+    fn accept_request(&mut self, now: Time, writer: PeerId, id: u32, versions: Vec<KeyVersion>) {
         // A replica that is still bootstrapping must hand this copy over if it leaves.
         self.mark_copy_as_needed();
         self.acks.on_request(now, writer, id, versions);
@@ -367,12 +377,12 @@ impl Kv {
         // This is `self.table()`: anti-entropy (`repair`) owns the table, and calls it its ledger.
         let table = self.repair.ledger();
         self.acks.take_stored(cx.now, table, self.saver.persisted(), |writer, id| {
-            // `Kept` is the acknowledgement. `tunnels` sends it by UDP, unless UDP is blocked.
-            self.tunnels.send(cx, writer, Message::Kept(id, self.config.disk));
+            // `tunnels` sends it by UDP, unless UDP is blocked.
+            self.tunnels.send(cx, writer, Message::Ack { id, on_disk: self.config.disk });
         });
     }
 
-    /// On the writer: counts a replica's `Kept` towards the copies of its write.
+    /// On the writer: counts a replica's acknowledgement towards the copies of its write.
     pub(super) fn on_ack(&mut self, now: Time, replica: PeerId, id: u32, is_on_disk: bool) {
         for write in &mut self.acks.writes {
             if write.on_ack(now, replica, id) && (is_on_disk || !self.config.disk) {
@@ -396,7 +406,7 @@ impl Kv {
         let children = if write.has_asked {
             Vec::new()
         } else {
-            self.tree(cx.peers, self.me).children(Segment::ALL, self.me)
+            self.tree(cx.peers, Root::Writer(self.me)).children(Segment::ALL, self.me)
         };
         let children: Vec<PeerId> = children.into_iter().map(|(child, _)| child).collect();
         let has_enough = children.len() > write.missing_acks() as usize;

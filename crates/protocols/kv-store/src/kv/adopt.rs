@@ -7,6 +7,7 @@ use crate::item::{Gone, Item};
 use crate::key_hash::KeyHash;
 use crate::row::Row;
 use crate::shared::LastWrite;
+use crate::tree::Root;
 use bruit_data_structures::{Segment, Set};
 use bruit_proto::Context;
 
@@ -50,7 +51,7 @@ impl Kv {
                 // covers the rest.
                 if version.by == self.me {
                     self.counters.written += 1;
-                    self.publish(cx, self.me, Segment::ALL, key_version);
+                    self.publish(cx, Root::Writer(self.me), Segment::ALL, key_version);
                 }
             } else {
                 // After a restart, endpoint state can reuse the version of a tombstone.

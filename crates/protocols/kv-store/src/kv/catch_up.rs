@@ -3,9 +3,9 @@
 use super::discovery::ANNOUNCEMENT_GRACE;
 use super::{Cx, Kv};
 use crate::catch_up::{Evidence, Freshness};
-use crate::compare::{self, PROBE_INTERVAL, Ranges};
+use crate::compare::{self, PROBE_INTERVAL, RangeChecksums, Ranges};
 use crate::copier::{Action, Copier};
-use crate::extended::ExtendedMessage;
+use crate::message::Message;
 use crate::replicas::Replicas;
 use crate::sync::{Input, SyncState};
 use bruit_data_structures::Transfers;
@@ -65,7 +65,7 @@ impl Kv {
             let round_trips = self.catch_up.witnesses().iter().map(|it| cx.peers.round_trip(*it));
             let round_trip = round_trips.max().unwrap_or_default();
             for peer in self.catch_up.begin_round(&evidence, round_trip, cx.rng) {
-                self.tunnels.send(cx, peer, ExtendedMessage::Probe.into_message());
+                self.tunnels.send(cx, peer, Message::Probe);
             }
             let donors = self.catch_up.fallback_donors(&evidence);
             if let Some(donor) = Copier::fall_back(&donors, cx.rng)
@@ -97,8 +97,7 @@ impl Kv {
             _ => Freshness::Stale,
         };
         let checksums = compare::range_checksums(self.table());
-        let reply = ExtendedMessage::Checksums { freshness, checksums };
-        self.tunnels.send(cx, peer, reply.into_message());
+        self.tunnels.send(cx, peer, Message::ProbeReply { freshness, checksums });
     }
 
     /// Handles a readable replica's reply to a probe, whichever mechanism has sent that.
@@ -106,9 +105,10 @@ impl Kv {
         &mut self,
         cx: Cx<'_, '_>,
         peer: PeerId,
-        matching: Ranges,
+        checksums: &RangeChecksums,
         freshness: Freshness,
     ) {
+        let matching = Ranges::matching(&compare::range_checksums(self.table()), checksums);
         let is_stuck = self.repair.transfers().is_stuck(peer);
         if self.state() == SyncState::CatchingUp
             && self.catch_up.on_reply(cx.now, peer, matching, freshness, is_stuck)

@@ -2,13 +2,12 @@
 //! [receipt](crate::receipts).
 
 use super::{Cx, Kv};
-use crate::codec::{self, Header, Piece};
 use crate::item::Item;
-use crate::message::{Message, UPDATE_OVERHEAD};
+use crate::message::{Header, Message, UPDATE_OVERHEAD, UpdatePiece};
 use crate::push::Push;
 use crate::receipts::{Arrival, MAX_PIECES, Retry, Sent, pieces};
+use crate::tree::Root;
 use bruit_data_structures::{Segment, Set};
-use bruit_proto::reserved::KV_ZONED_ROOT;
 use bruit_proto::{Duration, Origin, PeerId, Time, Wire};
 
 /// The maximum number of messages that may wait for a child's handshake when an update of several
@@ -31,9 +30,9 @@ impl Kv {
 
     /// Returns `true` if an update of this size may be sent in datagrams. A zoned one is part of a
     /// large write.
-    fn can_confirm(&self, child: PeerId, root: PeerId, size: usize) -> bool {
+    fn can_confirm(&self, child: PeerId, root: Root, size: usize) -> bool {
         self.sends_receipts(child)
-            && root != KV_ZONED_ROOT
+            && root != Root::Zoned
             && size <= MAX_PIECES * self.max_update_size()
             && self.dissemination.unconfirmed.has_room(child, size)
     }
@@ -46,8 +45,12 @@ impl Kv {
             && self.contacts.deferred_count(child) < MAX_DEFERRED;
         if is_possible {
             self.counters.told += 1;
-            let last = PeerId(push.root.0.wrapping_add(push.segment.last()));
-            self.send_to_replica(cx, child, Message::Tell(push.root, last, vec![item]));
+            let last = push.root.last_of(push.segment);
+            self.send_to_replica(
+                cx,
+                child,
+                Message::Update { root: push.root, last, items: vec![item] },
+            );
         }
         is_possible
     }
@@ -55,15 +58,13 @@ impl Kv {
     /// Sends a message to an active replica. An update is repeated until it is confirmed. If the
     /// window is full, it takes a stream.
     pub(super) fn send_to_active(&mut self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
-        let Message::Tell(root, last, items) = &message else {
+        let Message::Update { root, last, items } = &message else {
             return self.tunnels.send(cx, peer, message);
         };
         let size = message.size();
         let versions = items.iter().map(Item::version).collect();
         let sent = Sent { child: peer, root: *root, last: *last, versions, size };
-        if items.is_empty() {
-            self.tunnels.send(cx, peer, message);
-        } else if self.can_confirm(peer, sent.root, size) {
+        if self.can_confirm(peer, sent.root, size) {
             let id = self.dissemination.unconfirmed.add(cx.now, sent, cx.peers);
             self.transmit(cx, peer, id, &message);
         } else if size <= self.config.repair.packet && !self.sends_receipts(peer) {
@@ -91,7 +92,7 @@ impl Kv {
             let Sent { child, root, last, versions, .. } = update;
             let items: Vec<Item> =
                 versions.iter().filter_map(|version| self.table().get(*version)).collect();
-            let offset = child.0.wrapping_sub(root.0);
+            let offset = root.offset(child);
             if !items.is_empty() && self.replicas.is_active(child) {
                 if needs_stream && let Some(segment) = Segment::between(offset, offset) {
                     for item in items {
@@ -99,12 +100,12 @@ impl Kv {
                         self.push_on_stream(cx, child, push);
                     }
                 } else {
-                    self.transmit(cx, child, id, &Message::Tell(root, last, items));
+                    self.transmit(cx, child, id, &Message::Update { root, last, items });
                 }
             }
             if bypasses_child
                 && let Some(first) = offset.checked_add(1)
-                && let Some(subtree) = Segment::between(first, last.0.wrapping_sub(root.0))
+                && let Some(subtree) = Segment::between(first, root.offset(last))
             {
                 for version in versions {
                     self.publish(cx, root, subtree, version);
@@ -123,13 +124,19 @@ impl Kv {
     }
 
     /// Adds a piece to its update. A complete update is confirmed each time, and handled only once.
-    pub(super) fn on_update_piece(&mut self, cx: Cx<'_, '_>, from: Origin, piece: Piece) {
-        let Piece { from: peer, header, .. } = piece;
-        match self.dissemination.arrivals.add(cx.now, piece) {
+    pub(super) fn on_update_piece(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        peer: PeerId,
+        piece: UpdatePiece,
+    ) {
+        let header = piece.header;
+        match self.dissemination.arrivals.add(cx.now, peer, piece) {
             Ok(Arrival::Incomplete) => {}
-            Ok(Arrival::Duplicate) => cx.send(peer, codec::receipt(header)),
+            Ok(Arrival::Duplicate) => cx.send(peer, Message::Receipt { header }),
             Ok(Arrival::Complete(update)) => {
-                cx.send(peer, codec::receipt(header));
+                cx.send(peer, Message::Receipt { header });
                 self.dispatch(cx, from, update);
             }
             Err(reason) => cx.reject(from, reason),

@@ -21,7 +21,6 @@ use crate::message::Message;
 use crate::push::Push;
 use crate::replicas::{Role, WITNESSES};
 use crate::sync::SyncState;
-use bruit_data_structures::Segment;
 use bruit_proto::{Duration, Origin, PeerId, Protocol, Time};
 use std::collections::BTreeSet;
 
@@ -212,10 +211,8 @@ impl Kv {
                     self.send_to_active(cx, peer, message)
                 }
                 // The peer is no longer in the tree, so the updates go to the rest of its segment.
-                Pending::Outbound(Message::Tell(root, last, items)) => {
-                    if let Some(segment) =
-                        Segment::between(peer.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
-                    {
+                Pending::Outbound(Message::Update { root, last, items }) => {
+                    if let Some(segment) = root.segment(peer, last) {
                         for item in items.iter() {
                             self.bypass(cx, peer, Push { root, segment, version: item.version() });
                         }

@@ -58,8 +58,7 @@ impl Kv {
         peers.iter().copied().filter(|peer| self.disks.with_disk.contains(peer)).collect()
     }
 
-    /// Sends an acknowledgement request without versions to a batch of the replicas that have not
-    /// answered one yet.
+    /// Sends a barrier to a batch of the replicas that have not answered one yet.
     pub(super) fn search_disks(&mut self, cx: Cx<'_, '_>) {
         if !self.must_find_disks() || cx.now < self.disks.next_batch {
             return;
@@ -67,7 +66,7 @@ impl Kv {
         self.disks.next_batch = cx.now + BATCH_INTERVAL;
         let id = self.acks.take_ids(1);
         for peer in choose(cx.rng, self.replicas(), BATCH_SIZE, |peer| self.disks.is_known(peer)) {
-            self.send_to_replica(cx, peer, Message::Have(id, Vec::new()));
+            self.send_to_replica(cx, peer, Message::Barrier { id });
         }
     }
 }

@@ -25,12 +25,11 @@
 //! [unconfirmed](crate::unconfirmed) until an answer arrives promptly.
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, LifetimeAnswer};
 use crate::item::{Item, KeyVersion};
 use crate::key_hash::KeyHash;
-use crate::message::Message;
+use crate::message::{LifetimeAnswer, Message};
 use bruit_antientropy as antientropy;
-use bruit_data_structures::{Hlc, Set};
+use bruit_data_structures::Set;
 use bruit_proto::{Duration, PeerId, Rng, StreamId, Time, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -103,19 +102,6 @@ impl AuditRequest {
     }
 }
 
-/// Builds an audit's request for a whole entry: an anti-entropy request marked by its activation
-/// time, which the store does not otherwise use.
-fn fetch_request(version: KeyVersion) -> Message {
-    Message::Repair(antientropy::Message::Want(KeyVersion {
-        active: Hlc(version.at.0.saturating_add(1)),
-        ..version
-    }))
-}
-
-fn is_audit(requested: KeyVersion) -> bool {
-    requested.active != requested.at
-}
-
 fn is_late(version: KeyVersion, wall: Wall) -> bool {
     version.at.wall().0 + TOLERANCE_MS < wall.0
 }
@@ -123,12 +109,6 @@ fn is_late(version: KeyVersion, wall: Wall) -> bool {
 impl Expiry {
     pub(super) fn new(unverified: Vec<KeyHash>, expired_while_down: bool) -> Expiry {
         Expiry { unverified, expired_while_down, ..Expiry::default() }
-    }
-
-    /// Returns `true` if this is an audit request that must be ignored because the local deadlines
-    /// are unverified.
-    pub(super) fn declines(&self, version: &KeyVersion) -> bool {
-        is_audit(*version) && !self.unverified.is_empty()
     }
 
     pub(super) fn is_verified(&self) -> bool {
@@ -221,13 +201,9 @@ impl Kv {
         }
     }
 
-    /// Returns `true` if this is an audit request whose answer needs a stream.
-    pub(super) fn is_audit_of_large_entry(&self, requested: KeyVersion) -> bool {
-        is_audit(requested)
-            && self
-                .table()
-                .get(requested)
-                .is_some_and(|item| item.size() >= self.config.repair.packet)
+    /// Returns `true` if the answer to an entry request needs a stream.
+    pub(super) fn is_large_entry(&self, version: KeyVersion) -> bool {
+        self.table().get(version).is_some_and(|item| item.size() >= self.config.repair.packet)
     }
 
     /// Tells an auditor how long a value will live, unless the local deadlines are unverified.
@@ -239,15 +215,14 @@ impl Kv {
         id: u16,
     ) {
         let answer = match self.table().get(version) {
-            Some(_) if !self.expiry.is_verified() => ExtendedMessage::Verifying.into_message(),
+            Some(_) if !self.expiry.is_verified() => Message::Verifying,
             Some(Item::Value(row)) => {
                 let Some(lifetime) = row.lifetime() else { return };
                 let key = version.key;
                 let is_confirmed = !self.table().unconfirmed.contains(key);
-                ExtendedMessage::Lifetime(LifetimeAnswer { key, lifetime, id, is_confirmed })
-                    .into_message()
+                Message::Lifetime(LifetimeAnswer { key, lifetime, id, is_confirmed })
             }
-            Some(tombstone) => Message::Repair(antientropy::Message::Give(tombstone)),
+            Some(tombstone) => Message::Repair(antientropy::Message::Item(tombstone)),
             None => return,
         };
         self.tunnels.send(cx, peer, answer);
@@ -462,11 +437,11 @@ impl Kv {
         let version = pending.version;
         pending.is_fetch = false;
         if self.table().auditable_row(version.key).is_some() {
-            let request = ExtendedMessage::LifetimeRequest { version, id: pending.id() };
-            self.tunnels.send(cx, peer, request.into_message());
+            let request = Message::LifetimeRequest { version, id: pending.id() };
+            self.tunnels.send(cx, peer, request);
         } else if may_fetch {
             pending.is_fetch = true;
-            self.tunnels.send(cx, peer, fetch_request(version));
+            self.tunnels.send(cx, peer, Message::EntryRequest { version });
         }
         pending.attempts += 1;
         pending.expected_by = cx.now + cx.peers.round_trip(peer) * (1 << pending.attempts);

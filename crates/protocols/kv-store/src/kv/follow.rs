@@ -6,10 +6,10 @@ use super::{Cx, Kv, TICK};
 use crate::compare::{Ranges, Repair};
 use crate::copier;
 use crate::divergence::{Decision, refuses};
-use crate::extended::{ExtendedMessage, Report};
 use crate::generation::{Generation, Part, Source};
 use crate::key_hash::KeyHash;
 use crate::meeting::Join;
+use crate::message::{Message, Report};
 use crate::origin::Origin;
 use crate::peer_generations::PeerGeneration;
 use crate::sync::Input;
@@ -224,8 +224,8 @@ impl Kv {
             return self.abandon_following(cx);
         };
         let target = self.table().target_generation();
-        let survey = ExtendedMessage::Survey { id: target.id(), horizon: target.horizon() };
-        self.tunnels.send(cx, donor, survey.into_message());
+        let survey = Message::Survey { id: target.id(), horizon: target.horizon() };
+        self.tunnels.send(cx, donor, survey);
     }
 
     pub(super) fn on_donor_report(&mut self, now: Time, report: &Report) {
@@ -242,7 +242,7 @@ impl Kv {
             Ranges::matching(&table.old_value_checksums(target.horizon()), &report.checksums);
         // Some replica of the generation may still have the values that these tombstones delete.
         let versions =
-            kept.iter().flat_map(|at| table.versions(Order::Place, Span::of_key_hash(*at)));
+            kept.iter().flat_map(|at| table.versions(Order::KeyHash, Span::of_key_hash(*at)));
         let spared = versions.map(|version| version.key).collect();
         self.table_mut().spare(&spared);
         self.await_disk();
@@ -344,7 +344,7 @@ impl Kv {
         if !self.is_settled() || !self.generations.contains_key(&peer) {
             return self.shares_generation(peer);
         }
-        cx.reply(path, ExtendedMessage::Donation(self.source()).into_message());
+        cx.reply(path, Message::Donation { source: self.source() });
         true
     }
 
@@ -385,7 +385,7 @@ impl Kv {
             return true;
         }
         match message {
-            Repair::Upto { .. } => {
+            Repair::TransferProgress { .. } => {
                 let is_open = path.stream().is_some_and(|stream| self.repair.has_stream(stream));
                 let is_verified = self.follower.is_verified(path)
                     || !self.table().target_generation().is_purged();
@@ -395,8 +395,11 @@ impl Kv {
                 is_open && is_verified
             }
             // The table checks each item itself.
-            Repair::Give(_) | Repair::Want(_) | Repair::Items(_) | Repair::Piece { .. } => true,
-            Repair::Fetch(_) | Repair::Over(_) => true,
+            Repair::Item(_)
+            | Repair::ItemRequest { .. }
+            | Repair::Items(_)
+            | Repair::Piece { .. } => true,
+            Repair::TransferRequest { .. } | Repair::EndOfTurn | Repair::EndOfStream => true,
             _ => peer.is_some_and(|peer| self.shares_generation(peer)),
         }
     }

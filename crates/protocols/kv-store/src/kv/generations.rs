@@ -4,11 +4,10 @@
 //! only find the purged tombstones. Instead the earlier generation [follows](super::follow).
 
 use super::{Cx, Kv};
-use crate::extended::{ExtendedMessage, GenerationProgress, Stance};
 use crate::generation::{Generation, Source};
 use crate::message::Message;
 use crate::origin::Origin;
-use crate::peer_generations::PeerGeneration;
+use crate::peer_generations::{GenerationProgress, PeerGeneration, Stance};
 use crate::replicas::Role;
 use bruit_data_structures::Hlc;
 use bruit_proto::{Context, PeerId, mutant};
@@ -79,7 +78,7 @@ impl Kv {
             || self.is_following()
             || !self.saver.refusals().is_empty();
         if !needs_generation {
-            return Message::Meet(origin, is_request);
+            return Message::Handshake { origin, is_request, progress: None };
         }
         let progress = GenerationProgress {
             generation: self.generation().clone(),
@@ -92,7 +91,7 @@ impl Kv {
                 is_divided: self.diverged_peers().next().is_some(),
             },
         };
-        ExtendedMessage::Handshake { origin, is_request, progress }.into_message()
+        Message::Handshake { origin, is_request, progress: Some(Box::new(progress)) }
     }
 
     pub(super) fn handshake_request(&self, cx: &Context<'_, Kv>, peer: PeerId) -> Message {

@@ -3,8 +3,8 @@
 //! The node stops accepting writes and collects proof that other replicas have persisted everything
 //! that it holds, range by range:
 //!
-//! * A range whose checksum matches a peer's is confirmed by a *barrier*: an acknowledgement
-//!   request without versions, which the peer answers once its disk has everything that it holds.
+//! * A range whose checksum matches a peer's is confirmed by a *barrier*, which the peer answers
+//!   once its disk has everything that it holds.
 //! * A range that does not match, because other nodes keep writing to it, is confirmed by listing
 //!   its versions in acknowledgement requests.
 //!
@@ -161,13 +161,10 @@ impl Kv {
         }
     }
 
-    /// Returns `true` if this node may confirm a peer's acknowledgement request. Accepting a
-    /// barrier restarts its own handover.
-    pub(super) fn may_acknowledge(&mut self, peer: PeerId, is_barrier: bool) -> bool {
+    /// Returns `true` if this node may confirm a peer's barrier, which restarts its own handover.
+    pub(super) fn admit_barrier(&mut self, peer: PeerId) -> bool {
         match &mut self.handover {
-            Some(handover)
-                if handover.state == HandoverState::Running && is_barrier && peer < self.me =>
-            {
+            Some(handover) if handover.state == HandoverState::Running && peer < self.me => {
                 handover.proof = Proof::default();
                 true
             }
@@ -276,7 +273,7 @@ impl Kv {
         {
             // An expired entry may have been forgotten on both sides.
             versions.retain(|version| table.has(*version));
-            self.tunnels.send(cx, peer, Message::Have(*id, versions.clone()));
+            self.tunnels.send(cx, peer, Message::ack_request(*id, versions.clone()));
         }
         if can_compare && !std::mem::replace(&mut handover.has_begun_repair, true) {
             self.in_repair(cx, |repair, cx| repair.begin(cx, peer));
@@ -302,7 +299,7 @@ impl Kv {
                 let mut versions: Vec<_> = self
                     .repair
                     .ledger()
-                    .versions(Order::Place, rest)
+                    .versions(Order::KeyHash, rest)
                     .take(per_request + 1)
                     .collect();
                 listing.rest = versions
@@ -311,7 +308,11 @@ impl Kv {
                 versions.truncate(per_request);
                 if !versions.is_empty() {
                     let id = self.acks.take_ids(1);
-                    self.tunnels.send(cx, peer, Message::Have(id, versions.clone()));
+                    self.tunnels.send(
+                        cx,
+                        peer,
+                        Message::AckRequest { id, versions: versions.clone() },
+                    );
                     listing.requests.push((id, versions));
                 }
             }
@@ -335,7 +336,7 @@ impl Kv {
         }
         let id = self.acks.take_ids(1);
         proof.barriers.push_back((id, peer, ranges));
-        self.tunnels.send(cx, peer, Message::Have(id, Vec::new()));
+        self.tunnels.send(cx, peer, Message::Barrier { id });
     }
 
     /// Handles a peer's acknowledgement of a barrier or of a listing request.

@@ -23,7 +23,7 @@ impl Kv {
             return;
         }
         let is_own =
-            self.table().versions(Order::Place, Span::ALL).all(|version| version.by == self.me);
+            self.table().versions(Order::KeyHash, Span::ALL).all(|version| version.by == self.me);
         let standing = if is_own { Standing::Alone } else { Standing::Copied };
         self.saver.set_admission(Admission { owner: self.me, standing, is_replicated: false });
     }

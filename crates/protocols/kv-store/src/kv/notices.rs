@@ -1,10 +1,11 @@
 //! Tells the replicas below this one in the broadcast tree that an update is slow to arrive, so that
-//! they do not fetch it. A *notice* is an update without items, in a datagram. Only a stream that
-//! makes progress causes notices, so that a broken path keeps no subtree waiting.
+//! they do not fetch it. Only a stream that makes progress causes such *notices*, so
+//! that a broken path keeps no subtree waiting.
 
 use super::{Cx, Kv};
-use crate::codec;
 use crate::copier::Arrival;
+use crate::message::Message;
+use crate::tree::Root;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeSet;
 
@@ -15,11 +16,11 @@ const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_NOTICES: usize = 16;
 
 impl Kv {
-    pub(super) fn send_notice(&mut self, cx: Cx<'_, '_>, root: PeerId, last: PeerId) {
+    pub(super) fn send_notice(&mut self, cx: Cx<'_, '_>, root: Root, last: PeerId) {
         let Some(segment) = self.subtree(root, last) else { return };
         for (child, segment) in self.tree(cx.peers, root).children(segment, self.me) {
-            let last = PeerId(root.0.wrapping_add(segment.last()));
-            self.send_to_replica(cx, child, codec::item_start(root, last));
+            let last = root.last_of(segment);
+            self.send_to_replica(cx, child, Message::UpdateNotice { root, last });
         }
     }
 

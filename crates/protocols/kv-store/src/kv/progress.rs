@@ -32,7 +32,7 @@ enum Subject {
 
 impl Subject {
     fn entry(table: &Table, key_hash: u64) -> Subject {
-        let held = Ledger::checksum(table, Order::Place, Span::of_key_hash(key_hash)).prints;
+        let held = Ledger::checksum(table, Order::KeyHash, Span::of_key_hash(key_hash)).prints;
         Subject::Entry { key_hash, held }
     }
 }
@@ -74,18 +74,17 @@ impl Kv {
 
     /// Notes a readable replica's checksum, if `message` has one.
     pub(super) fn note_checksum(&mut self, now: Time, peer: PeerId, message: &Repair) {
-        let mine = || Ledger::checksum(self.repair.ledger(), Order::Place, Span::ALL);
+        let mine = || Ledger::checksum(self.repair.ledger(), Order::KeyHash, Span::ALL);
         let may_lack = match message {
-            // The checksum of a probe is wrong on purpose.
-            Repair::Check { flow, sum, .. } if flow.gives => *sum != mine().prints,
+            Repair::Checksum { flow, checksum, .. } if flow.pushes => *checksum != mine().prints,
             // A peer that accounts for most of the difference watches its own transfer.
-            Repair::Sketch { sum, .. } => {
-                let surplus = mine().count.saturating_sub(sum.count);
+            Repair::Sketch { checksum, .. } => {
+                let surplus = mine().count.saturating_sub(checksum.count);
                 let is_behind = surplus / 2 > self.comparisons.lag();
                 if is_behind && surplus <= MAX_SEARCHED_SURPLUS {
                     self.progress.behind = Some(peer);
                 }
-                *sum != mine() && !is_behind
+                *checksum != mine() && !is_behind
             }
             _ => return,
         };
@@ -185,9 +184,9 @@ impl Kv {
                 self.tunnels.send(cx, peer, compare::probe(table));
             }
             Subject::Entry { key_hash, .. } => {
-                let flow = Flow { gives: false, takes: true };
+                let flow = Flow { pushes: false, pulls: true };
                 let span = Span::of_key_hash(key_hash);
-                let request = Repair::More { flow, order: Order::Place, span };
+                let request = Repair::ListRequest { flow, order: Order::KeyHash, span };
                 self.tunnels.send(cx, recheck.peer, Message::Repair(request));
                 self.retry_repair(cx, recheck);
             }

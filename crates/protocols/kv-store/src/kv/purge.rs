@@ -3,9 +3,9 @@
 use super::purger::{Action, Evidence, Plan, Purger, ROUND_INTERVAL};
 use super::{Cx, Kv};
 use crate::compare::RangeChecksums;
-use crate::extended::{ExtendedMessage, MAX_KEPT, Report};
 use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
+use crate::message::{MAX_KEPT, Message, Report};
 use crate::purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
 use crate::replicas::{Role, choose};
 use crate::sync::SyncState;
@@ -153,7 +153,7 @@ impl Kv {
         }
         let report =
             Report { id, source: self.source(), wall: cx.wall, can_follow, checksums, kept };
-        self.tunnels.send(cx, peer, ExtendedMessage::Report(report).into_message());
+        self.tunnels.send(cx, peer, Message::Report(Box::new(report)));
     }
 
     /// Runs the next round of a purge, if one is due. Returns the next deadline.
@@ -172,8 +172,8 @@ impl Kv {
                 for peer in choose(cx.rng, awaited, PEERS_PER_ROUND, |_| false) {
                     // A handshake reveals another database, and opens a tunnel if one is needed.
                     self.send_handshake(cx, peer);
-                    let survey = ExtendedMessage::Survey { id: generation.id(), horizon };
-                    self.tunnels.send(cx, peer, survey.into_message());
+                    let survey = Message::Survey { id: generation.id(), horizon };
+                    self.tunnels.send(cx, peer, survey);
                 }
                 purger.on_surveyed(self.table().old_value_checksums(horizon));
                 self.repair.resume_full_rate();

@@ -8,9 +8,9 @@
 //! it has matched, the checks start again under another id, which that replica has never seen.
 
 use crate::compare::{RangeChecksums, Ranges};
-use crate::extended::Report;
 use crate::generation::{Generation, Source};
 use crate::key_hash::KeyHash;
+use crate::message::Report;
 use crate::purge::{PurgeError, PurgeStage, PurgeStatus};
 use bruit_proto::{Duration, PeerId, Time, Wall};
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,40 +2,38 @@
 //! [streams](crate::push).
 
 use super::{Cx, Kv};
-use crate::codec::ItemPiece;
+use crate::channel::ItemPiece;
 use crate::message::Message;
 use crate::push::Push;
 use crate::reassembly::Progress;
 use crate::receipts::WINDOW_BYTES;
-use crate::tree::Tree;
-use bruit_data_structures::Segment;
-use bruit_proto::reserved::KV_ZONED_ROOT;
+use crate::tree::{Root, Tree};
 use bruit_proto::{Origin, PeerId, Peers, Room, StreamEvent, StreamId, Time, Wire};
 use std::collections::BTreeMap;
 
-/// The bytes of the updates that are about to be sent to each child.
-pub(super) struct Burst(BTreeMap<PeerId, usize>);
-
-impl Burst {
-    pub(super) fn of(updates: &[(PeerId, Message)]) -> Burst {
-        let mut bytes = BTreeMap::new();
-        for (child, update) in updates {
-            *bytes.entry(*child).or_default() += update.size();
-        }
-        Burst(bytes)
-    }
-}
-
 impl Kv {
     /// Returns the broadcast tree of `root`, which takes zones into account.
-    pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: PeerId) -> Tree<'a> {
+    pub(super) fn tree<'a>(&'a self, members: &'a dyn Peers, root: Root) -> Tree<'a> {
         Tree { replicas: self.replicas(), members, me: self.me, root, fan_out: self.config.fan_out }
     }
 
-    /// Returns `true` if all of a burst to `child` must take a stream. Datagrams would fill a slow
-    /// link's queue before the stream for the rest is open.
-    pub(super) fn needs_stream(&self, child: PeerId, burst: &Burst) -> bool {
-        burst.0[&child] > WINDOW_BYTES && self.sends_receipts(child)
+    /// Sends a batch of updates. All those for one child take a stream if they exceed its window:
+    /// datagrams would fill a slow link's queue before the stream for the rest is open.
+    pub(super) fn send_batch(&mut self, cx: Cx<'_, '_>, updates: Vec<(PeerId, Message)>) {
+        let mut bytes = BTreeMap::<PeerId, usize>::new();
+        for (child, update) in &updates {
+            *bytes.entry(*child).or_default() += update.size();
+        }
+        for (child, update) in updates {
+            if bytes[&child] > WINDOW_BYTES && self.sends_receipts(child) {
+                self.stream_update(cx, child, &update);
+                continue;
+            }
+            if let Message::Update { items, .. } = &update {
+                self.counters.told += items.len() as u64;
+            }
+            self.send_to_replica(cx, child, update);
+        }
     }
 
     /// Queues a large entry for the children of `holder`: this node, or a descendant that cannot
@@ -59,9 +57,8 @@ impl Kv {
 
     /// Queues the items of an update on the stream to `child`.
     pub(super) fn stream_update(&mut self, cx: Cx<'_, '_>, child: PeerId, update: &Message) {
-        if let Message::Tell(root, last, items) = update
-            && let Some(segment) =
-                Segment::between(child.0.wrapping_sub(root.0), last.0.wrapping_sub(root.0))
+        if let Message::Update { root, last, items } = update
+            && let Some(segment) = root.segment(child, *last)
         {
             for item in items {
                 self.push_on_stream(
@@ -75,7 +72,7 @@ impl Kv {
 
     /// Queues a version for the subtree of a `child` that does not relay it.
     pub(super) fn bypass(&mut self, cx: Cx<'_, '_>, child: PeerId, push: Push) {
-        if push.root == KV_ZONED_ROOT {
+        if push.root == Root::Zoned {
             self.push_large(cx, child, push);
         } else {
             self.publish(cx, push.root, push.segment, push.version);

@@ -2,7 +2,7 @@
 //! transfer, and decides whether this node may donate.
 
 use super::{Cx, Kv};
-use crate::codec;
+use crate::channel;
 use crate::copier::{Action, Copier, Evidence};
 use crate::sync::{Degradation, Input, SyncState};
 use bruit_proto::{CloseReason, Context, PeerId, Protocol, StreamEvent, StreamId, Time};
@@ -32,7 +32,7 @@ impl Kv {
                 Action::RequestHandshake(peer) => self.request_handshake(cx.now, peer),
                 Action::NotifyZone => {
                     for peer in self.evidence(cx).local_peers() {
-                        self.tunnels.send(cx, peer, codec::item_start(self.me, peer));
+                        self.tunnels.send(cx, peer, channel::fetch_notice(self.me, peer));
                     }
                 }
                 Action::Repair(peer) => self.in_repair(cx, |repair, cx| repair.begin(cx, peer)),

@@ -35,7 +35,7 @@ impl Kv {
 
         self.announce(cx);
         self.save(cx);
-        self.send_updates(cx);
+        self.disseminate(cx);
         let notice = self.advance_notices(cx);
         self.advance_writes(cx);
         let contacts = self.advance_contacts(cx);

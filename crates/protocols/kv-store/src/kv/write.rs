@@ -6,9 +6,10 @@ use crate::item::{KeyVersion, is_valid_key};
 use crate::key_hash::KeyHash;
 use crate::refused::{MAX_CHANGES, MAX_WRITE, Refused};
 use crate::row::Row;
+use crate::tree::Root;
 use crate::version::Version;
 use bruit_data_structures::Hlc;
-use bruit_proto::{Context, Duration, PeerId, Time};
+use bruit_proto::{Context, Duration, Time};
 use std::collections::BTreeSet;
 
 /// The number of changes waiting for the disk at which writes are refused as [`Refused::Busy`].
@@ -65,7 +66,7 @@ pub struct Accepted {
 pub(super) struct LocalWrite {
     version: Version,
     /// The root of the tree that carries the write.
-    pub(super) root: PeerId,
+    pub(super) root: Root,
     /// Whether the timestamp may be wrong, because the wall clock may not have been set.
     is_undated: bool,
     /// The versions that have been stored, and the log position that covers them all.
@@ -141,8 +142,8 @@ impl Kv {
         let is_undated = self.may_lack_clock();
         let size: usize =
             mutations.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
-        let is_bulk = size > MAX_SMALL_WRITE;
-        let root = if is_bulk { self.tree(cx.peers, self.me).root_for_bulk() } else { self.me };
+        let tree = self.tree(cx.peers, Root::Writer(self.me));
+        let root = if size > MAX_SMALL_WRITE { tree.root_for_bulk() } else { tree.root };
         LocalWrite { version, root, is_undated, stored: Vec::new(), position: 0 }
     }
 

@@ -164,7 +164,7 @@ impl Table {
         self.release_held();
         self.displaced.newcomers.clear();
         let hashes: Vec<KeyHash> =
-            self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
+            self.versions(Order::KeyHash, Span::ALL).map(|version| version.key).collect();
         for hash in hashes {
             if let Some(entry) = self.entry(hash).filter(|entry| !is_shared(entry)).cloned() {
                 self.set(hash, None);
@@ -179,7 +179,7 @@ impl Table {
     /// Removes all tombstones. They leave the disk in one batch.
     pub(crate) fn drop_tombstones(&mut self) {
         let mut hashes: Vec<KeyHash> =
-            self.versions(Order::Place, Span::ALL).map(|version| version.key).collect();
+            self.versions(Order::KeyHash, Span::ALL).map(|version| version.key).collect();
         hashes.retain(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_none()));
         for hash in &hashes {
             self.set(*hash, None);

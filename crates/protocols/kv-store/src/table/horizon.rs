@@ -270,7 +270,7 @@ impl Table {
     /// Returns the versions that `writer` has written after a timestamp, newest first.
     pub(crate) fn written_after(&self, writer: PeerId, timestamp: Hlc) -> Vec<KeyVersion> {
         let mut versions: Vec<_> = self
-            .versions(Order::Place, Span::ALL)
+            .versions(Order::KeyHash, Span::ALL)
             .filter(|version| version.by == writer && version.at > timestamp)
             .collect();
         versions.sort_by_key(|version| std::cmp::Reverse(version.at));

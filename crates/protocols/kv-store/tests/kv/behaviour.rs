@@ -387,7 +387,10 @@ fn lost_batch_is_not_acknowledged() {
     let version = cluster.put(1, "a", "1");
     assert!(cluster.h.run_until(millis(5), |h| h.site(2).table().row("a").is_some()).is_some());
     let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
-    let have = Message::Have(9, vec![KeyVersion::new(KeyHash::of("a"), version.at).by(version.by)]);
+    let have = Message::AckRequest {
+        id: 9,
+        versions: vec![KeyVersion::new(KeyHash::of("a"), version.at).by(version.by)],
+    };
     cluster.h.turn(2, |kv, cx| kv.on_message(cx, from, have));
     cluster.put(2, "b", "1");
     assert!(cluster.h.run_until(millis(5), |h| h.site(2).counters().lost > 0).is_some());
@@ -397,7 +400,7 @@ fn lost_batch_is_not_acknowledged() {
     let disk =
         Kv::new(PeerId(2), Default::default(), Restored::new(cluster.h.disk(2).clone())).unwrap();
     assert_eq!((disk.table().row("a"), disk.table().row("b").is_some()), (None, true));
-    assert!(!cluster.h.take_trace_lines().iter().any(|line| line.contains("Kept(9")));
+    assert!(!cluster.h.take_trace_lines().iter().any(|line| line.contains("Ack { id: 9,")));
 }
 
 #[test]

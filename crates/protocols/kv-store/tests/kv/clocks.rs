@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, del, millis, put};
 use bruit_data_structures::{Set, Version as KeyVersion};
-use bruit_kv::{KeyHash, Message, Mutation};
+use bruit_kv::{KeyHash, Message, Mutation, Root};
 use bruit_proto::{Duration, Origin, Path, PeerId, Protocol};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -110,7 +110,7 @@ fn withheld_update(cluster: &mut Cluster) -> (Origin, Message) {
     let id = KeyVersion::new(KeyHash::of("lease"), version.at).by(version.by);
     let item = cluster.h.site(1).table().get(id).unwrap();
     let from = Origin { peer: Some(PeerId(1)), path: Path::new(1, None) };
-    (from, Message::Tell(PeerId(1), PeerId(2), vec![item]))
+    (from, Message::Update { root: Root::Writer(PeerId(1)), last: PeerId(2), items: vec![item] })
 }
 
 #[test]

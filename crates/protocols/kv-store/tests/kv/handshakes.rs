@@ -14,7 +14,13 @@ fn a_write_is_repaired_as_soon_as_an_outdated_handshake_is_corrected() {
             cluster.h.run(millis(20_000));
             let new = Origin { id: 0, age: 0, filled: false, whole: false, merged: Vec::new() };
             let from = bruit_proto::Origin { peer: Some(PeerId(sender)), path: Path::new(0, None) };
-            cluster.h.turn(receiver, |kv, cx| kv.on_message(cx, from, Message::Meet(new, false)));
+            cluster.h.turn(receiver, |kv, cx| {
+                kv.on_message(
+                    cx,
+                    from,
+                    Message::Handshake { origin: new, is_request: false, progress: None },
+                )
+            });
             cluster.put(1, "key", "value");
             let corrected =
                 cluster.h.run_until(millis(2_000), |h| h.site(receiver).replicas().len() == 7);

@@ -186,7 +186,13 @@ fn values_that_a_newcomer_overwrites_are_recorded() {
         merged: Vec::new(),
     };
     let from = bruit_proto::Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
-    cluster.h.turn(1, |kv, cx| kv.on_message(cx, from, Message::Meet(young, true)));
+    cluster.h.turn(1, |kv, cx| {
+        kv.on_message(
+            cx,
+            from,
+            Message::Handshake { origin: young, is_request: true, progress: None },
+        )
+    });
     let mut rows = cluster.h.disk(3).clone();
     rows.insert(b"o".to_vec(), cluster.h.disk(1)[&b"o"[..]].clone());
     cluster.h.heal();

@@ -84,7 +84,11 @@ fn timestamp(items: u64, i: u64) -> u64 {
 /// or ends one side of a stream.
 fn discovery_size<K: Wire, Item: Wire>(message: &Message<K, Item>) -> usize {
     match message {
-        Message::Give(_) | Message::Items(_) | Message::Piece { .. } | Message::Over(_) => 0,
+        Message::Item(_)
+        | Message::Items(_)
+        | Message::Piece { .. }
+        | Message::EndOfTurn
+        | Message::EndOfStream => 0,
         message => message.size(),
     }
 }
@@ -132,7 +136,7 @@ pub fn reconcile<const PADDING: usize>(
     cycles.command(0, |node, cx| node.begin(cx, PeerId(2)));
     cycles.step();
     let sums: Vec<_> =
-        cycles.protocols().map(|node| node.ledger().checksum(Order::Place, Span::ALL)).collect();
+        cycles.protocols().map(|node| node.ledger().checksum(Order::KeyHash, Span::ALL)).collect();
     Cost {
         bytes: cycles.stats().bytes,
         messages: cycles.stats().delivered,

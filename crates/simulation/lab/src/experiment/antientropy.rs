@@ -119,7 +119,7 @@ impl Subject for Reconciliation {
         }
     }
     fn is_send(message: &<Self::Protocol as Protocol>::Message) -> bool {
-        matches!(message, Message::Give(_))
+        matches!(message, Message::Item(_))
     }
     fn message_size(message: &<Self::Protocol as Protocol>::Message) -> usize {
         message.size()

@@ -117,7 +117,7 @@ impl<S: Backable> Subject for WithAntiEntropy<S> {
         match message {
             Message::Fast(message) => S::Fast::carries_item(message),
             Message::Backup(message) => {
-                !S::HAS_SEND_LOOP && matches!(message, antientropy::Message::Give(_))
+                !S::HAS_SEND_LOOP && matches!(message, antientropy::Message::Item(_))
             }
         }
     }

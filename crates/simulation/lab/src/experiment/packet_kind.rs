@@ -64,16 +64,20 @@ impl PacketKind {
     pub(super) fn of_anti_entropy<K, T>(message: &bruit_antientropy::Message<K, T>) -> Self {
         use bruit_antientropy::Message as M;
         match message {
-            M::Give(_) | M::Items(_) | M::Piece { .. } => Self::Update,
-            M::Want(_) | M::More { .. } | M::Further { .. } | M::Places(_) | M::Fetch(_) => {
-                Self::Request
-            }
+            M::Item(_) | M::Items(_) | M::Piece { .. } => Self::Update,
+            M::ItemRequest { .. }
+            | M::ListRequest { .. }
+            | M::CellsRequest { .. }
+            | M::KeysRequest { .. }
+            | M::Busy
+            | M::TransferRequest { .. } => Self::Request,
             M::List { .. }
-            | M::Check { .. }
-            | M::Sums { .. }
+            | M::Checksum { .. }
+            | M::OlderChecksum { .. }
+            | M::ChildChecksums { .. }
             | M::Sketch { .. }
             | M::Cells { .. } => Self::Digest,
-            M::Heard { .. } => Self::Ack,
+            M::ListAck { .. } => Self::Ack,
             _ => Self::Other,
         }
     }

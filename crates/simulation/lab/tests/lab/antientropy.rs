@@ -67,7 +67,7 @@ mod backed {
                     item: item(u64::from(rng.below(50)), 9),
                     hop: 1,
                 }),
-                1 => Message::Backup(antientropy::Message::Give(item(u64::from(rng.below(50)), 8))),
+                1 => Message::Backup(antientropy::Message::Item(item(u64::from(rng.below(50)), 8))),
                 _ => Message::Fast(rumor::Message::Pull),
             },
             timers: 2,

@@ -59,7 +59,7 @@ pub(crate) fn write(net: &mut Harness<Node>, site: u32, items: impl IntoIterator
 
 /// Returns the checksum of all items at a site.
 pub(crate) fn sum(net: &Harness<Node>, site: u32) -> bruit_data_structures::Checksum {
-    net.site(site).ledger().checksum(Order::Place, Span::ALL)
+    net.site(site).ledger().checksum(Order::KeyHash, Span::ALL)
 }
 
 /// Returns `true` if all sites hold the same items.

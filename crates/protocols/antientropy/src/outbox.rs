@@ -44,8 +44,8 @@ impl<L: Ledger> Default for StreamOutput<L> {
     }
 }
 
-/// The send budget and the output of one turn, which is the handling of one input.
-pub(crate) struct Turn<'a, 'b, L: Ledger>
+/// Sends the messages of one turn, which is the handling of one input, to one peer within a budget.
+pub(crate) struct Outbox<'a, 'b, L: Ledger>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -66,7 +66,7 @@ where
     pub(crate) longest: usize,
 }
 
-impl<'a, 'b, L: Ledger> Turn<'a, 'b, L>
+impl<'a, 'b, L: Ledger> Outbox<'a, 'b, L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -78,7 +78,7 @@ where
     ) -> Self {
         let streams = matches!(to, Destination::Stream(_));
         let left = if streams { MAX_STREAM_BYTES } else { left };
-        Turn {
+        Outbox {
             cx,
             to,
             streams,
