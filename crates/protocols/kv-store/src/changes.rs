@@ -32,16 +32,9 @@ impl fmt::Display for Cursor {
 }
 
 /// The error returned when a string is not a valid [`Cursor`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid cursor: expected a value reported by a watch, such as 5f3a-12")]
 pub struct ParseCursorError;
-
-impl fmt::Display for ParseCursorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid cursor: expected a value reported by a watch, such as 5f3a-12")
-    }
-}
-
-impl std::error::Error for ParseCursorError {}
 
 impl FromStr for Cursor {
     type Err = ParseCursorError;

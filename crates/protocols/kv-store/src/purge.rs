@@ -1,7 +1,6 @@
 //! The options, progress and errors of a [purge](crate::Kv::purge).
 
 use bruit_proto::{Duration, PeerId, Wall};
-use std::fmt;
 
 /// Selects the tombstones that a purge removes, and the checks that precede it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,28 +105,53 @@ impl PurgeStatus {
 }
 
 /// The reason why a purge was refused. A refused purge changes nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PurgeError {
     /// The age is below [`PurgeOptions::MIN_AGE`].
+    #[error("only tombstones that are at least an hour old can be purged")]
     TooRecent,
     /// This node is running or following another purge.
+    #[error("another purge is in progress: wait for it to end")]
     Running,
     /// This node is not synced, does not know its cluster yet, or is leaving.
+    #[error(
+        "this node's key-value store is not synced, or the node is leaving: retry, or use \
+         another node"
+    )]
     NotSynced,
     /// The last write to this node's disk failed.
+    #[error("writing to disk failed: check whether the disk is full or broken")]
     Disk,
     /// These members are lost, and have not been removed from the cluster.
+    #[error(
+        "a member is lost, and may have writes that no other has: bring it back, remove \
+         it from the cluster, or force the purge"
+    )]
     LostMembers(Vec<PeerId>),
     /// These replicas run a release that cannot follow a purge.
+    #[error("a replica runs a release that cannot follow a purge: upgrade it")]
     TooOld(Vec<PeerId>),
     /// The clocks of these replicas differ from the local one by more than a minute.
+    #[error(
+        "a replica's clock differs from this node's by more than a minute: correct the \
+         wrong one"
+    )]
     Clocks(Vec<PeerId>),
     /// These replicas have not answered.
+    #[error("a replica has not answered: check its release, and its link to this node")]
     Unanswered(Vec<PeerId>),
     /// These replicas are not synced with this node, or cannot write to their disks.
+    #[error(
+        "a replica is not synced with this node, or cannot write to its disk: check its \
+         health, and retry"
+    )]
     Differing(Vec<PeerId>),
     /// This node is alone, and cannot reach a seed at which its cluster may be running.
+    #[error(
+        "this node is alone and cannot reach a seed, so its cluster may be running \
+         elsewhere: restore the connection, or force the purge"
+    )]
     UnreachedSeed,
 }
 
@@ -144,41 +168,3 @@ impl PurgeError {
         }
     }
 }
-
-impl fmt::Display for PurgeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            PurgeError::TooRecent => "only tombstones that are at least an hour old can be purged",
-            PurgeError::Running => "another purge is in progress: wait for it to end",
-            PurgeError::NotSynced => {
-                "this node's key-value store is not synced, or the node is leaving: retry, or use \
-                 another node"
-            }
-            PurgeError::Disk => "writing to disk failed: check whether the disk is full or broken",
-            PurgeError::UnreachedSeed => {
-                "this node is alone and cannot reach a seed, so its cluster may be running \
-                 elsewhere: restore the connection, or force the purge"
-            }
-            PurgeError::LostMembers(_) => {
-                "a member is lost, and may have writes that no other has: bring it back, remove \
-                 it from the cluster, or force the purge"
-            }
-            PurgeError::TooOld(_) => {
-                "a replica runs a release that cannot follow a purge: upgrade it"
-            }
-            PurgeError::Clocks(_) => {
-                "a replica's clock differs from this node's by more than a minute: correct the \
-                 wrong one"
-            }
-            PurgeError::Unanswered(_) => {
-                "a replica has not answered: check its release, and its link to this node"
-            }
-            PurgeError::Differing(_) => {
-                "a replica is not synced with this node, or cannot write to its disk: check its \
-                 health, and retry"
-            }
-        })
-    }
-}
-
-impl std::error::Error for PurgeError {}

@@ -29,19 +29,9 @@ impl fmt::Debug for Version {
 }
 
 /// The error returned when a string is not a valid [`Version`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid version: expected two hexadecimal numbers joined by a dash, as printed by `get`")]
 pub struct ParseVersionError;
-
-impl fmt::Display for ParseVersionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "invalid version: expected two hexadecimal numbers joined by a dash, as printed by \
-             `get`",
-        )
-    }
-}
-
-impl std::error::Error for ParseVersionError {}
 
 impl FromStr for Version {
     type Err = ParseVersionError;
