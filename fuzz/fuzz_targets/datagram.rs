@@ -7,7 +7,7 @@
 
 use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{NoPeers, PeerId, Record, Tags, Time, Wall};
-use bruit_stacks::{Core, CoreConfig};
+use bruit_stacks::{CoreConfig, Stack};
 use bruit_wire::Envelope;
 use libfuzzer_sys::fuzz_target;
 use std::net::SocketAddr;
@@ -31,8 +31,9 @@ fuzz_target!(|input: &[u8]| {
         Arc::new(Record::new("me", 1, addresses, Tags::default()).expect("a valid record"));
     let me = record.id();
     let peer = Envelope::plaintext("", PeerId::named("peer"));
-    let core = Core::new(1, CoreConfig::default(), record);
-    let mut node = Node::new(Settings::new(me, 1), core, Box::new(NoPeers));
+    let config = CoreConfig::default();
+    let stack = Stack::new(1, config.clone(), config.history(), record, &Default::default());
+    let mut node = Node::new(Settings::new(me, 1), stack, Box::new(NoPeers));
     node.start(now(1));
     let from = SocketAddr::from(([127, 0, 0, 1], 7947));
     let mut hello = Vec::new();

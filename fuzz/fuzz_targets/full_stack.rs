@@ -34,7 +34,7 @@ fn write(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     };
     let mutations: Vec<Mutation> = (0..count).map(mutation).collect();
     let ack = (shape & 32 != 0).then_some(Ack { nodes: 2, within: Duration::from_secs(1) });
-    cluster.command(node, |full, cx| full.write(cx, &mutations, ack));
+    cluster.command(node, |stack, cx| stack.write(cx, &mutations, ack));
 }
 
 fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
@@ -42,36 +42,36 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     let other = (node + 1) % NAMES.len();
     let text = kind.to_string();
     let ring = ring_membership::Config::default();
-    cluster.command(node, |full, cx| match kind % 14 {
-        0 => _ = full.event(cx, "event", text.as_bytes(), Filter::default()),
-        1 => _ = full.in_state(cx, |state, cx| state.set(cx, "own", &text)),
-        2 => _ = full.in_state(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
-        3 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
+    cluster.command(node, |stack, cx| match kind % 14 {
+        0 => _ = stack.event(cx, "event", text.as_bytes(), Filter::default()),
+        1 => _ = stack.in_state(cx, |state, cx| state.set(cx, "own", &text)),
+        2 => _ = stack.in_state(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
+        3 => _ = stack.in_aggregate(cx, |aggregate, cx| aggregate.set(cx.now, "load", kind.into())),
         4 => {
-            _ = full.in_aggregate(cx, |aggregate, cx| {
+            _ = stack.in_aggregate(cx, |aggregate, cx| {
                 aggregate.query(cx, load().with_quantiles(), Duration::from_secs(1))
             })
         }
-        5 => _ = full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
-        6 => _ = full.append(cx, Operation::Join, NAMES[other], "fuzz"),
-        7 => _ = full.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
+        5 => _ = stack.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load())),
+        6 => _ = stack.append(cx, Operation::Join, NAMES[other], "fuzz"),
+        7 => _ = stack.send(cx, id(other), DirectMessage { port: 0, payload: text.into() }),
         8 => {
-            _ = full.set_ring_status(cx, RingStatus::Ready, &ring);
+            _ = stack.set_ring_status(cx, RingStatus::Ready, &ring);
             let snapshot = ring_membership::RingSnapshot::empty(id(node))
-                .next(full.ring_members(&ring), &ring);
-            full.compare_ring(&snapshot, &ring);
-            full.request_ring_report(cx, id(other));
+                .next(stack.ring_members(&ring), &ring);
+            stack.compare_ring(&snapshot, &ring);
+            stack.request_ring_report(cx, id(other));
         }
-        9 => _ = full.in_kv(cx, |kv, cx| kv.merge(cx)),
-        10 => _ = full.force_leave(cx, NAMES[other], kind > 127),
-        11 => _ = full.query(cx, query::Query::new("echo").payload(text)),
+        9 => _ = stack.in_kv(cx, |kv, cx| kv.merge(cx)),
+        10 => _ = stack.force_leave(cx, NAMES[other], kind > 127),
+        11 => _ = stack.query(cx, query::Query::new("echo").payload(text)),
         12 => {
-            _ = full.query(
+            _ = stack.query(
                 cx,
                 query::Query::new("hang").timeout(Duration::from_millis(kind.into())).parallel(1),
             )
         }
-        _ => full.leave(cx),
+        _ => stack.leave(cx),
     });
 }
 
@@ -82,7 +82,7 @@ fn purge(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         let key = if shape & 2 == 0 { "k1" } else { "state/shared/1" };
         for value in [Some(vec![b'v']), None] {
             let mutation = Mutation { key: key.into(), value, ttl: None, only_if: None };
-            cluster.command(node, |full, cx| full.write(cx, &[mutation], None));
+            cluster.command(node, |stack, cx| stack.write(cx, &[mutation], None));
             cluster.advance(100);
             cluster.deliver(200);
         }
@@ -92,7 +92,7 @@ fn purge(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
         .older_than(Duration::from_secs((shape >> 6).into()))
         .force(shape & 4 == 0)
         .dry_run(shape & 24 == 24);
-    cluster.command(node, |full, cx| full.purge_kv(cx, options));
+    cluster.command(node, |stack, cx| stack.purge_kv(cx, options));
 }
 
 fn load() -> Query {

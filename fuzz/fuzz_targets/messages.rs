@@ -16,5 +16,5 @@ fuzz_target!(|bytes: &[u8]| {
     round_trip::<bruit_stacks::Message>(bytes);
     round_trip::<bruit_stacks::ring::agreement::Message>(bytes);
     round_trip::<bruit_stacks::unicast::Message>(bytes);
-    round_trip::<<bruit_stacks::Full as bruit_proto::Protocol>::Message>(bytes);
+    round_trip::<<bruit_stacks::Stack as bruit_proto::Protocol>::Message>(bytes);
 });

@@ -5,10 +5,10 @@ use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{
     CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall,
 };
-use bruit_stacks::composite::Mailbox;
+use bruit_stacks::stack::Mailbox;
 use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
-use bruit_stacks::{CoreConfig, Full, Membership, Spread, history, lifecycle};
+use bruit_stacks::{CoreConfig, Stack, Membership, Spread, history, lifecycle};
 use bruit_wire::{Envelope, Hello, MAX_FRAME};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -59,7 +59,7 @@ impl Mailbox for AcceptAll {
 }
 
 pub struct Cluster {
-    nodes: Vec<Node<Full>>,
+    nodes: Vec<Node<Stack>>,
     /// What each node has persisted.
     disks: [BTreeMap<Vec<u8>, Vec<u8>>; 3],
     pipes: BTreeMap<End, Pipe>,
@@ -114,7 +114,7 @@ impl Cluster {
         Now { mono: Time(self.micros), wall: Wall(EPOCH + self.micros / 1000) }
     }
 
-    fn start(&mut self, index: usize) -> Node<Full> {
+    fn start(&mut self, index: usize) -> Node<Stack> {
         self.sessions += 1;
         let seed = self.sessions;
         let record = Arc::new(
@@ -125,13 +125,13 @@ impl Cluster {
         let core = CoreConfig { spread: self.spread.clone(), ..CoreConfig::default() };
         let mut lifecycle = lifecycle::Config::default();
         lifecycle.has_seeds = index != 0;
-        let full = Full::full(seed, core, history::Config::default(), record, &restored)
+        let stack = Stack::new(seed, core, history::Config::default(), record, &restored)
             .with_membership(self.membership, Arc::default())
             .into_agent(lifecycle, &restored, |parts| {
                 parts.mailbox = Some(Box::new(AcceptAll));
                 parts.queries = Some(Box::new(AcceptAll));
             });
-        let mut node = Node::new(Settings::new(id(index), seed), full, Box::new(NoPeers));
+        let mut node = Node::new(Settings::new(id(index), seed), stack, Box::new(NoPeers));
         node.start(self.now());
         node
     }
@@ -163,14 +163,14 @@ impl Cluster {
     /// Joins a node through the previous one.
     pub fn join(&mut self, index: usize) {
         let contact = self.nodes[index].contact(address((index + NAMES.len() - 1) % NAMES.len()));
-        self.command(index, |full, cx| full.join(cx, &[contact]));
+        self.command(index, |stack, cx| stack.join(cx, &[contact]));
     }
 
     /// Runs a command on a node and discards its result: any command may be refused.
     pub fn command<R>(
         &mut self,
         index: usize,
-        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+        f: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> R,
     ) {
         let now = self.now();
         self.nodes[index].command(now, f);

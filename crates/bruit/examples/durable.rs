@@ -46,7 +46,7 @@ async fn run(name: &str, bind: &str, dir: &str) -> Result<(), Box<dyn Error>> {
             line = lines.next_line() => {
                 let Some(line) = line? else { return Ok(()) };
                 node.handle()
-                    .command(move |full, cx| full.append(cx, Operation::Join, &line, "input"))
+                    .command(move |stack, cx| stack.append(cx, Operation::Join, &line, "input"))
                     .await??;
             }
         }

@@ -26,14 +26,10 @@ use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::parts::Parts;
 use bruit_stacks::swim::Status;
-use bruit_stacks::{CoreConfig, Full, Membership, kv, lifecycle};
+use bruit_stacks::{CoreConfig, Membership, Stack, kv, lifecycle};
 use starting::{Built, Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
-
-/// The storage key prefix of the key-value store. It can hold millions of rows, so it has a
-/// separate log.
-const KV_KEY_PREFIX: u8 = 8;
 
 impl Builder {
     /// Starts the node. If there are seeds, it joins the cluster in the background; use
@@ -165,9 +161,9 @@ impl Builder {
             has_disk,
         })?;
         let kv_log = SeparateLog {
-            prefix: KV_KEY_PREFIX,
-            options: Options { damage_marker: Some(Full::KV_DAMAGE_MARKER.into()), reserve: true },
-            generation_row: Some(&Full::KV_GENERATION_ROW),
+            prefix: Stack::KV_KEY_PREFIX,
+            options: Options { damage_marker: Some(Stack::KV_DAMAGE_MARKER.into()), reserve: true },
+            generation_row: Some(&Stack::KV_GENERATION_ROW),
         };
         let mut bound = driver.separate_log_with(kv_log).seeds(seeds.clone()).open().await?;
         features.open(&mut bound).await?;
@@ -190,10 +186,10 @@ impl Builder {
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
             lifecycle.records_join = is_new && lifecycle.has_seeds;
             let make = |local: &mut Local| {
-                let base = base_stack(config, max_event_rate, membership, local)
-                    .with_pause_tolerance(pause_tolerance);
+                let base = base_stack(config, max_event_rate, membership, local);
                 let mut parts = Parts::default();
                 parts.lifecycle = lifecycle;
+                parts.pause_tolerance = Some(pause_tolerance);
                 parts.outage_tolerance = outage_tolerance;
                 parts.status_listener =
                     Some(Box::new(move |status| _ = status_sender.send_replace(status)));
@@ -202,16 +198,16 @@ impl Builder {
             };
             let mut missed = report_missed();
             let mut disruptions = DisruptionLog::default();
-            let inspect = Box::new(move |full: &Full| {
-                disruptions.update(full.swim());
-                update_local_record(full);
-                missed(full)
+            let inspect = Box::new(move |stack: &Stack| {
+                disruptions.update(stack.swim());
+                update_local_record(stack);
+                missed(stack)
             });
             let hooks = Hooks {
-                map_event: Box::new(move |full: &Full, event| {
-                    let event = from_stack_event(full, event)?;
+                map_event: Box::new(move |stack: &Stack, event| {
+                    let event = from_stack_event(stack, event)?;
                     transitions.count(&event);
-                    log_member_change(full, &event);
+                    log_member_change(stack, &event);
                     Some(event)
                 }),
                 map_mismatch: if is_manual { map_manual_mismatch } else { map_mismatch },
@@ -242,13 +238,13 @@ impl Builder {
 }
 
 /// Persists the database again from memory, after damaged records were dropped from its log.
-fn rewrite_log(full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>) {
-    full.in_kv(cx, |kv, cx| kv.rewrite_log(cx));
+fn rewrite_log(stack: &mut Stack, cx: &mut bruit_proto::Context<'_, Stack>) {
+    stack.in_kv(cx, |kv, cx| kv.rewrite_log(cx));
 }
 
-fn has_left(full: &Full, peer: Option<PeerId>) -> bool {
-    let member = peer.and_then(|peer| full.swim().last_known(peer));
-    full.swim().is_leaving() || member.is_some_and(|member| member.status == Status::Left)
+fn has_left(stack: &Stack, peer: Option<PeerId>) -> bool {
+    let member = peer.and_then(|peer| stack.swim().last_known(peer));
+    stack.swim().is_leaving() || member.is_some_and(|member| member.status == Status::Left)
 }
 
 /// Creates the stack to which features are added: membership, events and the history.
@@ -257,9 +253,9 @@ pub(crate) fn base_stack(
     max_event_rate: Option<MaxRate>,
     membership: Membership,
     local: &Local,
-) -> Full {
+) -> Stack {
     let history = config.history();
     config.events.max_rate = max_event_rate.or(config.events.max_rate);
-    let full = Full::full(local.seed, config, history, Arc::clone(&local.record), &local.restored);
-    full.with_membership(membership, Arc::default())
+    let stack = Stack::new(local.seed, config, history, Arc::clone(&local.record), &local.restored);
+    stack.with_membership(membership, Arc::default())
 }

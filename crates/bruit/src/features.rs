@@ -29,7 +29,7 @@ use crate::types::error::StartError;
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Restored, Tags};
 use bruit_stacks::parts::Parts;
-use bruit_stacks::{Full, FullEvent, Membership};
+use bruit_stacks::{Event as StackEvent, Membership, Stack};
 use std::future::ready;
 use std::pin::Pin;
 
@@ -120,11 +120,11 @@ impl Features {
 
     pub(crate) fn install(
         &mut self,
-        base: Full,
+        base: Stack,
         mut parts: Parts,
         local: &Local,
         extensions: &mut Extensions,
-    ) -> Full {
+    ) -> Stack {
         for feature in &mut self.0 {
             feature.install(&mut parts, local, extensions);
         }
@@ -145,14 +145,11 @@ impl Features {
 }
 
 /// Converts an event of the stack into the one that subscribers receive, if there is one.
-pub(crate) fn from_stack_event(full: &Full, event: FullEvent) -> Option<Event> {
+pub(crate) fn from_stack_event(stack: &Stack, event: StackEvent) -> Option<Event> {
     match event {
-        FullEvent::Core(event) => from_core_event(full, event),
-        FullEvent::Own(event) => from_history_event(full, event),
+        StackEvent::History(event) => from_history_event(stack, event),
         #[cfg(feature = "state")]
-        FullEvent::Also(event) => state::setup::from_state_event(full, event),
-        #[cfg(not(feature = "state"))]
-        #[allow(unreachable_patterns)]
-        FullEvent::Also(_) => None,
+        StackEvent::State(event) => state::setup::from_state_event(stack, event),
+        event => from_core_event(stack, event),
     }
 }

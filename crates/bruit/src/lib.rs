@@ -197,8 +197,6 @@ pub use bruit_stacks::swim::{
     ProbeStep, Profile, Status, SuspicionOutcome, SuspicionRecord,
 };
 pub use bruit_stacks::unicast::Undelivered;
-#[doc(hidden)]
-pub use bruit_stacks::{Core, Full};
 pub use bruit_stacks::{CoreConfig, Membership, Spread};
 pub use builder::starting::Starting;
 #[cfg(feature = "aggregate")]

@@ -34,7 +34,7 @@ use crate::runtime::task::ControlMessage;
 use crate::runtime::watch;
 use crate::types::error::StartError;
 use crate::types::event::Event;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use extension::{Extension, Extensions};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -58,7 +58,7 @@ use tokio::sync::oneshot;
 #[derive(Clone, Debug)]
 #[must_use = "the node stops when its last clone is dropped"]
 pub struct Node {
-    handle: Handle<Full, Event>,
+    handle: Handle<Stack, Event>,
     /// The name under which this handle's actions are recorded in the history.
     requester: Arc<str>,
     lifecycle: watch::Receiver<bruit_stacks::lifecycle::Status>,
@@ -68,7 +68,7 @@ pub struct Node {
 
 impl Node {
     pub(crate) fn new(
-        handle: Handle<Full, Event>,
+        handle: Handle<Stack, Event>,
         lifecycle: watch::Receiver<bruit_stacks::lifecycle::Status>,
         extensions: Extensions,
     ) -> Node {
@@ -82,8 +82,8 @@ impl Node {
         let extensions = Arc::clone(&self.extensions);
         self.handle.commands().send_detached(ControlMessage::Command(Box::new(
             move |node, now| {
-                let outcome = node.command(now, |full, cx| {
-                    extensions.iter().try_for_each(|extension| extension.on_start(full, cx))
+                let outcome = node.command(now, |stack, cx| {
+                    extensions.iter().try_for_each(|extension| extension.on_start(stack, cx))
                 });
                 _ = respond.send(outcome);
             },

@@ -87,7 +87,7 @@ mod state;
 use crate::builder::base_stack;
 use crate::features::from_stack_event;
 use crate::node::events::{JOINING_RETRY_INTERVAL, RATE_LIMIT_TIMEOUT};
-use crate::runtime::driver::{Local, Stack};
+use crate::runtime::driver::{self, Local};
 use crate::types::event::Event;
 use assembly::Assembly;
 use bruit_node::{Node, Settings};
@@ -97,7 +97,7 @@ use bruit_sim::name;
 use bruit_stacks::events::{EventId, Filter, Refused};
 use bruit_stacks::history::{self, Entry, EntryId, Operation};
 use bruit_stacks::swim::{Member, Status};
-use bruit_stacks::{CoreConfig, Full, Membership};
+use bruit_stacks::{CoreConfig, Membership, Stack};
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -142,7 +142,7 @@ pub(crate) type Join<P> = fn(&mut P, &mut Context<'_, P>, &[PeerId]);
 /// The nodes start and join node 0 when the cluster is first used. Every method panics if it is
 /// given the number of a node that the cluster does not have.
 #[doc(alias = "simulator")]
-pub struct Cluster<P: Protocol = Full> {
+pub struct Cluster<P: Protocol = Stack> {
     n: u32,
     seed: u64,
     links: Links,
@@ -194,12 +194,12 @@ fn lock(events: &CustomEvents) -> MutexGuard<'_, Vec<(String, Box<dyn Any + Send
     events.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Creates a cluster of `n` nodes with the default protocol stack.
-    pub fn new(n: u32) -> Cluster<Full> {
+    pub fn new(n: u32) -> Cluster<Stack> {
         let config = CoreConfig::default();
         let make = move |local: &Local| base_stack(config.clone(), None, Membership::Full, local);
-        Cluster::with_protocol(n, make, Full::join).with_features(|_| {})
+        Cluster::with_protocol(n, make, Stack::join).with_features(|_| {})
     }
 
     /// Adds a custom protocol to every node, as
@@ -212,18 +212,18 @@ impl Cluster<Full> {
         mut self,
         name: &'static str,
         mut make: impl FnMut(&Local) -> P + 'static,
-    ) -> Cluster<Full>
+    ) -> Cluster<Stack>
     where
-        P: Stack,
+        P: driver::Stack,
     {
-        let mut full = self.make.take().expect("set the protocol before the cluster runs");
+        let mut stack = self.make.take().expect("set the protocol before the cluster runs");
         let events = Arc::clone(&self.custom_events);
         self.make = Some(Box::new(move |local| {
             let events = Arc::clone(&events);
             let node = local.record.name().to_owned();
             let publish =
                 move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
-            full(local).with_custom(custom::AnyProtocol::new(name, make(local), publish))
+            stack(local).with_custom(custom::AnyProtocol::new(name, make(local), publish))
         }));
         self
     }
@@ -232,12 +232,12 @@ impl Cluster<Full> {
     ///
     /// # Panics
     /// Panics if the node has no custom protocol of type `P`.
-    pub fn custom_protocol<P: Stack>(&mut self, i: u32) -> &P {
+    pub fn custom_protocol<P: driver::Stack>(&mut self, i: u32) -> &P {
         self.protocol(i).custom().expect("the cluster has a custom protocol of this type")
     }
 
     /// Returns the events that the custom protocol of node `i` has emitted since the last call.
-    pub fn custom_events<P: Stack>(&mut self, i: u32) -> Vec<P::Event> {
+    pub fn custom_events<P: driver::Stack>(&mut self, i: u32) -> Vec<P::Event> {
         self.check_node(i);
         self.world();
         let mut events = lock(&self.custom_events);
@@ -265,12 +265,12 @@ impl Cluster<Full> {
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
         let end = self.world().now() + RATE_LIMIT_TIMEOUT;
         loop {
-            while let Some(pause) =
-                self.command(i, |full, cx| full.events().throttle_delay(cx.now, full.swim().len()))
+            while let Some(pause) = self
+                .command(i, |stack, cx| stack.events().throttle_delay(cx.now, stack.swim().len()))
             {
                 self.run(pause);
             }
-            match self.command(i, |full, cx| full.event(cx, name, payload, Filter::all())) {
+            match self.command(i, |stack, cx| stack.event(cx, name, payload, Filter::all())) {
                 Err(Refused::Joining) if self.world().now() < end => {
                     self.run(JOINING_RETRY_INTERVAL)
                 }
@@ -291,7 +291,7 @@ impl Cluster<Full> {
         node: &str,
         by: &str,
     ) -> Result<EntryId, history::Refused> {
-        self.command(i, |full, cx| full.append(cx, what, node, by))
+        self.command(i, |stack, cx| stack.append(cx, what, node, by))
     }
 
     /// Returns the history of operator actions on node `i`, as
@@ -480,7 +480,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
             (0..n).filter(|j| *j != i && world.is_up(*j)).min_by_key(|j| world.is_suspended(*j));
         if let Some(assembly) = &self.assembly {
             assembly.borrow_mut().seeds = seed.into_iter().map(name).collect();
-            self.world().disk(i).set_damage_marker(&Full::KV_DAMAGE_MARKER);
+            self.world().disk(i).set_damage_marker(&Stack::KV_DAMAGE_MARKER);
         }
         let world = self.world();
         world.start(i);
@@ -494,7 +494,7 @@ impl<P: Protocol<Message: Wire> + 'static> Cluster<P> {
 
 /// Returns whether every running node considers exactly the running nodes alive. A suspended node
 /// does not count as running.
-pub fn converged(world: &World<Full>) -> bool {
+pub fn converged(world: &World<Stack>) -> bool {
     let up: Vec<u32> =
         (0..world.len()).filter(|i| world.is_up(*i) && !world.is_suspended(*i)).collect();
     let mut ids: Vec<PeerId> = up.iter().map(|i| bruit_sim::id(*i)).collect();

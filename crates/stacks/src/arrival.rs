@@ -7,7 +7,6 @@
 //!
 //! Only faulty members run into the timeout.
 
-#[cfg(feature = "state")]
 pub(crate) mod endpoint;
 #[cfg(test)]
 mod tests;
@@ -54,10 +53,6 @@ pub(crate) struct Runs {
 
 /// How much of a member's endpoint state this node holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(
-    not(any(test, feature = "state")),
-    expect(dead_code, reason = "only endpoint state reports this")
-)]
 pub(crate) enum Received {
     All,
     /// The values up to this version, which is zero if nothing of the current process has arrived.

@@ -79,7 +79,7 @@ const MIN_PLUMTREE_INTERVAL: Duration = Duration::from_millis(10);
 #[doc(alias = "disseminator")]
 pub struct Carrier {
     disseminator: Disseminator,
-    wiring: Wiring<Said>,
+    wiring: Wiring<PartEvent>,
 }
 
 #[derive(Debug)]
@@ -118,7 +118,7 @@ pub enum Timer {
 
 /// An event that a dissemination protocol emits to its [`Carrier`].
 #[derive(Debug)]
-pub enum Said {
+pub enum PartEvent {
     /// A rumor mongering event.
     Rumor(rumor::Event<Stamp, CarriedEvent>),
     /// A direct mail event.
@@ -271,13 +271,13 @@ impl Carrier {
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(emitted) = self.wiring.next_event() {
             match emitted {
-                Said::Rumor(rumor::Event::News { item, via, hop })
-                | Said::Mail(mail::Event::News { item, via, hop })
-                | Said::Tree(tree::Event::News { item, via, hop })
-                | Said::Plumtree(plumtree::Event::News { item, via, hop }) => {
+                PartEvent::Rumor(rumor::Event::News { item, via, hop })
+                | PartEvent::Mail(mail::Event::News { item, via, hop })
+                | PartEvent::Tree(tree::Event::News { item, via, hop })
+                | PartEvent::Plumtree(plumtree::Event::News { item, via, hop }) => {
                     cx.notify(Received { parcel: item, via, hop })
                 }
-                Said::Rumor(rumor::Event::Removed(_)) => {}
+                PartEvent::Rumor(rumor::Event::Removed(_)) => {}
             }
         }
     }

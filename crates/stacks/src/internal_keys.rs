@@ -3,13 +3,12 @@
 //! Released agents read these names, so they cannot move to a private namespace. A name stays
 //! available to users wherever no peer would take the value for an announcement.
 
-use crate::Full;
-use crate::composite::shared::path;
-use crate::composite::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY, REVISION_KEY};
 use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
-use bruit_proto::reserved::{STATE_PROCESS_MARKER_KEY, STATE_REVISION_MARKER_KEY};
-use bruit_state::Key;
+use crate::stack::shared::path;
+use crate::stack::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+use crate::{Protocols, Stack};
+use bruit_state::{Key, PROCESS_MARKER_KEY, REVISION_KEY, REVISION_MARKER_KEY};
 
 /// The key under which an agent publishes the ids of its encryption keys.
 const ENCRYPTION_KEYS: &str = "bruit.keys";
@@ -27,7 +26,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
     match &*key.name {
         _ if key.is_shared() => is_claim(key),
         _ if bruit_state::is_key_list(key, value) => true,
-        STATE_REVISION_MARKER_KEY | STATE_PROCESS_MARKER_KEY => true,
+        REVISION_MARKER_KEY | PROCESS_MARKER_KEY => true,
         KV_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
@@ -43,7 +42,7 @@ pub(crate) fn is_internal(key: &Key, value: &str) -> bool {
     is_announcement(key, value) || (!key.is_shared() && &*key.name == PROTOCOLS_KEY)
 }
 
-impl Full {
+impl Protocols {
     /// Returns whether writing `value` to a key of endpoint state, or removing the key if it is
     /// `None`, would change an internal key.
     pub fn is_reserved(&self, key: &Key, value: Option<&str>) -> bool {
@@ -64,7 +63,9 @@ impl Full {
     pub(crate) fn is_internal_value(&self, key: &Key, value: &str) -> bool {
         is_announcement(key, value) || (&*key.name == PROTOCOLS_KEY && self.custom.get().is_some())
     }
+}
 
+impl Stack {
     /// Returns the key of the key-value store that holds a shared key of endpoint state.
     pub fn shared_key_in_kv(key: &Key) -> String {
         path::encode(key)

@@ -27,13 +27,14 @@
 //! | `probes`, `message` | asking other nodes where they stand, and answering them |
 //! | `seeds` | which seeds have been reached |
 //! | `departure` | the steps of a graceful leave |
-//! | `hook` | the connection to the other protocols of the stack |
+//! | `feature`, `commands` | the connection to the other protocols, and what a driver calls |
 //! | `readiness` | whether the node serves all its features |
 
+mod commands;
 mod decision;
 mod departure;
+mod feature;
 mod founding;
-mod hook;
 mod identity;
 mod init;
 mod inputs;
@@ -52,20 +53,20 @@ mod status;
 pub use departure::{DEFAULT_HANDOVER_TIMEOUT, Departure};
 pub use identity::{Bootstrap, ForeignCluster};
 pub use init::{InitRefusal, Vote};
-pub use message::{Answer, ClusterStatus};
+pub use message::{Answer, ClusterStatus, Message};
 pub use obstacle::Obstacle;
 pub use readiness::Unready;
 pub use seeds::{Seed, SeedAddress};
 pub use status::{Phase, Status, Wait};
 
-pub(crate) use message::Probe;
+pub(crate) use feature::LifecycleFeature;
 pub(crate) use missing::Offer;
 
 use bruit_proto::{
     Context, Duration, Origin, Path, PeerId, Peers, PersistError, Protocol, Receipt, Restored,
     StreamEvent, StreamId, Time,
 };
-use bruit_swim::Swim;
+use bruit_swim::{LifecycleProbe, Swim};
 use identity::Identity;
 use init::Init;
 use link::Link;
@@ -75,6 +76,7 @@ use probes::Probes;
 use row::Row;
 use seeds::Seeds;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::net::SocketAddr;
 
 /// How long a node waits to be called before it concludes that no cluster knows it: four calls, of
@@ -98,7 +100,7 @@ const LOOKUP_GROUP: u32 = 16;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// Whether the node has seeds, whose addresses [`report_seeds`](crate::Full::report_seeds)
+    /// Whether the node has seeds, whose addresses [`report_seeds`](crate::Stack::report_seeds)
     /// provides.
     pub has_seeds: bool,
     /// Whether other nodes may know this node's address as that of a seed. It then listens for them
@@ -117,25 +119,16 @@ pub struct Config {
 /// A callback that receives the status whenever it changes. It is called during the node's turn.
 pub type Listener = Box<dyn FnMut(Status) + Send>;
 
-/// A callback that receives the outcome of [`init`](crate::Full::init).
+/// A callback that receives the outcome of [`init`](crate::Stack::init).
 pub type InitListener = Box<dyn FnOnce(Result<(), InitRefusal>) + Send>;
-
-/// The only timer of the lifecycle.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Timer {
-    /// The earliest deadline has passed.
-    Wake,
-}
 
 /// Work that the lifecycle leaves to the stack, because it involves the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Request {
-    /// Send a ping with this sequence number, in a datagram or on a stream that the lifecycle has
-    /// opened.
-    Ping { to: PeerId, seq: u32, stream: Option<StreamId> },
+    /// Send a probe, in a datagram or on a stream that the lifecycle has opened.
+    Probe { to: PeerId, probe: LifecycleProbe, stream: Option<StreamId> },
     /// Compare the member list with that of this node or contact.
     Reconcile(PeerId),
     /// This node belongs to a cluster that is about to merge with the local one.
@@ -183,8 +176,6 @@ pub struct Lifecycle {
     probes: Probes,
     /// The status at the end of the last turn.
     status: Status,
-    /// When [`Timer::Wake`] fires.
-    armed: Option<Time>,
 }
 
 type Cx<'a, 'b> = &'a mut Context<'b, Lifecycle>;
@@ -215,7 +206,6 @@ impl Lifecycle {
             seeds: Seeds::default(),
             probes: Probes::default(),
             status: Status::default(),
-            armed: None,
         }
     }
 
@@ -266,7 +256,6 @@ impl Lifecycle {
         self.link.phase() == Phase::Searching
     }
 
-    #[cfg(feature = "state")]
     pub(crate) fn has_lost(&self, peer: PeerId) -> bool {
         self.link.has_lost(peer)
     }
@@ -293,18 +282,11 @@ impl Lifecycle {
         let founding = earliest(self.identity.deadline(), self.init.deadline());
         earliest(earliest(decision, probe), earliest(self.advance_missing(cx, swim), founding))
     }
-
-    pub(crate) fn arm(&mut self, cx: Cx<'_, '_>, deadline: Option<Time>) {
-        if let Some(at) = deadline.filter(|at| self.armed.is_none_or(|armed| *at < armed)) {
-            self.armed = Some(at);
-            cx.set(Timer::Wake, at.since(cx.now));
-        }
-    }
 }
 
 impl Protocol for Lifecycle {
-    type Message = Answer;
-    type Timer = Timer;
+    type Message = Message;
+    type Timer = Infallible;
     type Event = Request;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
@@ -314,12 +296,12 @@ impl Protocol for Lifecycle {
         self.probes.next_call = cx.now + CALL_INTERVAL;
     }
 
-    fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, answer: Answer) {
-        self.on_answer(cx, from, answer);
+    fn on_message(&mut self, _: &mut Context<'_, Self>, _: Origin, _: Message) {
+        unreachable!("the stack handles the messages, together with membership");
     }
 
-    fn on_timer(&mut self, _: &mut Context<'_, Self>, _: Timer) {
-        self.armed = None;
+    fn on_timer(&mut self, _: &mut Context<'_, Self>, timer: Infallible) {
+        match timer {}
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {

@@ -4,23 +4,25 @@
 //! arrive separately, so the reads here omit the keys of any process but the one that membership
 //! lists as live. The keys of a dead member stay readable. Protocols read endpoint state directly.
 
-use crate::Full;
-use bruit_proto::{Context, PeerId};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::PeerId;
 use bruit_state::{Endpoint, Key, Refused, Value};
 use std::collections::BTreeMap;
 
-impl Full {
+impl Stack {
     /// Sets one of this node's own keys for the application. Returns `None` without endpoint state.
     pub fn set_own_key(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         key: &str,
         value: &str,
     ) -> Option<Result<u64, Refused>> {
         let session = self.swim().me().record.session();
         self.in_state(cx, |state, cx| state.set_from(cx, session, key, value))
     }
+}
 
+impl Protocols {
     /// Returns the value of one of a node's own keys.
     pub fn own_key(&self, node: PeerId, key: &str) -> Option<&Value> {
         let value = self.state()?.get(node, key)?;
@@ -49,7 +51,7 @@ impl Full {
         Some(endpoint)
     }
 
-    /// Returns the [`endpoint_snapshot`](Full::endpoint_snapshot) of every node.
+    /// Returns the [`endpoint_snapshot`](Protocols::endpoint_snapshot) of every node.
     pub fn endpoint_snapshots(&self) -> BTreeMap<PeerId, Endpoint> {
         let mut all = self.state().map(|state| state.snapshot()).unwrap_or_default();
         for (node, endpoint) in &mut all {

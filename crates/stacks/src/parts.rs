@@ -1,14 +1,12 @@
 //! The one place that assembles a node's stack, for the library, the simulator and the tests.
 //!
 //! The library starts from [`Parts::default`], and each enabled feature adds its part. A simulation
-//! calls `Full::into_agent`, so that it runs what an agent runs unless it says otherwise.
+//! calls `Stack::into_agent`, so that it runs what an agent runs unless it says otherwise.
 
-#[cfg(feature = "state")]
 mod agent;
 
-use crate::composite::{self, Mailbox, Watcher};
-use crate::{Full, aggregate, kv, lifecycle, query};
-#[cfg(feature = "state")]
+use crate::stack::{Listener, Mailbox, Watcher};
+use crate::{Stack, aggregate, kv, lifecycle, query};
 use crate::{ring_membership, service, state};
 use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Duration, PeerId, Record, Restored};
@@ -22,6 +20,8 @@ pub struct Parts {
     pub lifecycle: lifecycle::Config,
     /// Receives the status of the lifecycle.
     pub status_listener: Option<lifecycle::Listener>,
+    /// How long a paused member stays suspect, or `None` for the default.
+    pub pause_tolerance: Option<Duration>,
     /// The shortest suspicion of a silent member, or `None` for the default of the profile.
     pub outage_tolerance: Option<Duration>,
     /// Whether the node also emits the events that are not new to it.
@@ -31,16 +31,12 @@ pub struct Parts {
     /// Queries.
     pub queries: Option<Box<dyn query::Listener>>,
     /// Endpoint state, which the ring and services need.
-    #[cfg(feature = "state")]
     pub state: Option<Arc<state::Config>>,
     /// The hash ring.
-    #[cfg(feature = "state")]
     pub ring: Option<RingPart>,
     /// Service discovery.
-    #[cfg(feature = "state")]
     pub services: Option<ServicesPart>,
     /// The results of the node's own checks, with which its service discovery starts.
-    #[cfg(feature = "state")]
     pub node_checks: Vec<service::NodeCheck>,
     /// Aggregates.
     pub aggregate: Option<AggregatePart>,
@@ -51,7 +47,6 @@ pub struct Parts {
 }
 
 /// A node's membership of the hash ring.
-#[cfg(feature = "state")]
 pub struct RingPart {
     /// The settings of the ring.
     pub config: Arc<ring_membership::Config>,
@@ -62,7 +57,6 @@ pub struct RingPart {
 }
 
 /// A node's service discovery.
-#[cfg(feature = "state")]
 pub struct ServicesPart {
     /// The instances with which the node starts.
     pub instances: Vec<service::Service>,
@@ -72,7 +66,6 @@ pub struct ServicesPart {
     pub listener: service::CatalogListener,
 }
 
-#[cfg(feature = "state")]
 impl ServicesPart {
     /// Offers `instances`, with the default settings and without a listener.
     pub fn new(instances: Vec<service::Service>) -> ServicesPart {
@@ -87,7 +80,7 @@ pub struct AggregatePart {
     /// Whether queries also include the members that do not announce aggregation.
     pub queries_all_members: bool,
     /// Receives its events.
-    pub listener: composite::Listener,
+    pub listener: Listener,
 }
 
 impl AggregatePart {
@@ -111,7 +104,7 @@ pub struct KvPart {
 }
 
 impl KvPart {
-    /// Builds the replica from the rows of [`Full::take_kv`], without a watcher. That takes seconds
+    /// Builds the replica from the rows of [`Stack::take_kv`], without a watcher. That takes seconds
     /// for millions of keys.
     ///
     /// # Panics
@@ -126,56 +119,54 @@ impl KvPart {
     }
 }
 
-impl Full {
+impl Stack {
     /// Adds `parts`. Call this before the node starts, with the rows that were passed to
-    /// [`full`](Full::full).
+    /// [`new`](Stack::new).
     ///
     /// # Panics
     /// Panics if the settings of a part are invalid.
     #[must_use]
-    #[cfg_attr(not(feature = "state"), expect(unused_variables))]
-    pub fn with_parts(self, parts: Parts, restored: &Restored) -> Full {
-        // The hooks of the parts run in this order, and endpoint state precedes those that use it.
+    pub fn with_parts(self, parts: Parts, restored: &Restored) -> Stack {
         let listener = parts.status_listener.unwrap_or_else(|| Box::new(drop));
-        let mut full = self.with_lifecycle(parts.lifecycle, listener);
-        let swim = &mut full.core.swim;
+        let mut stack = self.with_lifecycle(parts.lifecycle, listener);
+        let swim = &mut stack.protocols.swim;
+        if let Some(tolerance) = parts.pause_tolerance {
+            swim.set_pause_tolerance(tolerance);
+        }
         swim.set_outage_tolerance(
             parts.outage_tolerance.unwrap_or(swim.default_outage_tolerance()),
         );
         if parts.marks_events {
-            full = full.with_event_marks();
+            stack = stack.with_event_marks();
         }
         if let Some(mailbox) = parts.mailbox {
-            full = full.with_mailbox(mailbox);
+            stack = stack.with_mailbox(mailbox);
         }
         if let Some(listener) = parts.queries {
-            full = full.with_queries(listener);
+            stack = stack.with_queries(listener);
         }
-        #[cfg(feature = "state")]
-        {
-            if let Some(config) = parts.state {
-                full = full.with_state(config, restored).announcing_revision();
-            }
-            full = match parts.ring {
-                Some(ring) => full.with_ring(ring.config, ring.status, restored, ring.listener),
-                None => full.without_ring(restored),
-            };
-            if let Some(services) = parts.services {
-                full = full.with_services_part(services, parts.node_checks);
-            }
+        if let Some(config) = parts.state {
+            stack = stack.with_state(config, restored).announcing_revision();
+        }
+        stack = match parts.ring {
+            Some(ring) => stack.with_ring(ring.config, ring.status, restored, ring.listener),
+            None => stack.without_ring(restored),
+        };
+        if let Some(services) = parts.services {
+            stack = stack.with_services_part(services, parts.node_checks);
         }
         if let Some(aggregate) = parts.aggregate {
-            full = full.with_aggregate(aggregate.protocol, aggregate.listener);
+            stack = stack.with_aggregate(aggregate.protocol, aggregate.listener);
             if aggregate.queries_all_members {
-                full = full.aggregating_over_all_members();
+                stack = stack.aggregating_over_all_members();
             }
         }
         if let Some(kv) = parts.kv {
-            full = full.with_kv(kv.replica, kv.watcher);
+            stack = stack.with_kv(kv.replica, kv.watcher);
         }
         if let Some(custom) = parts.custom {
-            full = full.with_custom(custom);
+            stack = stack.with_custom(custom);
         }
-        full
+        stack
     }
 }

@@ -1,6 +1,6 @@
 //! Reports the differences that repair fails to close, with their likely cause and remedy.
 
-use crate::Full;
+use crate::Protocols;
 use bruit_data_structures::Stall;
 use bruit_proto::{Duration, PeerId, Peers, Time, mutant};
 use std::fmt;
@@ -114,7 +114,7 @@ impl fmt::Display for StalledRepair {
     }
 }
 
-impl Full {
+impl Protocols {
     /// Returns the data whose repair has made no progress for [`STALL_AFTER`], although members
     /// keep confirming that it differs.
     pub fn stalled_repairs(&self, now: Time) -> Vec<StalledRepair> {
@@ -123,8 +123,7 @@ impl Full {
         }
         let stalls = [
             (DataSet::Keys, self.kv().and_then(|kv| kv.stall(now))),
-            #[cfg(feature = "state")]
-            (DataSet::Services, self.optional().and_then(|state| state.stall(now))),
+            (DataSet::Services, self.state().and_then(|state| state.stall(now))),
             (DataSet::Events, self.events().stall(now, |peer| self.swim().is_member(peer))),
         ];
         stalls

@@ -1,4 +1,4 @@
-//! The types of queries. [`Composite::with_queries`](crate::Composite::with_queries) adds them to a
+//! The types of queries. [`Stack::with_queries`](crate::Stack::with_queries) adds them to a
 //! stack.
 
 pub use bruit_query::{
@@ -10,7 +10,7 @@ pub use bruit_query::{
 /// The application's side of queries. Its methods are called during the node's turn.
 pub trait Listener: Send {
     /// Handles a query for this node. Returns the outcome, or `None` to report it later with
-    /// [`Composite::answer_query`](crate::Composite::answer_query).
+    /// [`Stack::answer_query`](crate::Stack::answer_query).
     fn on_request(&mut self, request: Request) -> Option<Outcome>;
     /// Called when the asker cancels a query that has not been answered. It should be refused
     /// unless it has started.

@@ -4,11 +4,10 @@
 //! nodes compare only their live members. The history does reach them, so each node also applies
 //! the removals that it learns from there.
 
-use crate::composite::TurnHook;
-use crate::core::CoreWiring;
-use crate::{Event, Full, FullEvent};
+use crate::Event;
+use crate::stack::{Cx, Protocols, Stack};
 use bruit_history::{self as history, Entry, Operation};
-use bruit_proto::{Change, Context, Duration, PeerId, Wall};
+use bruit_proto::{Change, Duration, PeerId, Wall};
 use bruit_swim::{Member, MissingMember, Refused, Status};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,43 +27,41 @@ struct PendingRemoval {
     prune: bool,
 }
 
-impl TurnHook<Full> for RecordedRemovals {
-    fn on_event(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, event: &FullEvent) {
+impl RecordedRemovals {
+    pub(crate) fn on_event(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>, event: &Event) {
         match event {
-            FullEvent::Own(history::Event::Learned(entry)) if is_removal(entry) => {
-                self.on_entry(full, cx, entry);
+            Event::History(history::Event::Learned(entry)) if is_removal(entry) => {
+                self.on_entry(protocols, cx, entry);
             }
-            FullEvent::Core(Event::Member { peer, change: Change::Down | Change::Left }) => {
+            Event::Member { peer, change: Change::Down | Change::Left } => {
                 if let Some(PendingRemoval { incarnation, prune }) = self.pending.remove(peer)
-                    && full
+                    && protocols
                         .swim()
                         .member(*peer)
                         .is_some_and(|member| member.incarnation == incarnation)
                 {
-                    mark_left_locally(full, cx, *peer, prune);
+                    mark_left_locally(protocols, cx, *peer, prune);
                 }
             }
             _ => {}
         }
     }
-}
 
-impl RecordedRemovals {
-    fn on_entry(&mut self, full: &mut Full, cx: &mut Context<'_, Full>, entry: &Entry) {
+    fn on_entry(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>, entry: &Entry) {
         let peer = PeerId::named(&entry.node);
-        #[cfg(feature = "state")]
         if entry.what == Operation::Prune {
-            full.in_state(cx, |state, cx| state.drop_if_retired(cx, peer));
+            protocols.change_state(cx, |state, cx| state.drop_if_retired(cx, peer));
         }
         // Membership shows a stopped member and a removed one alike as left.
-        if entry.what != Operation::Leave && full.awaits_side_of(peer) {
-            full.in_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
+        if entry.what != Operation::Leave && protocols.awaits_side_of(peer) {
+            protocols.change_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
         }
-        let Some(member) = full.swim().member(peer).or_else(|| full.swim().missing_member(peer))
+        let Some(member) =
+            protocols.swim().member(peer).or_else(|| protocols.swim().missing_member(peer))
         else {
             return;
         };
-        if full.last_entry_about(&entry.node).is_none_or(|last| last.id != entry.id) {
+        if protocols.last_entry_about(&entry.node).is_none_or(|last| last.id != entry.id) {
             return;
         }
         // A restart adds no entry, so the entry applies only if it is newer than what this node
@@ -78,7 +75,7 @@ impl RecordedRemovals {
         // Only a leave shows that a silent member has stopped. An operator may remove one that runs
         // behind a partition.
         let is_newer = (entry.what == Operation::Leave && silence > age)
-            || full.swim().predates_long_pause(member);
+            || protocols.swim().predates_long_pause(member);
         let prune = entry.what == Operation::Prune;
         let is_removed = match member.status {
             Status::Left => prune,
@@ -88,22 +85,23 @@ impl RecordedRemovals {
         if is_removed {
             // This is refused only while the node leaves. Endpoint state replicates its own
             // removals.
-            _ = full.in_core(cx, |core, cx| core.force_leave(cx, &entry.node, prune));
+            _ = protocols.call_swim(cx, |swim, cx| swim.force_leave(cx, &entry.node, prune));
+            protocols.request_pass();
         } else if is_newer && member.is_live() {
             self.pending.insert(peer, PendingRemoval { incarnation: member.incarnation, prune });
         } else if is_newer {
-            mark_left_locally(full, cx, peer, prune);
+            mark_left_locally(protocols, cx, peer, prune);
         } else if member.is_restored() {
             // The entry is newer than the data directory, and the members that saw the leave may
             // all be gone.
-            full.core.swim.note_stored_member_left(peer);
+            protocols.swim.note_stored_member_left(peer);
         }
     }
 }
 
-fn mark_left_locally(full: &mut Full, cx: &mut Context<'_, Full>, peer: PeerId, prune: bool) {
-    full.with_swim(cx, |swim, cx| swim.note_missing_member_left(cx, peer, prune));
-    full.request_pass();
+fn mark_left_locally(protocols: &mut Protocols, cx: Cx<'_, '_>, peer: PeerId, prune: bool) {
+    protocols.call_swim(cx, |swim, cx| swim.note_missing_member_left(cx, peer, prune));
+    protocols.request_pass();
 }
 
 fn is_leave(entry: &Entry) -> bool {
@@ -120,14 +118,10 @@ fn entry_age(entry: &Entry, now: Wall) -> Duration {
     Duration::from_millis(now.0.abs_diff(entry.at.0))
 }
 
-impl Full {
+impl Protocols {
     /// Takes over the missing members of another node, except those that have left or were removed
     /// since it lost them.
-    pub(crate) fn learn_missing(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        mut list: Vec<MissingMember>,
-    ) {
+    pub(crate) fn learn_missing(&mut self, cx: Cx<'_, '_>, mut list: Vec<MissingMember>) {
         let mut last_entries: BTreeMap<PeerId, Option<&Entry>> =
             list.iter().map(|missing| (missing.record.id(), None)).collect();
         for entry in self.history().log().iter() {
@@ -139,11 +133,11 @@ impl Full {
             let last = last_entries[&missing.record.id()];
             !last.is_some_and(|entry| is_removal(entry) && missing.age > entry_age(entry, cx.wall))
         });
-        self.with_swim(cx, |swim, cx| swim.learn_missing(cx, list));
+        self.call_swim(cx, |swim, cx| swim.learn_missing(cx, list));
         self.request_pass();
     }
 
-    /// Returns the sorted names of all members that [have left](Full::has_left).
+    /// Returns the sorted names of all members that [have left](Protocols::has_left).
     pub fn left_members(&self) -> Vec<String> {
         let mut last_entries = BTreeMap::new();
         for entry in self.history().log().iter() {
@@ -171,19 +165,27 @@ impl Full {
         }
     }
 
+    /// Returns whether the store waits for the end of a divergence in which `peer` has a side.
+    fn awaits_side_of(&self, peer: PeerId) -> bool {
+        self.kv().is_some_and(|kv| kv.diverged_sides().concat().contains(&peer))
+    }
+
+    fn last_entry_about(&self, name: &str) -> Option<&Entry> {
+        self.history().log().iter().rfind(|entry| &*entry.node == name).map(|entry| &**entry)
+    }
+}
+
+impl Stack {
     /// Marks the member `name` as left; `prune` also removes it from the member list and from
-    /// endpoint state. A member that [has left](Full::has_left) can be pruned even if it is not
+    /// endpoint state. A member that [has left](Protocols::has_left) can be pruned even if it is not
     /// listed.
     ///
     /// # Errors
     /// Fails if no member has this name, or if this node is leaving.
-    pub fn force_leave(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        name: &str,
-        prune: bool,
-    ) -> Result<(), Refused> {
-        match self.in_core(cx, |core, cx| core.force_leave(cx, name, prune)) {
+    pub fn force_leave(&mut self, cx: Cx<'_, '_>, name: &str, prune: bool) -> Result<(), Refused> {
+        let result = self.protocols.call_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
+        self.drain(cx);
+        match result {
             Err(Refused::Unknown(_)) if prune && self.has_left(name) => {}
             result => result?,
         }
@@ -192,7 +194,6 @@ impl Full {
         if self.awaits_side_of(peer) {
             self.in_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
         }
-        #[cfg(feature = "state")]
         if prune {
             self.in_state(cx, |state, cx| state.prune(cx, peer));
         }
@@ -202,7 +203,7 @@ impl Full {
     /// Completes the removal of all dead members. Force-leaves those that are too old to be listed,
     /// and ends the wait of a returning node whose seeds are silent. Returns the names of the
     /// members.
-    pub fn give_up_missing(&mut self, cx: &mut Context<'_, Self>, prune: bool) -> Vec<String> {
+    pub fn give_up_missing(&mut self, cx: Cx<'_, '_>, prune: bool) -> Vec<String> {
         let unlisted = self
             .swim()
             .missing_members()
@@ -211,14 +212,5 @@ impl Full {
         names.retain(|name| self.force_leave(cx, name, prune).is_ok());
         self.give_up_silent_seeds(cx);
         names
-    }
-
-    /// Returns whether the store waits for the end of a divergence in which `peer` has a side.
-    fn awaits_side_of(&self, peer: PeerId) -> bool {
-        self.kv().is_some_and(|kv| kv.diverged_sides().concat().contains(&peer))
-    }
-
-    fn last_entry_about(&self, name: &str) -> Option<&Entry> {
-        self.history().log().iter().rfind(|entry| &*entry.node == name).map(|entry| &**entry)
     }
 }

@@ -9,16 +9,16 @@ mod snapshot;
 
 pub use bruit_ring::{RingStatus, UnknownStatus};
 pub use claim::CLAIMS;
+pub(crate) use control::RingFeature;
 pub use control::{DRAIN_PORT, RoleListener, drain_message};
 pub use snapshot::{Hop, MAX_FORWARDS, RingSnapshot, Route, Unowned};
 
-use crate::Full;
-use bruit_proto::{Context, PeerId, Record, Tags, mutant};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::{PeerId, Record, Tags, mutant};
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::{OnCrash, Version};
 use bruit_state::Refused;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -53,20 +53,9 @@ impl Default for Config {
 }
 
 /// The error for a zone name that is longer than [`MAX_ZONE`]. It contains the length in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the zone tag is too long: {0} bytes, but a ring member may have at most {MAX_ZONE}")]
 pub struct ZoneTooLong(pub usize);
-
-impl fmt::Display for ZoneTooLong {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the zone tag is too long: {} bytes, but a ring member may have at most {MAX_ZONE}",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for ZoneTooLong {}
 
 impl Config {
     /// Validates the tags of a ring member.
@@ -150,12 +139,12 @@ impl RingMember {
     }
 }
 
-impl Full {
+impl Stack {
     /// Publishes this node's ring status and returns it. `Leaving` becomes `Left` if the node owns
     /// no slots.
     ///
-    /// A node that was built [with a ring](Full::with_ring) uses
-    /// [`command_ring`](Full::command_ring) instead.
+    /// A node that was built [with a ring](Stack::with_ring) uses
+    /// [`command_ring`](Stack::command_ring) instead.
     ///
     /// # Errors
     /// Returns [`Refused`] if the node has left the cluster or its endpoint state is full. The
@@ -165,25 +154,44 @@ impl Full {
     /// Panics if the node has no endpoint state.
     pub fn set_ring_status(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         status: RingStatus,
         config: &Config,
     ) -> Result<RingStatus, Refused> {
         let owns = self.ring_member(self.swim().me().id()).is_some_and(|me| me.standing.owns());
         let status = if status == RingStatus::Leaving && !owns { RingStatus::Left } else { status };
-        self.publish_ring_status(cx, status, config)?;
+        self.command(cx, |protocols, cx| protocols.publish_ring_status(cx, status, config))?;
         Ok(status)
     }
 
+    /// Sets the ring that this node uses, and [compares](Protocols::agreement) its version with those of
+    /// the other members.
+    pub fn compare_ring(&mut self, snapshot: &RingSnapshot, config: &Config) {
+        let me = self.swim().me().id();
+        let live = snapshot
+            .members()
+            .iter()
+            .filter(|member| member.is_live())
+            .map(|member| member.record.id());
+        let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: snapshot.version() };
+        self.protocols
+            .agreement
+            .protocol
+            .get_or_insert_default()
+            .set(version, live.filter(|peer| *peer != me));
+    }
+}
+
+impl Protocols {
     fn publish_ring_status(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         status: RingStatus,
         config: &Config,
     ) -> Result<(), Refused> {
         self.update_claim(cx, status, config)?;
         let value = config.serves.map_or_else(|| status.to_string(), |at| format!("{status} {at}"));
-        self.in_state(cx, |state, cx| state.announce(cx, KEY, &value))
+        self.change_state(cx, |state, cx| state.announce(cx, KEY, &value))
             .expect("the ring needs endpoint state")?;
         Ok(())
     }
@@ -216,21 +224,5 @@ impl Full {
                 .or_insert(absent);
         }
         all.into_values().collect()
-    }
-
-    /// Sets the ring that this node uses, and [compares](Full::agreement) its version with those of
-    /// the other members.
-    pub fn compare_ring(&mut self, snapshot: &RingSnapshot, config: &Config) {
-        let me = self.swim().me().id();
-        let live = snapshot
-            .members()
-            .iter()
-            .filter(|member| member.is_live())
-            .map(|member| member.record.id());
-        let version = Version { slots: SLOTS, on_crash: config.on_crash, hash: snapshot.version() };
-        self.agreement
-            .protocol
-            .get_or_insert_default()
-            .set(version, live.filter(|peer| *peer != me));
     }
 }

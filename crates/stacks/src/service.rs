@@ -33,10 +33,10 @@ pub use error::{InvalidService, ServiceError};
 pub use node_checks::NodeCheck;
 pub use selection::Selector;
 
-use crate::composite::TurnHook;
+use crate::Event;
 use crate::parts::ServicesPart;
-use crate::{Full, FullEvent};
-use bruit_proto::{Context, Duration};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::Duration;
 use bruit_state::State;
 use bruit_swim::Member;
 use publication::Publication;
@@ -56,7 +56,9 @@ pub const DEFAULT_STALE_FOR: Duration = Duration::from_secs(300);
 /// synced. It is called during the node's turn.
 pub type CatalogListener = Box<dyn FnMut(Option<Catalog>) + Send>;
 
-struct ServiceHook {
+/// Publishes this node's instances, and keeps the catalog.
+pub(crate) struct ServiceFeature {
+    publication: Publication,
     tracker: Tracker,
     registered: Registrations,
     /// The services to publish in the node's first turn.
@@ -66,32 +68,36 @@ struct ServiceHook {
     listener: CatalogListener,
 }
 
-impl ServiceHook {
+impl ServiceFeature {
     fn with_registrar<R>(
         &mut self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        protocols: &mut Protocols,
+        cx: Cx<'_, '_>,
         f: impl FnOnce(&mut Registrar<'_, '_>) -> R,
     ) -> Option<R> {
-        let me = full.swim().me().id();
-        let session = full.swim().me().record.session();
+        let me = protocols.swim().me().id();
+        let session = protocols.swim().me().record.session();
         let registered = &mut self.registered;
-        full.in_state(cx, |state, cx| f(&mut Registrar { registered, state, cx, me, session }))
+        protocols
+            .change_state(cx, |state, cx| f(&mut Registrar { registered, state, cx, me, session }))
     }
-}
 
-impl TurnHook<Full> for ServiceHook {
-    fn on_event(&mut self, _: &mut Full, _: &mut Context<'_, Full>, event: &FullEvent) {
+    pub(crate) fn on_event(&mut self, event: &Event) {
         self.tracker.observe(event);
     }
 
-    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+    pub(crate) fn advance(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) {
+        self.advance_catalog(protocols, cx);
+        self.publication.advance(protocols, cx);
+    }
+
+    fn advance_catalog(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) {
         if !self.initial_checks.is_empty() {
-            _ = full.publish_node_checks(cx, &std::mem::take(&mut self.initial_checks));
+            _ = protocols.write_node_checks(cx, &std::mem::take(&mut self.initial_checks));
         }
         if !self.initial.is_empty() {
             let initial = std::mem::take(&mut self.initial);
-            self.with_registrar(full, cx, |registrar| {
+            self.with_registrar(protocols, cx, |registrar| {
                 // The reasons for drains get the room that the instances leave.
                 let essential: Vec<Service> =
                     initial.iter().map(Service::without_drain_reasons).collect();
@@ -104,12 +110,12 @@ impl TurnHook<Full> for ServiceHook {
             // The catalog is updated once the events of these writes have been passed on.
             return;
         }
-        let Some(state) = full.state() else { return };
+        let Some(state) = protocols.state() else { return };
         if self.tracker.advance(Sources {
-            swim: full.swim(),
+            swim: protocols.swim(),
             state,
-            lifecycle: full.lifecycle(),
-            arrivals: full.arrivals(),
+            lifecycle: protocols.lifecycle(),
+            arrivals: protocols.arrivals(),
             now: cx.now,
         }) {
             (self.listener)(self.tracker.catalog());
@@ -125,9 +131,9 @@ pub(crate) fn is_from_other_process(state: &State, member: &Member) -> bool {
         && !instances.any(|instance| instance.is_from(member.record.session()))
 }
 
-impl Full {
+impl Stack {
     /// Adds service discovery. Call this before the node starts and after
-    /// [`with_state`](Full::with_state).
+    /// [`with_state`](Stack::with_state).
     ///
     /// `services` must pass [`check_capacity`]. They are published in the first turn, so peers never
     /// see the state of a restarted node without them.
@@ -137,25 +143,29 @@ impl Full {
         services: Vec<Service>,
         stale_for: Duration,
         listener: CatalogListener,
-    ) -> Full {
+    ) -> Stack {
         self.with_services_part(
             ServicesPart { instances: services, stale_for, listener },
             Vec::new(),
         )
     }
 
-    /// Like [`with_services`](Full::with_services), but also publishes the checks of the node in
+    /// Like [`with_services`](Stack::with_services), but also publishes the checks of the node in
     /// the first turn.
-    pub(crate) fn with_services_part(mut self, part: ServicesPart, checks: Vec<NodeCheck>) -> Full {
-        self.add_hook(ServiceHook {
+    pub(crate) fn with_services_part(
+        mut self,
+        part: ServicesPart,
+        checks: Vec<NodeCheck>,
+    ) -> Stack {
+        self.features.services = Some(Box::new(ServiceFeature {
+            publication: Publication::default(),
             tracker: Tracker::new(part.stale_for),
             registered: Registrations::new(),
             initial: part.instances,
             initial_checks: checks,
             listener: part.listener,
-        });
-        self.add_hook(Publication::default());
-        self.track_arrivals();
+        }));
+        self.protocols.track_arrivals();
         self
     }
 
@@ -164,13 +174,12 @@ impl Full {
     /// # Errors
     /// Returns [`ServiceError::NotSynced`] or [`ServiceError::Disabled`].
     pub fn catalog(&self) -> Result<Catalog, ServiceError> {
-        self.tracker()?.catalog().ok_or(ServiceError::NotSynced)
+        self.services()?.tracker.catalog().ok_or(ServiceError::NotSynced)
     }
 
     /// Returns the instances that this node publishes.
     pub fn local_services(&self) -> impl Iterator<Item = &Service> {
-        let hook = self.hook::<ServiceHook>();
-        hook.into_iter().flat_map(|hook| hook.registered.values()).map(|one| &one.service)
+        self.features.services.iter().flat_map(|it| it.registered.values()).map(|one| &one.service)
     }
 
     /// Adds an instance on this node, or replaces the one with its id. Nothing is sent if it is
@@ -181,14 +190,16 @@ impl Full {
     /// leaving. Nothing is changed.
     pub fn register_service(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         service: &Service,
     ) -> Result<(), ServiceError> {
-        let hook = self.hook::<ServiceHook>().ok_or(ServiceError::Disabled)?;
+        let feature = self.services()?;
         if self.swim().is_leaving() {
             return Err(ServiceError::Stopped);
         }
-        if !hook.registered.contains_key(service.id()) && hook.tracker.count_up() >= MAX_INSTANCES {
+        if !feature.registered.contains_key(service.id())
+            && feature.tracker.count_up() >= MAX_INSTANCES
+        {
             return Err(ServiceError::TooManyInstances);
         }
         self.with_registrar(cx, |registrar| registrar.register(service))
@@ -200,26 +211,24 @@ impl Full {
     ///
     /// # Errors
     /// Returns [`ServiceError::Stopped`] or [`ServiceError::Disabled`].
-    pub fn deregister_service(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        id: &str,
-    ) -> Result<bool, ServiceError> {
+    pub fn deregister_service(&mut self, cx: Cx<'_, '_>, id: &str) -> Result<bool, ServiceError> {
         self.with_registrar(cx, |registrar| {
             Ok(registrar.deregister(id)? || registrar.deregister(&id.to_ascii_lowercase())?)
         })
         .ok_or(ServiceError::Disabled)?
     }
 
-    fn tracker(&self) -> Result<&Tracker, ServiceError> {
-        self.hook::<ServiceHook>().map(|hook| &hook.tracker).ok_or(ServiceError::Disabled)
+    fn services(&self) -> Result<&ServiceFeature, ServiceError> {
+        self.features.services.as_deref().ok_or(ServiceError::Disabled)
     }
 
     fn with_registrar<R>(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         f: impl FnOnce(&mut Registrar<'_, '_>) -> R,
     ) -> Option<R> {
-        self.with_hook(cx, |hook: &mut ServiceHook, full, cx| hook.with_registrar(full, cx, f))?
+        let result = self.features.services.as_mut()?.with_registrar(&mut self.protocols, cx, f);
+        self.drain(cx);
+        result
     }
 }

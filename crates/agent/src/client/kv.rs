@@ -74,7 +74,7 @@ pub(super) async fn run(
                 is_empty &= page.is_empty();
                 for entry in &page {
                     let entry: Entry = decode(entry)?;
-                    if !bruit::Full::is_reserved_in_kv(&entry.key) {
+                    if !bruit::stacks::Stack::is_reserved_in_kv(&entry.key) {
                         let left = entry.left_ms.map(|left| Duration::from_millis(left.max(1)));
                         output::json(&Change::put(&entry.key, &entry.bytes(), left));
                     }

@@ -2,15 +2,16 @@
 
 use super::Datagram;
 use crate::cli::DecodeOptions;
+use bruit::KeyRing;
 use bruit::capture::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 use bruit::proto::{Malformed, PeerId, Protocol};
-use bruit::stacks::composite;
+use bruit::stacks::Stack;
+use bruit::stacks::stack;
 use bruit::stacks::swim::{Message as Swim, Update};
-use bruit::{Full, KeyRing};
 use std::collections::BTreeMap;
 use std::fmt;
 
-type Message = <Full as Protocol>::Message;
+type Message = <Stack as Protocol>::Message;
 
 /// The maximum number of receiver sessions to try per packet. Each attempt takes a few
 /// microseconds.
@@ -180,7 +181,7 @@ impl<'a> Reader<'a> {
     /// receiver for checksums.
     fn record_names(&mut self, sender: PeerId, body: &[u8]) {
         for message in messages::<Message>(body) {
-            let composite::Message::Swim(swim) = message else { continue };
+            let stack::Message::Swim(swim) = message else { continue };
             let (Swim::Update(Update::Alive { record, .. }) | Swim::Join { record, .. }) = swim
             else {
                 continue;

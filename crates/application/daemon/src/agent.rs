@@ -122,7 +122,7 @@ impl Agent {
     /// Starts a leave, or makes the one in progress more certain, and waits for the end of its
     /// handover.
     pub(super) async fn depart(&self, request: Departure) -> Result<lifecycle::Status, Stopped> {
-        self.node.handle().command(move |full, cx| full.depart(cx, request)).await?;
+        self.node.handle().command(move |stack, cx| stack.depart(cx, request)).await?;
         self.node.wait_for_lifecycle(|status| status.phase != lifecycle::Phase::HandingOver).await
     }
 

@@ -2,9 +2,10 @@
 
 use crate::agent::Agent;
 use bruit::lifecycle::{Obstacle, Status, Wait};
+use bruit::stacks::Stack;
 use bruit::stacks::lifecycle::Unready;
 use bruit::text::name_some;
-use bruit::{Full, Stopped, Verdicts};
+use bruit::{Stopped, Verdicts};
 use std::net::SocketAddr;
 
 /// The number of members or seeds that a message names.
@@ -33,23 +34,23 @@ pub(super) struct Report {
 impl Report {
     pub(super) async fn read(agent: &Agent) -> Result<Report, Stopped> {
         let now = agent.node.now();
-        let read = move |full: &Full| {
-            let swim = full.swim();
+        let read = move |stack: &Stack| {
+            let swim = stack.swim();
             let dead = swim.missing_members();
             Report {
-                status: full.lifecycle().status(),
-                unready: full.unready(now),
-                verdicts: Verdicts::of(full, now),
-                lacks_cluster: lacks_cluster(full),
-                is_manual: full.lifecycle().is_manual(),
-                missing_seeds: full.lifecycle().missing_seeds().collect(),
+                status: stack.lifecycle().status(),
+                unready: stack.unready(now),
+                verdicts: Verdicts::of(stack, now),
+                lacks_cluster: lacks_cluster(stack),
+                is_manual: stack.lifecycle().is_manual(),
+                missing_seeds: stack.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
                 nodes: swim.members().filter(|member| member.is_live()).count(),
-                has_peers: full.has_live_peers(),
-                wait: full.missing_contact(),
+                has_peers: stack.has_live_peers(),
+                wait: stack.missing_contact(),
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
-                is_alone_without_seed: full.is_alone_without_seed(),
+                is_alone_without_seed: stack.is_alone_without_seed(),
             }
         };
         agent.node.handle().inspect(read).await
@@ -157,8 +158,8 @@ impl Report {
 }
 
 /// Returns whether the node uses manual bootstrap and has no cluster.
-pub(crate) fn lacks_cluster(full: &Full) -> bool {
-    full.lifecycle().is_manual() && full.lifecycle().cluster_id().is_none()
+pub(crate) fn lacks_cluster(stack: &Stack) -> bool {
+    stack.lifecycle().is_manual() && stack.lifecycle().cluster_id().is_none()
 }
 
 /// Names `bruit init`, unless a mistake in the setup may hide an existing cluster.

@@ -237,10 +237,10 @@ mod tests {
         let (node, mut source) =
             bruit::Node::bind("127.0.0.1:0").start_with(bruit::Node::events).await.unwrap();
         let journal = Journal::new(1, EVENT_QUEUE_CAPACITY);
-        let burst = node.handle().command(|full, cx| {
-            let id = full.event(cx, "e", b"", bruit::Filter::default()).unwrap();
+        let burst = node.handle().command(|stack, cx| {
+            let id = stack.event(cx, "e", b"", bruit::Filter::default()).unwrap();
             for _ in 0..2 * bruit::EVENT_QUEUE_CAPACITY {
-                cx.notify(bruit::stacks::FullEvent::Core(bruit::stacks::Event::Quiet(id)));
+                cx.notify(bruit::stacks::Event::Quiet(id));
             }
         });
         burst.await.unwrap();

@@ -1,4 +1,5 @@
-use bruit::{Full, Node, PeerId};
+use bruit::stacks::Stack;
+use bruit::{Node, PeerId};
 use bruit_http::Problem;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -41,11 +42,11 @@ impl NameIndex {
     /// Returns the names of `ids`, at a cost that depends on their number alone.
     pub async fn find(&self, node: &Node, ids: BTreeSet<PeerId>) -> Result<Names, Problem> {
         let history = Arc::clone(&self.0);
-        let find = move |full: &Full| {
+        let find = move |stack: &Stack| {
             let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
-            let mut name = |id| match full.swim().member(id) {
+            let mut name = |id| match stack.swim().member(id) {
                 Some(member) => member.record.name().to_owned(),
-                None => history.get(full, id).map_or_else(|| format!("{id:?}"), str::to_owned),
+                None => history.get(stack, id).map_or_else(|| format!("{id:?}"), str::to_owned),
             };
             Names(ids.into_iter().map(|id| (id, name(id))).collect())
         };
@@ -54,8 +55,8 @@ impl NameIndex {
 }
 
 impl HistoryNames {
-    fn get(&mut self, full: &Full, id: PeerId) -> Option<&str> {
-        let log = full.history().log();
+    fn get(&mut self, stack: &Stack, id: PeerId) -> Option<&str> {
+        let log = stack.history().log();
         // The name of an id never changes, so only a miss needs the latest history.
         if !self.names.contains_key(&id) && self.digest != log.digest() {
             self.digest = log.digest();
@@ -121,7 +122,7 @@ mod tests {
 
     async fn record_leave(node: &Node, name: &'static str) {
         let append =
-            node.handle().command(move |full, cx| full.append(cx, Operation::Leave, name, ""));
+            node.handle().command(move |stack, cx| stack.append(cx, Operation::Leave, name, ""));
         append.await.unwrap().unwrap();
         while node.history().await.unwrap().iter().all(|entry| &*entry.node != name) {}
     }

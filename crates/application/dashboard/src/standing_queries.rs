@@ -3,7 +3,8 @@
 
 use super::Watched;
 use bruit::proto::Time;
-use bruit::{AggregateQuery, Full, Node};
+use bruit::stacks::Stack;
+use bruit::{AggregateQuery, Node};
 use bruit_api::activity::{self as api, StandingQuery};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -46,16 +47,16 @@ pub(super) async fn snapshot(nodes: &[Watched]) -> Vec<StandingQuery> {
 
 async fn fetch_estimates(node: &Node) -> Vec<Estimate> {
     let now = node.now();
-    timeout(QUERY_TIMEOUT, node.handle().inspect(move |full| read_estimates(full, now)))
+    timeout(QUERY_TIMEOUT, node.handle().inspect(move |stack| read_estimates(stack, now)))
         .await
         .ok()
         .and_then(Result::ok)
         .unwrap_or_default()
 }
 
-fn read_estimates(full: &Full, now: Time) -> Vec<Estimate> {
-    let Some(aggregate) = full.aggregate() else { return Vec::new() };
-    let record = &full.swim().me().record;
+fn read_estimates(stack: &Stack, now: Time) -> Vec<Estimate> {
+    let Some(aggregate) = stack.aggregate() else { return Vec::new() };
+    let record = &stack.swim().me().record;
     let estimates = aggregate.standing_results().filter_map(|(query, totals, at)| {
         let gauge = query.gauge()?;
         let in_group = query.group().matches(record.name(), record.tags());

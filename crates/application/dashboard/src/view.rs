@@ -5,9 +5,10 @@ use super::{Observer, Watched, lock, packets};
 use crate::rounded;
 use axum::Json;
 use axum::extract::State;
-use bruit::proto::{Protocol, Time};
-use bruit::stacks::composite;
-use bruit::{Full, Node, PeerId, Record, Status, Stopped};
+use bruit::proto::Time;
+use bruit::stacks::Stack;
+use bruit::stacks::Timer as StackTimer;
+use bruit::{Node, PeerId, Record, Status, Stopped};
 use bruit_api::observer::{self as api, NodeDetails, Picture, PictureNode, Timer};
 use bruit_http::{Audience, JsonResult, Path};
 use futures_util::future::join_all;
@@ -43,18 +44,21 @@ pub type View = BTreeMap<PeerId, MemberView>;
 /// Returns the node's membership view, or `None` if the node does not respond.
 async fn view(node: &Node) -> Option<View> {
     let now = node.now();
-    timeout(QUERY_TIMEOUT, node.handle().inspect(move |full| read_view(full, now))).await.ok()?.ok()
+    timeout(QUERY_TIMEOUT, node.handle().inspect(move |stack| read_view(stack, now)))
+        .await
+        .ok()?
+        .ok()
 }
 
-fn read_view(full: &Full, now: Time) -> View {
-    let swim = full.swim();
+fn read_view(stack: &Stack, now: Time) -> View {
+    let swim = stack.swim();
     let to_view = |m: &bruit::Member| MemberView {
         record: Arc::clone(&m.record),
         status: m.status,
         incarnation: m.incarnation,
         since: m.status_age(now),
         by: swim.accusers(m.id()).to_vec(),
-        phi: full.state().and_then(|state| state.phi(m.id(), now)),
+        phi: stack.state().and_then(|state| state.phi(m.id(), now)),
     };
     swim.members().map(|m| (m.id(), to_view(m))).collect()
 }
@@ -189,7 +193,7 @@ async fn details(
     let mut view: Vec<_> = members.iter().map(|m| convert::member(m, now)).collect();
     view.sort_by(|a, b| a.name.cmp(&b.name));
     let (health, queue) =
-        node.handle().inspect(|full| (full.swim().health(), store_sizes(full))).await?;
+        node.handle().inspect(|stack| (stack.swim().health(), store_sizes(stack))).await?;
     let timers = node.handle().timers().await?;
     let timers = timers
         .iter()
@@ -199,32 +203,32 @@ async fn details(
 }
 
 /// Returns the number of events, history entries and endpoints that the node stores.
-fn store_sizes(full: &Full) -> BTreeMap<String, Option<usize>> {
+fn store_sizes(stack: &Stack) -> BTreeMap<String, Option<usize>> {
     BTreeMap::from([
-        ("events".into(), Some(full.events().store().len())),
-        ("history".into(), Some(full.history().log().len())),
-        ("state".into(), full.state().map(|state| state.nodes().count())),
+        ("events".into(), Some(stack.events().store().len())),
+        ("history".into(), Some(stack.history().log().len())),
+        ("state".into(), stack.state().map(|state| state.nodes().count())),
     ])
 }
 
 /// Formats a timer's name as `protocol.timer`.
-fn timer_name(timer: &<Full as Protocol>::Timer) -> String {
+fn timer_name(timer: &StackTimer) -> String {
     match timer {
-        composite::Timer::Swim(timer) => format!("swim.{timer:?}"),
-        composite::Timer::Events(timer) => format!("events.{timer:?}"),
-        composite::Timer::Carrier(timer) => format!("events.{timer:?}"),
-        composite::Timer::View(timer) => format!("hyparview.{timer:?}"),
-        composite::Timer::Own(timer) => format!("history.{timer:?}"),
-        composite::Timer::Also(timer) => format!("state.{timer:?}"),
-        composite::Timer::Guest(timer) => format!("own.{timer:?}"),
-        composite::Timer::Aggregate(timer) => format!("aggregate.{timer:?}"),
-        composite::Timer::Kv(timer) => format!("kv.{timer:?}"),
-        composite::Timer::Ring(timer) => format!("ring.{timer:?}"),
-        composite::Timer::RingControl(timer) => format!("ring.{timer:?}"),
-        composite::Timer::Queries(timer) => format!("query.{timer:?}"),
-        composite::Timer::Lifecycle(timer) => format!("lifecycle.{timer:?}"),
-        composite::Timer::Unicast(timer) => format!("unicast.{timer:?}"),
-        composite::Timer::Extension(timer) => match *timer {},
+        StackTimer::Swim(timer) => format!("swim.{timer:?}"),
+        StackTimer::Events(timer) => format!("events.{timer:?}"),
+        StackTimer::Carrier(timer) => format!("events.{timer:?}"),
+        StackTimer::View(timer) => format!("hyparview.{timer:?}"),
+        StackTimer::History(timer) => format!("history.{timer:?}"),
+        StackTimer::State(timer) => format!("state.{timer:?}"),
+        StackTimer::Custom(timer) => format!("custom.{timer:?}"),
+        StackTimer::Aggregate(timer) => format!("aggregate.{timer:?}"),
+        StackTimer::Kv(timer) => format!("kv.{timer:?}"),
+        StackTimer::Ring(timer) => format!("ring.{timer:?}"),
+        StackTimer::RingControl(timer) => format!("ring.{timer:?}"),
+        StackTimer::Queries(timer) => format!("query.{timer:?}"),
+        StackTimer::Alarm(()) => "lifecycle.wake".into(),
+        StackTimer::Unicast(timer) => format!("unicast.{timer:?}"),
+        StackTimer::Lifecycle(timer) => match *timer {},
     }
     .to_lowercase()
 }

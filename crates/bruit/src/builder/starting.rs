@@ -5,7 +5,7 @@ use crate::node::Node;
 use crate::node::network_fault::NetworkFault;
 use crate::runtime::driver::{Bound, Loaded};
 use crate::types::error::StartError;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::pin::Pin;
 use std::{fmt, io};
 
@@ -94,7 +94,8 @@ impl Starting {
     ) -> Result<(Node, T), StartError> {
         let (node, subscribed) = self.start_now_with(subscribe).await?;
         // The first node of a cluster is usable as soon as it has started.
-        let has_to_listen = |full: &Full| !full.lifecycle().has_seeds() && full.has_cluster_data();
+        let has_to_listen =
+            |stack: &Stack| !stack.lifecycle().has_seeds() && stack.has_cluster_data();
         if node.handle().inspect(has_to_listen).await == Ok(true) {
             _ = node.wait_for_lifecycle(|status| !status.is_listening()).await;
         }

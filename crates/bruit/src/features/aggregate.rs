@@ -28,7 +28,7 @@ use crate::runtime::request::Request;
 use crate::runtime::subscribers::{Events, Notification, Subscribers};
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::aggregate::{self, Aggregate, Answer, Query, Refused, Sample, Schema, Totals};
 use bruit_stacks::swim::Member;
 use futures_core::Stream;
@@ -104,12 +104,12 @@ impl Summary {
     /// Resolves the peer ids in `totals` to names. `covers` returns whether the query was sent to a
     /// peer.
     fn new(
-        full: &Full,
+        stack: &Stack,
         query: &Query,
         totals: &Totals,
         covers: impl Fn(PeerId) -> bool,
     ) -> Summary {
-        let swim = full.swim();
+        let swim = stack.swim();
         let name = |peer: PeerId| match (swim.member(peer), totals.called.get(&peer)) {
             (Some(member), _) => member.record.name().into(),
             (None, Some(name)) => name.clone(),
@@ -121,7 +121,7 @@ impl Summary {
         let is_missing =
             |peer: PeerId| totals.missing.contains(&peer) || !(swim.is_partial() || covers(peer));
         // A member that died after the query started still counts as missing.
-        let missing = addressed(full, query)
+        let missing = addressed(stack, query)
             .filter(|m| totals.missing.contains(&m.id()) || (m.is_live() && is_missing(m.id())));
         // Under partial membership, the neighbours of other nodes have no local record and thus no
         // name.
@@ -147,11 +147,11 @@ impl Summary {
 
     /// Summarises the answer to a one-off query.
     pub(crate) fn of_answer(
-        full: &Full,
+        stack: &Stack,
         Answer { question: query, mut asked, totals, .. }: Answer,
     ) -> Summary {
         asked.sort_unstable();
-        Summary::new(full, &query, &totals, |peer| asked.binary_search(&peer).is_ok())
+        Summary::new(stack, &query, &totals, |peer| asked.binary_search(&peer).is_ok())
     }
 
     /// Returns whether all members responded and none has the gauge.
@@ -169,22 +169,22 @@ impl Summary {
 
     /// Summarises one round of a standing query. Members that its initiator did not know count as
     /// missing and unnamed.
-    fn of_standing_query(full: &Full, query: &Query, totals: &Totals) -> Summary {
-        let summary = Summary::new(full, query, totals, |peer| full.runs_aggregation(peer));
-        let matching = addressed(full, query).filter(|member| member.is_live());
+    fn of_standing_query(stack: &Stack, query: &Query, totals: &Totals) -> Summary {
+        let summary = Summary::new(stack, query, totals, |peer| stack.runs_aggregation(peer));
+        let matching = addressed(stack, query).filter(|member| member.is_live());
         let omitted = (matching.count() as u32).saturating_sub(summary.expected());
         Summary { unnamed: summary.unnamed + omitted, ..summary }
     }
 }
 
-fn matching<'a>(full: &'a Full, query: &Query) -> impl Iterator<Item = &'a Member> {
-    let members = full.swim().members();
+fn matching<'a>(stack: &'a Stack, query: &Query) -> impl Iterator<Item = &'a Member> {
+    let members = stack.swim().members();
     members.filter(|member| query.group().matches(member.record.name(), member.record.tags()))
 }
 
 /// Returns the members that match a query and may run aggregates.
-fn addressed<'a>(full: &'a Full, query: &Query) -> impl Iterator<Item = &'a Member> {
-    matching(full, query).filter(|member| !full.lacks_aggregation(member.id()))
+fn addressed<'a>(stack: &'a Stack, query: &Query) -> impl Iterator<Item = &'a Member> {
+    matching(stack, query).filter(|member| !stack.lacks_aggregation(member.id()))
 }
 
 /// The latest result of a standing query.
@@ -206,7 +206,7 @@ impl<'a> Aggregates<'a> {
         + 'static,
     ) -> Result<R, CallError> {
         self.listeners.ok_or(CallError::NoAggregate)?;
-        let result = self.node.handle().command(move |full, cx| full.in_aggregate(cx, f)).await?;
+        let result = self.node.handle().command(move |stack, cx| stack.in_aggregate(cx, f)).await?;
         Ok(result.ok_or(CallError::NoAggregate)??)
     }
 
@@ -312,9 +312,9 @@ impl<'a> Aggregates<'a> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn members_without(&self, query: Query) -> Result<Vec<Arc<str>>, Stopped> {
-        let read = move |full: &Full| {
-            let mut names: Vec<Arc<str>> = matching(full, &query)
-                .filter(|member| member.is_live() && full.lacks_aggregation(member.id()))
+        let read = move |stack: &Stack| {
+            let mut names: Vec<Arc<str>> = matching(stack, &query)
+                .filter(|member| member.is_live() && stack.lacks_aggregation(member.id()))
                 .map(|member| member.record.name().into())
                 .collect();
             names.sort_unstable();
@@ -336,8 +336,8 @@ impl<'a> Aggregates<'a> {
                 )?;
                 Ok((
                     id,
-                    ReleaseOnDrop::new(commands, move |full, cx| {
-                        _ = full.in_aggregate(cx, |aggregate, cx| aggregate.cancel(cx, id))
+                    ReleaseOnDrop::new(commands, move |stack, cx| {
+                        _ = stack.in_aggregate(cx, |aggregate, cx| aggregate.cancel(cx, id))
                     }),
                 ))
             };
@@ -349,7 +349,7 @@ impl<'a> Aggregates<'a> {
                         return Ok(self
                             .node
                             .handle()
-                            .inspect(move |full| Summary::of_answer(full, *answer))
+                            .inspect(move |stack| Summary::of_answer(stack, *answer))
                             .await?);
                     }
                     // The result may be among the dropped events, so repeat the query.
@@ -380,8 +380,8 @@ impl<'a> Aggregates<'a> {
         let commands = self.node.handle().commands().clone();
         let subscribe = move |aggregate: &mut Aggregate, cx: &mut Context<'_, Aggregate>| {
             aggregate.subscribe(cx, wanted.clone())?;
-            Ok(ReleaseOnDrop::new(commands, move |full, cx| {
-                _ = full.in_aggregate(cx, |aggregate, _| aggregate.unsubscribe(&wanted))
+            Ok(ReleaseOnDrop::new(commands, move |stack, cx| {
+                _ = stack.in_aggregate(cx, |aggregate, _| aggregate.unsubscribe(&wanted))
             }))
         };
         let slot = self.command(subscribe).await?;
@@ -404,12 +404,12 @@ impl<'a> Aggregates<'a> {
     /// This method is cancel safe.
     pub async fn standing_results(&self) -> Result<Vec<StandingResult>, Stopped> {
         let now = self.node.handle().now();
-        let read = move |full: &Full| {
+        let read = move |stack: &Stack| {
             let found =
-                full.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
+                stack.aggregate().into_iter().flat_map(|aggregate| aggregate.standing_results());
             let results = found.map(|(query, totals, at)| StandingResult {
                 question: Arc::clone(query),
-                summary: Summary::of_standing_query(full, query, totals),
+                summary: Summary::of_standing_query(stack, query, totals),
                 age: now.since(at),
             });
             results.collect()
@@ -423,7 +423,7 @@ impl<'a> Aggregates<'a> {
 #[must_use = "dropping the watch ends the standing query"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     query: Query,
     events: Events<Notification<aggregate::Event>>,
     request: Request<Summary>,
@@ -451,8 +451,8 @@ impl Stream for Watch {
             if let Notification::Event(aggregate::Event::Found { question: query, totals }) = event
                 && *query == this.query
             {
-                this.request.send(&this.commands, move |full| {
-                    Summary::of_standing_query(full, &query, &totals)
+                this.request.send(&this.commands, move |stack| {
+                    Summary::of_standing_query(stack, &query, &totals)
                 });
             }
         }

@@ -4,14 +4,14 @@ use crate::features::{Feature, Plan, Prepared};
 use crate::node::Node;
 use crate::node::extension::{Extension, Extensions};
 use crate::node::settings::Builder;
-use crate::runtime::driver::{Local, Stack};
+use crate::runtime::driver::{self, Local};
 use crate::runtime::handle::Handle;
 use crate::runtime::subscribers::{Events, Notification, Subscribers};
 use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_proto::Context;
 use bruit_proto::custom;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::parts::Parts;
 use std::any::Any;
 use std::fmt;
@@ -27,15 +27,15 @@ type MakeProtocol = dyn Fn(&Local) -> (custom::AnyProtocol, Listeners) + Send + 
 /// A type-erased [`TypedSubscribers`], since [`Node`] is not generic over the custom protocol.
 type Listeners = Arc<dyn Any + Send + Sync>;
 
-struct TypedSubscribers<P: Stack<Event: Clone>> {
+struct TypedSubscribers<P: driver::Stack<Event: Clone>> {
     subscribers: Subscribers<Notification<P::Event>>,
     protocol: PhantomData<fn() -> P>,
 }
 
 /// Owned by the protocol stack. Closes all subscriptions when the node stops.
-struct EventSender<P: Stack<Event: Clone>>(Arc<TypedSubscribers<P>>);
+struct EventSender<P: driver::Stack<Event: Clone>>(Arc<TypedSubscribers<P>>);
 
-impl<P: Stack<Event: Clone>> Drop for EventSender<P> {
+impl<P: driver::Stack<Event: Clone>> Drop for EventSender<P> {
     fn drop(&mut self) {
         self.0.subscribers.close();
     }
@@ -57,7 +57,7 @@ impl Builder {
     /// [`proto::compose!`](bruit_proto::compose) combines several into one.
     ///
     /// Use message tags from 128 upwards.
-    pub fn custom_protocol<P: Stack<Event: Clone>>(
+    pub fn custom_protocol<P: driver::Stack<Event: Clone>>(
         mut self,
         name: impl Into<Arc<str>>,
         make: impl Fn(&Local) -> P + Send + Sync + 'static,
@@ -79,7 +79,7 @@ impl Builder {
 impl Node {
     /// Returns the protocol that was added with [`Builder::custom_protocol`], or `None` if the node
     /// has none of type `P`.
-    pub fn custom_protocol<P: Stack<Event: Clone>>(&self) -> Option<CustomProtocol<'_, P>> {
+    pub fn custom_protocol<P: driver::Stack<Event: Clone>>(&self) -> Option<CustomProtocol<'_, P>> {
         let listeners: &Listeners = self.extension()?;
         listeners.is::<TypedSubscribers<P>>().then_some(CustomProtocol {
             handle: self.handle(),
@@ -106,13 +106,13 @@ impl Feature for Factory {
 
 /// A handle to a node's custom protocol, returned by [`Node::custom_protocol`].
 #[derive(Debug)]
-pub struct CustomProtocol<'a, P: Stack> {
-    handle: &'a Handle<Full, Event>,
+pub struct CustomProtocol<'a, P: driver::Stack> {
+    handle: &'a Handle<Stack, Event>,
     listeners: &'a Listeners,
     protocol: PhantomData<fn() -> P>,
 }
 
-impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
+impl<'a, P: driver::Stack<Event: Clone>> CustomProtocol<'a, P> {
     /// Runs `f` in the node's task with mutable access to the protocol, and returns its result. `f`
     /// must not block.
     ///
@@ -126,8 +126,8 @@ impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
         f: impl FnOnce(&mut P, &mut Context<'_, P>) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
         self.handle
-            .command(|full, cx| {
-                full.in_custom(cx, f).expect("the type was checked when this handle was created")
+            .command(|stack, cx| {
+                stack.in_custom(cx, f).expect("the type was checked when this handle was created")
             })
             .await
     }
@@ -145,8 +145,8 @@ impl<'a, P: Stack<Event: Clone>> CustomProtocol<'a, P> {
         f: impl FnOnce(&P) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
         self.handle
-            .inspect(|full| {
-                f(full.custom().expect("the type was checked when this handle was created"))
+            .inspect(|stack| {
+                f(stack.custom().expect("the type was checked when this handle was created"))
             })
             .await
     }

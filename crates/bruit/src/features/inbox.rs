@@ -29,11 +29,11 @@ use crate::node::extension::{Extension, Extensions};
 use crate::runtime::driver::Local;
 use crate::runtime::handle::CommandSender;
 use crate::types::error::{CallError, Stopped};
-use bruit_proto::reserved::KEY_ROTATION_PORT;
 use bruit_proto::{PeerId, StreamId};
-use bruit_stacks::Full;
-use bruit_stacks::composite::Mailbox;
+use bruit_stacks::Stack;
 use bruit_stacks::parts::Parts;
+use bruit_stacks::stack::Mailbox;
+use bruit_stacks::unicast::KEY_ROTATION_PORT;
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use futures_core::Stream;
 use slots::{Slot, Slots};
@@ -45,7 +45,7 @@ use std::task::{Context, Poll};
 use tokio::sync::{mpsc, oneshot};
 
 /// The unicast port for the application's messages.
-pub(crate) const APPLICATION_PORT: u8 = bruit_proto::reserved::APPLICATION_PORT;
+pub(crate) const APPLICATION_PORT: u8 = bruit_stacks::unicast::APPLICATION_PORT;
 /// The capacity of an inbox. 256 messages of the maximum size take 8 MiB.
 const INBOX_CAPACITY: usize = 256;
 
@@ -122,8 +122,8 @@ impl Inboxes {
     /// Sends a message to another member. The `slot` is held until the outcome is reported.
     pub(crate) fn submit(
         &self,
-        full: &mut Full,
-        cx: &mut bruit_proto::Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut bruit_proto::Context<'_, Stack>,
         (to, message): (PeerId, DirectMessage),
         report: Report,
         slot: Option<Slot>,
@@ -131,7 +131,7 @@ impl Inboxes {
         if report.is_closed() {
             return Ok(());
         }
-        let id = full.send(cx, to, message).expect("each node has a mailbox")?;
+        let id = stack.send(cx, to, message).expect("each node has a mailbox")?;
         if let Some(queues) = &mut *self.queues() {
             queues.senders.insert(id, (report, slot));
         }
@@ -239,7 +239,7 @@ impl Node {
 pub(crate) struct Ports {
     me: PeerId,
     inboxes: Arc<Inboxes>,
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
 }
 
 impl Ports {
@@ -257,12 +257,12 @@ impl Ports {
         }
         let slot = inboxes.slots.acquire(to).await;
         let (report, outcome) = oneshot::channel();
-        let submit = move |node: &mut bruit_node::Node<Full>, now| {
+        let submit = move |node: &mut bruit_node::Node<Stack>, now| {
             if port == KEY_ROTATION_PORT && !node.requires_encryption() {
                 return Err(Undelivered::Refused);
             }
-            node.command(now, |full, cx| {
-                inboxes.submit(full, cx, (to, message), report, Some(slot))
+            node.command(now, |stack, cx| {
+                inboxes.submit(stack, cx, (to, message), report, Some(slot))
             })
         };
         self.commands.call(submit).await??;

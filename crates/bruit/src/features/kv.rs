@@ -60,7 +60,7 @@ pub use bruit_stacks::kv::{
     SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
-use bruit_stacks::{Full, kv};
+use bruit_stacks::{Stack, kv};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -258,7 +258,7 @@ impl Status {
 /// A handle to the local replica of the key-value store, returned by [`Node::kv`](crate::Node::kv).
 #[derive(Clone, Copy, Debug)]
 pub struct Database<'a> {
-    pub(crate) handle: &'a Handle<Full, Event>,
+    pub(crate) handle: &'a Handle<Stack, Event>,
     pub(crate) waiters: Option<&'a Arc<Waiters>>,
 }
 
@@ -267,7 +267,7 @@ impl Database<'_> {
         &self,
         f: impl FnOnce(&Kv) -> R + Send + 'static,
     ) -> Result<R, CallError> {
-        self.handle.inspect(move |full| full.kv().map(f)).await?.ok_or(CallError::NoKv)
+        self.handle.inspect(move |stack| stack.kv().map(f)).await?.ok_or(CallError::NoKv)
     }
 
     /// Waits until `check` returns a value. It is called at once and after each change.
@@ -326,7 +326,7 @@ impl Database<'_> {
     /// # Cancel safety
     /// The handover continues.
     pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
-        self.handle.command(move |full, cx| full.hand_over_kv(cx, timeout)).await?;
+        self.handle.command(move |stack, cx| stack.hand_over_kv(cx, timeout)).await?;
         match self
             .wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running))
             .await?
@@ -461,9 +461,9 @@ impl Database<'_> {
     }
 }
 
-fn merge(full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), CallError> {
-    match full.kv().and_then(|kv| CallError::of_merge(kv.merge_effect(cx.now))) {
+fn merge(stack: &mut Stack, cx: &mut Context<'_, Stack>) -> Result<(), CallError> {
+    match stack.kv().and_then(|kv| CallError::of_merge(kv.merge_effect(cx.now))) {
         Some(refusal) => Err(refusal),
-        None => full.merge_kv(cx).ok_or(CallError::NoKv),
+        None => stack.merge_kv(cx).ok_or(CallError::NoKv),
     }
 }

@@ -59,7 +59,7 @@ use crate::runtime::task::ControlMessage;
 use crate::types::error::{CallError, Stopped};
 use bruit_stacks::parts::Parts;
 use bruit_stacks::query::Started;
-use bruit_stacks::{Full, Membership};
+use bruit_stacks::{Membership, Stack};
 use futures_core::Stream;
 use router::Router;
 use std::fmt;
@@ -99,7 +99,7 @@ pub struct Replies {
     started: Started,
     replies: mpsc::Receiver<Reply>,
     /// `None` on a simulated node.
-    commands: Option<CommandSender<Full>>,
+    commands: Option<CommandSender<Stack>>,
 }
 
 impl Replies {
@@ -162,7 +162,7 @@ impl Drop for Replies {
             && !self.replies.is_closed()
         {
             let id = self.id();
-            run_detached(commands, move |full, cx| full.cancel_query(cx, id));
+            run_detached(commands, move |stack, cx| stack.cancel_query(cx, id));
         }
     }
 }
@@ -175,8 +175,8 @@ impl fmt::Debug for Replies {
 
 /// Runs `f` in the node's task without waiting for it.
 fn run_detached(
-    commands: &CommandSender<Full>,
-    f: impl FnOnce(&mut Full, &mut bruit_proto::Context<'_, Full>) + Send + 'static,
+    commands: &CommandSender<Stack>,
+    f: impl FnOnce(&mut Stack, &mut bruit_proto::Context<'_, Stack>) + Send + 'static,
 ) {
     commands
         .send_detached(ControlMessage::Command(Box::new(move |node, now| node.command(now, f))));
@@ -214,7 +214,7 @@ impl Node {
         let commands = self.handle().commands().clone();
         Ok(self
             .handle()
-            .command(move |full, cx| router.ask(full, cx, query, Some(commands)))
+            .command(move |stack, cx| router.ask(stack, cx, query, Some(commands)))
             .await??)
     }
 
@@ -269,7 +269,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn query_counters(&self) -> Result<Counters, Stopped> {
-        self.handle().inspect(|full| full.query_counters()).await
+        self.handle().inspect(|stack| stack.query_counters()).await
     }
 
     fn query_router(&self) -> &Arc<Router> {

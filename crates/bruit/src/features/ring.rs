@@ -46,7 +46,7 @@ use crate::node::Node;
 use crate::runtime::request::ChangeWaiter;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use futures_core::Stream;
 use std::collections::BTreeMap;
@@ -95,7 +95,7 @@ impl RingHandle<'_> {
         Ok(self
             .node
             .handle()
-            .command(move |full, cx| full.command_ring(cx, status, drain))
+            .command(move |stack, cx| stack.command_ring(cx, status, drain))
             .await??)
     }
 
@@ -177,7 +177,7 @@ impl RingHandle<'_> {
         {
             self.node.ports().send(id, DRAIN_PORT, &drain_message(within)).await?;
         } else {
-            self.node.handle().command(move |full, cx| full.release_claim(cx, id)).await??;
+            self.node.handle().command(move |stack, cx| stack.release_claim(cx, id)).await??;
         }
         let status = |snapshot: &RingSnapshot| {
             snapshot.get(id).map_or(RingStatus::Left, |member| member.standing)
@@ -199,8 +199,9 @@ impl RingHandle<'_> {
         let handle = self.node.handle();
         let snapshot = Arc::clone(&self.state()?.snapshot.borrow());
         let begun = self.node.now();
-        let fresh = move |full: &Full| {
-            full.agreement()
+        let fresh = move |stack: &Stack| {
+            stack
+                .agreement()
                 .iter()
                 .flat_map(|all| all.reports())
                 .filter(|x| x.1.at >= begun)
@@ -221,9 +222,9 @@ impl RingHandle<'_> {
             }
             for batch in silent.chunks(QUERY_BATCH).map(<[PeerId]>::to_vec) {
                 handle
-                    .command(move |full, cx| {
+                    .command(move |stack, cx| {
                         for peer in batch {
-                            full.request_ring_report(cx, peer);
+                            stack.request_ring_report(cx, peer);
                         }
                     })
                     .await?;

@@ -57,7 +57,7 @@ pub use watch::ServiceWatch;
 
 use crate::runtime::handle::CommandSender;
 use bruit_proto::Context;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use setup::CatalogReceiver;
 
 /// What a caller asks for.
@@ -112,7 +112,7 @@ impl Resolved {
 /// not keep the node running.
 #[derive(Clone)]
 pub struct Services {
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     /// The node's catalog, or the reason why it will never have one.
     catalog: Result<CatalogReceiver, ServiceError>,
 }
@@ -131,7 +131,7 @@ impl Services {
     /// # Cancel safety
     /// The service may or may not have been registered.
     pub async fn register(&self, service: Service) -> Result<(), ServiceError> {
-        self.command(move |full, cx| full.register_service(cx, &service)).await
+        self.command(move |stack, cx| stack.register_service(cx, &service)).await
     }
 
     /// Removes this node's instance with this id, which by default is the name of the service.
@@ -144,7 +144,7 @@ impl Services {
     /// The service may or may not have been removed.
     pub async fn deregister(&self, id: &str) -> Result<bool, ServiceError> {
         let id = id.to_owned();
-        self.command(move |full, cx| full.deregister_service(cx, &id)).await
+        self.command(move |stack, cx| stack.deregister_service(cx, &id)).await
     }
 
     /// Publishes the results of the checks that concern this whole node, for
@@ -156,7 +156,7 @@ impl Services {
     /// # Cancel safety
     /// The call may or may not have taken effect.
     pub async fn publish_node_checks(&self, checks: Vec<NodeCheck>) -> Result<(), ServiceError> {
-        self.command(move |full, cx| full.publish_node_checks(cx, &checks)).await
+        self.command(move |stack, cx| stack.publish_node_checks(cx, &checks)).await
     }
 
     /// Makes [`unconfirmed`](Services::unconfirmed) wait for this node's services as they are now,
@@ -169,8 +169,8 @@ impl Services {
     /// # Cancel safety
     /// The call may or may not have taken effect.
     pub async fn confirm(&self) -> Result<(), ServiceError> {
-        self.command(|full, cx| {
-            full.confirm_services(cx);
+        self.command(|stack, cx| {
+            stack.confirm_services(cx);
             Ok(())
         })
         .await
@@ -189,9 +189,9 @@ impl Services {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn unconfirmed(&self) -> Result<Option<Vec<String>>, ServiceError> {
-        self.command(|full, cx| {
-            Ok((!full.are_services_published(cx.now))
-                .then(|| full.members_awaiting_services(cx.now)))
+        self.command(|stack, cx| {
+            Ok((!stack.are_services_published(cx.now))
+                .then(|| stack.members_awaiting_services(cx.now)))
         })
         .await
     }
@@ -256,7 +256,7 @@ impl Services {
     async fn command<R, F>(&self, f: F) -> Result<R, ServiceError>
     where
         R: Send + 'static,
-        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, ServiceError> + Send + 'static,
+        F: FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, ServiceError> + Send + 'static,
     {
         self.catalog.as_ref().map_err(Clone::clone)?;
         self.commands

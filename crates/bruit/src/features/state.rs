@@ -49,7 +49,7 @@ use crate::types::error::{CallError, Stopped};
 #[cfg(doc)]
 use crate::types::event::Event;
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 pub use bruit_stacks::state::SuspicionRecord;
 use bruit_stacks::state::{Disagreement, Endpoint, Exchange, HeartbeatStats, Key, Schema, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,7 +106,7 @@ impl State<'_> {
     pub async fn set(&self, key: &str, value: &str) -> Result<u64, CallError> {
         let key = Key::own(key);
         let value = value.to_owned();
-        self.0.handle().command(move |full, cx| operations::set(full, cx, &key, &value)).await?
+        self.0.handle().command(move |stack, cx| operations::set(stack, cx, &key, &value)).await?
     }
 
     /// Sets a shared key, and returns its version on this node. With the key-value store, this
@@ -124,7 +124,7 @@ impl State<'_> {
         let key = Key::shared(namespace, key);
         let value = value.to_owned();
         let write = (key.clone(), Some(value.clone()));
-        self.write_shared(write, move |full, cx| operations::set_in(full, cx, &key, &value)).await
+        self.write_shared(write, move |stack, cx| operations::set_in(stack, cx, &key, &value)).await
     }
 
     /// Runs `change`, which makes `write` to a shared key, under the rules of the key-value store
@@ -137,7 +137,7 @@ impl State<'_> {
     ) -> Result<R, CallError>
     where
         R: Send + 'static,
-        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+        F: FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, CallError> + Send + 'static,
     {
         #[cfg(feature = "kv")]
         if self.0.kv().waiters.is_some() {
@@ -157,7 +157,7 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove(&self, key: &str) -> Result<(), CallError> {
         let key = Key::own(key);
-        self.0.handle().command(move |full, cx| operations::remove(full, cx, &key)).await?
+        self.0.handle().command(move |stack, cx| operations::remove(stack, cx, &key)).await?
     }
 
     /// Removes a shared key. The removal is stored like a write by [`set_in`](State::set_in), and
@@ -175,8 +175,8 @@ impl State<'_> {
     /// The key may or may not have been removed.
     pub async fn remove_in(&self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
-        self.write_shared((key.clone(), None), move |full, cx| {
-            operations::remove_in(full, cx, &key)
+        self.write_shared((key.clone(), None), move |stack, cx| {
+            operations::remove_in(stack, cx, &key)
         })
         .await
     }
@@ -195,7 +195,7 @@ impl State<'_> {
     pub async fn get(&self, node: &str, key: &str) -> Result<Option<Value>, Stopped> {
         let node = PeerId::named(node);
         let key = key.to_owned();
-        self.0.handle().inspect(move |full| full.own_key(node, &key).cloned()).await
+        self.0.handle().inspect(move |stack| stack.own_key(node, &key).cloned()).await
     }
 
     /// Returns the latest value of a shared key.
@@ -208,7 +208,7 @@ impl State<'_> {
     pub async fn get_in(&self, namespace: &str, key: &str) -> Result<Option<SharedValue>, Stopped> {
         let namespace = namespace.to_owned();
         let key = key.to_owned();
-        self.0.handle().inspect(move |full| operations::get_in(full, &namespace, &key)).await
+        self.0.handle().inspect(move |stack| operations::get_in(stack, &namespace, &key)).await
     }
 
     /// Returns the named node's complete endpoint state, including its generation, or `None` if the
@@ -221,7 +221,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn endpoint(&self, node: &str) -> Result<Option<Endpoint>, Stopped> {
         let node = PeerId::named(node);
-        self.0.handle().inspect(move |full| full.endpoint_snapshot(node)).await
+        self.0.handle().inspect(move |stack| stack.endpoint_snapshot(node)).await
     }
 
     /// Returns the endpoint state of all known nodes, including this one, except those that have
@@ -233,7 +233,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn nodes(&self) -> Result<BTreeMap<PeerId, Endpoint>, Stopped> {
-        self.0.handle().inspect(Full::endpoint_snapshots).await
+        self.0.handle().inspect(|stack| stack.endpoint_snapshots()).await
     }
 
     /// Returns all shared keys with their latest values.
@@ -261,8 +261,8 @@ impl State<'_> {
         let now = self.0.handle().now();
         self.0
             .handle()
-            .inspect(move |full| {
-                let Some(state) = full.state() else { return BTreeMap::new() };
+            .inspect(move |stack| {
+                let Some(state) = stack.state() else { return BTreeMap::new() };
                 let present = state.nodes().filter(|(_, endpoint)| {
                     endpoint.status != bruit_stacks::state::Status::Removed
                 });
@@ -282,7 +282,7 @@ impl State<'_> {
     /// This method is cancel safe.
     pub async fn phi_when_suspected(&self, node: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let node = PeerId::named(node);
-        self.0.handle().inspect(move |full| full.state()?.phi_when_suspected(node)).await
+        self.0.handle().inspect(move |stack| stack.state()?.phi_when_suspected(node)).await
     }
 
     /// Returns the nodes that the configured [detector](crate::StateConfig::detector) considers
@@ -297,7 +297,7 @@ impl State<'_> {
         let alive = |state: &bruit_stacks::state::State| {
             state.nodes().map(|(node, _)| node).filter(|node| state.is_alive(*node)).collect()
         };
-        self.0.handle().inspect(move |full| full.state().map(alive).unwrap_or_default()).await
+        self.0.handle().inspect(move |stack| stack.state().map(alive).unwrap_or_default()).await
     }
 
     /// Returns the last 256 cases in which SWIM and the phi accrual detector disagreed, oldest
@@ -311,8 +311,8 @@ impl State<'_> {
     pub async fn disagreements(&self) -> Result<Vec<Disagreement>, Stopped> {
         self.0
             .handle()
-            .inspect(|full| {
-                full.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()
+            .inspect(|stack| {
+                stack.state().into_iter().flat_map(|state| state.disagreements().copied()).collect()
             })
             .await
     }
@@ -335,7 +335,7 @@ impl State<'_> {
         Ok(self
             .0
             .handle()
-            .command(move |full, cx| full.in_state(cx, |state, cx| state.reset(cx, &namespace)))
+            .command(move |stack, cx| stack.in_state(cx, |state, cx| state.reset(cx, &namespace)))
             .await?
             .ok_or(CallError::NoState)??)
     }
@@ -349,7 +349,7 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn rebuilding(&self) -> Result<usize, Stopped> {
-        self.0.handle().inspect(|full| full.state().map_or(0, |state| state.rebuilding())).await
+        self.0.handle().inspect(|stack| stack.state().map_or(0, |state| state.rebuilding())).await
     }
 
     /// Replaces the schemas against which local writes and incoming values are validated.
@@ -362,7 +362,7 @@ impl State<'_> {
     pub async fn set_schemas(&self, schemas: BTreeMap<Key, Schema>) -> Result<(), CallError> {
         self.0
             .handle()
-            .command(move |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)))
+            .command(move |stack, cx| stack.in_state(cx, |state, _| state.set_schemas(schemas)))
             .await?
             .ok_or(CallError::NoState)
     }
@@ -376,6 +376,6 @@ impl State<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn trace(&self) -> Result<Option<Exchange>, Stopped> {
-        self.0.handle().inspect(|full| full.state()?.trace().cloned()).await
+        self.0.handle().inspect(|stack| stack.state()?.trace().cloned()).await
     }
 }

@@ -34,7 +34,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
-        self.handle.inspect(|full| full.swim().members().cloned().collect()).await
+        self.handle.inspect(|stack| stack.swim().members().cloned().collect()).await
     }
 
     /// Returns the member with this name, if it is known.
@@ -46,7 +46,7 @@ impl Node {
     /// This method is cancel safe.
     pub async fn member(&self, name: &str) -> Result<Option<Member>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |full| full.swim().member(peer).cloned()).await
+        self.handle.inspect(move |stack| stack.swim().member(peer).cloned()).await
     }
 
     /// Watches the live members whose names and tags match `group`, for example to distribute work
@@ -104,8 +104,8 @@ impl Node {
     ) -> Result<EventId, CallError> {
         let name = name.to_owned();
         let payload = payload.as_ref().to_vec();
-        send_rate_limited(&self.handle, move |full, cx| {
-            full.event(cx, &name, &payload, group.clone())
+        send_rate_limited(&self.handle, move |stack, cx| {
+            stack.event(cx, &name, &payload, group.clone())
         })
         .await
     }
@@ -118,7 +118,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn tags(&self) -> Result<Tags, Stopped> {
-        self.handle.inspect(|full| full.swim().me().record.tags().clone()).await
+        self.handle.inspect(|stack| stack.swim().me().record.tags().clone()).await
     }
 
     /// Replaces this node's tags. Changes in quick succession are merged into one membership
@@ -136,7 +136,7 @@ impl Node {
     ) -> Result<(), CallError> {
         let tags: Tags = tags.into_iter().collect();
         self.extensions.iter().try_for_each(|extension| extension.check_tags(&tags))?;
-        Ok(self.handle.command(move |full, cx| full.set_tags(cx, tags)).await??)
+        Ok(self.handle.command(move |stack, cx| stack.set_tags(cx, tags)).await??)
     }
 
     /// Returns the node's name.
@@ -167,7 +167,9 @@ impl Node {
     /// This method is cancel safe.
     pub async fn name_of(&self, id: PeerId) -> Result<Option<String>, Stopped> {
         self.handle
-            .inspect(move |full| full.swim().last_known(id).map(|member| member.name().to_owned()))
+            .inspect(move |stack| {
+                stack.swim().last_known(id).map(|member| member.name().to_owned())
+            })
             .await
     }
 

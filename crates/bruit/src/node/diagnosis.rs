@@ -7,7 +7,7 @@ use crate::runtime::task::LOG_TARGET;
 use crate::types::error::Stopped;
 use bruit_node::{Mismatch, Refusal};
 use bruit_proto::Time;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::Obstacle;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,14 +42,14 @@ impl Node {
         if let Some(obstacle) = self.peer_obstacle().await? {
             return Ok(Some(obstacle));
         }
-        let is_seed_unknown = |full: &Full| {
-            full.is_alone_without_seed() && full.lifecycle().missing_seeds().next().is_none()
+        let is_seed_unknown = |stack: &Stack| {
+            stack.is_alone_without_seed() && stack.lifecycle().missing_seeds().next().is_none()
         };
         Ok(self.handle.inspect(is_seed_unknown).await?.then_some(Obstacle::UnknownSeed))
     }
 
     pub(super) async fn has_lost_name(&self) -> Result<bool, Stopped> {
-        self.handle.inspect(|full| full.swim().has_lost_name()).await
+        self.handle.inspect(|stack| stack.swim().has_lost_name()).await
     }
 
     /// Examines the last connections to each seed that has not answered and, if the node is not in
@@ -95,29 +95,29 @@ impl Node {
 
 /// Looks for an [`Obstacle::SplitByKey`]. A node that has peers stops joining, so no connection is
 /// rejected. The evidence is the pings with which the other part calls its missing members.
-async fn find_split(commands: &CommandSender<Full>) -> Result<Option<Obstacle>, Stopped> {
+async fn find_split(commands: &CommandSender<Stack>) -> Result<Option<Obstacle>, Stopped> {
     let find = commands.call(|node, now| {
-        let full = node.protocol();
+        let stack = node.protocol();
         let senders: Vec<_> = node.unknown_key_senders(now).collect();
-        if senders.is_empty() || full.missing_contact().is_some() {
+        if senders.is_empty() || stack.missing_contact().is_some() {
             return None;
         }
         let has_other_key = |address: &SocketAddr| senders.contains(address);
-        if let Some(seed) = full.lifecycle().missing_seeds().find(has_other_key) {
+        if let Some(seed) = stack.lifecycle().missing_seeds().find(has_other_key) {
             return Some(seed);
         }
-        let missing = full.swim().missing_members();
+        let missing = stack.swim().missing_members();
         let others: Vec<_> = missing
             .filter_map(|member| member.record.addresses().iter().copied().find(has_other_key))
             .collect();
-        let live = full.swim().members().filter(|member| member.is_live()).count();
+        let live = stack.swim().members().filter(|member| member.is_live()).count();
         others.first().copied().filter(|_| others.len() >= live)
     });
     Ok(find.await?.map(|peer| Obstacle::SplitByKey { peer }))
 }
 
 /// Logs each [`Obstacle::SplitByKey`] when it begins, and contacts with other clusters.
-pub(crate) async fn log_splits(commands: CommandSender<Full>) {
+pub(crate) async fn log_splits(commands: CommandSender<Stack>) {
     let mut was_split = false;
     let mut quiet_until = Time::ZERO;
     loop {

@@ -10,7 +10,7 @@ use bruit_node::Mismatch;
 use bruit_proto::{Change, Context, Peers};
 use bruit_stacks::events::{Delivered, Mark, Refused};
 use bruit_stacks::swim::Member;
-use bruit_stacks::{Full, history};
+use bruit_stacks::{Stack, history};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,11 +47,11 @@ pub(crate) fn is_user_event(event: &Event) -> bool {
 }
 
 /// Logs a change of a member's status or record. Programs parse these lines in an agent's log.
-pub(crate) fn log_member_change(full: &Full, event: &Event) {
+pub(crate) fn log_member_change(stack: &Stack, event: &Event) {
     match event {
         Event::Up(member) => info!(target: CLUSTER_LOG_TARGET, member = member.name(), "up"),
         Event::Suspect { member, by } => {
-            let accuser = full.swim().last_known(*by);
+            let accuser = stack.swim().last_known(*by);
             let by = accuser.map_or_else(|| format!("{by:?}"), |it| it.name().to_owned());
             info!(target: CLUSTER_LOG_TARGET, member = member.name(), by, "suspect");
         }
@@ -83,11 +83,11 @@ pub(crate) fn map_manual_mismatch(address: SocketAddr, why: Mismatch) -> Option<
 }
 
 /// Reports each increase of the number of missed events.
-pub(crate) fn report_missed() -> Inspect<Full, Event> {
+pub(crate) fn report_missed() -> Inspect<Stack, Event> {
     let mut reported = 0;
     let mut next_report = Instant::now();
-    Box::new(move |full| {
-        let missed = full.events().missed();
+    Box::new(move |stack| {
+        let missed = stack.events().missed();
         if missed == reported || Instant::now() < next_report {
             return None;
         }
@@ -105,19 +105,19 @@ pub(crate) fn report_missed() -> Inspect<Full, Event> {
 /// Runs `send` in the node's task as soon as the rate limit and the queue of deferred events allow
 /// another event.
 pub(crate) async fn send_rate_limited<R: Send + 'static>(
-    handle: &Handle<Full, Event>,
-    send: impl Fn(&mut Full, &mut Context<'_, Full>) -> Result<R, Refused> + Send + Sync + 'static,
+    handle: &Handle<Stack, Event>,
+    send: impl Fn(&mut Stack, &mut Context<'_, Stack>) -> Result<R, Refused> + Send + Sync + 'static,
 ) -> Result<R, CallError> {
     let send = Arc::new(send);
     let end = Instant::now() + RATE_LIMIT_TIMEOUT;
     loop {
         let send = Arc::clone(&send);
-        let turn = move |full: &mut Full, cx: &mut Context<'_, Full>| match full
+        let turn = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| match stack
             .events()
-            .throttle_delay(cx.now, full.swim().len())
+            .throttle_delay(cx.now, stack.swim().len())
         {
             Some(pause) => Err(pause),
-            None => Ok(send(full, cx)),
+            None => Ok(send(stack, cx)),
         };
         match handle.command(turn).await? {
             Ok(Err(Refused::Joining)) if Instant::now() < end => {
@@ -131,9 +131,9 @@ pub(crate) async fn send_rate_limited<R: Send + 'static>(
 }
 
 /// Converts an event of the history.
-pub(crate) fn from_history_event(full: &Full, event: history::Event) -> Option<Event> {
+pub(crate) fn from_history_event(stack: &Stack, event: history::Event) -> Option<Event> {
     match event {
-        history::Event::Stored(id) => full.history().log().get(&id).cloned().map(Event::Recorded),
+        history::Event::Stored(id) => stack.history().log().get(&id).cloned().map(Event::Recorded),
         history::Event::Learned(entry) => Some(Event::Recorded(entry)),
         history::Event::Lost(id) => Some(Event::NotRecorded(id)),
         history::Event::Shared(id) => Some(Event::HandedOn(id)),
@@ -141,11 +141,11 @@ pub(crate) fn from_history_event(full: &Full, event: history::Event) -> Option<E
     }
 }
 
-fn from_delivery(full: &Full, event: Delivered) -> Event {
-    if !full.events().has_marks() {
+fn from_delivery(stack: &Stack, event: Delivered) -> Event {
+    if !stack.events().has_marks() {
         return Event::Delivered(event);
     }
-    match full.events().mark(&event) {
+    match stack.events().mark(&event) {
         Some(Mark::Late) => Event::Late(event),
         Some(Mark::Replayed { age }) => Event::Replayed { event, age },
         _ => Event::Delivered(event),
@@ -153,8 +153,8 @@ fn from_delivery(full: &Full, event: Delivered) -> Event {
 }
 
 /// Converts a membership or user event, resolving peer ids to members.
-pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option<Event> {
-    let member = |peer, make: fn(Member) -> Event| full.swim().last_known(peer).cloned().map(make);
+pub(crate) fn from_core_event(stack: &Stack, event: bruit_stacks::Event) -> Option<Event> {
+    let member = |peer, make: fn(Member) -> Event| stack.swim().last_known(peer).cloned().map(make);
     match event {
         bruit_stacks::Event::Member { peer, change: Change::Up } => member(peer, Event::Up),
         bruit_stacks::Event::Member { peer, change: Change::Down } => member(peer, Event::Down),
@@ -165,7 +165,7 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         // The separate `Suspected` event below also names the accuser.
         bruit_stacks::Event::Member { change: Change::Suspected, .. } => None,
         bruit_stacks::Event::Suspected { peer, by } => {
-            full.swim().member(peer).cloned().map(|member| Event::Suspect { member, by })
+            stack.swim().member(peer).cloned().map(|member| Event::Suspect { member, by })
         }
         bruit_stacks::Event::Refuted { peer } => member(peer, Event::Refuted),
         bruit_stacks::Event::Joined { contact } => Some(Event::Joined { contact }),
@@ -174,7 +174,7 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         }
         bruit_stacks::Event::Pinged { peer, seq, rtt } => Some(Event::Pinged { peer, seq, rtt }),
         bruit_stacks::Event::NameTaken => {
-            let name = full.swim().me().name();
+            let name = stack.swim().me().name();
             warn!(
                 target: SETUP_LOG_TARGET,
                 name,
@@ -184,9 +184,10 @@ pub(crate) fn from_core_event(full: &Full, event: bruit_stacks::Event) -> Option
         }
         bruit_stacks::Event::Gone => Some(Event::Gone),
         bruit_stacks::Event::Isolated(is) => Some(Event::Isolated(is)),
-        bruit_stacks::Event::Delivered(event) => Some(from_delivery(full, event)),
+        bruit_stacks::Event::Delivered(event) => Some(from_delivery(stack, event)),
         bruit_stacks::Event::Quiet(id) => Some(Event::Quiet(id)),
         bruit_stacks::Event::Covered(id) => Some(Event::Covered(id)),
         bruit_stacks::Event::Traced { peer, id, trace } => Some(Event::Traced { peer, id, trace }),
+        bruit_stacks::Event::History(_) | bruit_stacks::Event::State(_) => None,
     }
 }

@@ -4,7 +4,7 @@
 use crate::node::Node;
 use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// It must not hold a [`Node`], which would keep the node running.
 pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// Runs in the node's task before any other command. An error stops the node.
-    fn on_start(&self, _full: &mut Full, _cx: &mut Context<'_, Full>) -> Result<(), StartError> {
+    fn on_start(&self, _full: &mut Stack, _cx: &mut Context<'_, Stack>) -> Result<(), StartError> {
         Ok(())
     }
 
@@ -28,8 +28,8 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// Runs in the node's task after an operator has marked a member as left.
     fn on_force_leave(
         &self,
-        _full: &mut Full,
-        _cx: &mut Context<'_, Full>,
+        _full: &mut Stack,
+        _cx: &mut Context<'_, Stack>,
         _member: PeerId,
     ) -> Result<(), CallError> {
         Ok(())

@@ -1,7 +1,7 @@
 //! Decides the health checks of the lifecycle and the failure detector.
 
 use bruit_proto::Time;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::{Phase, Unready};
 
 /// Whether each check passes. The metrics export this, and the agent adds causes and remedies.
@@ -20,14 +20,14 @@ pub struct Verdicts {
 
 impl Verdicts {
     /// Runs the checks.
-    pub fn of(full: &Full, now: Time) -> Verdicts {
-        let joined = full.lifecycle().status().phase != Phase::Searching;
-        let is_apart = full.missing_contact().is_some() || full.is_alone_without_seed();
+    pub fn of(stack: &Stack, now: Time) -> Verdicts {
+        let joined = stack.lifecycle().status().phase != Phase::Searching;
+        let is_apart = stack.missing_contact().is_some() || stack.is_alone_without_seed();
         Verdicts {
-            running: !full.unready(now).contains(&Unready::Leaving),
+            running: !stack.unready(now).contains(&Unready::Leaving),
             joined,
             connected: !joined || !is_apart,
-            responsive: full.swim().health() == 0 && full.swim().harmful_stalls(now).is_none(),
+            responsive: stack.swim().health() == 0 && stack.swim().harmful_stalls(now).is_none(),
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::runtime::handle::CommandSender;
 use crate::types::error::Stopped;
 use bruit_node::Mismatch;
 use bruit_proto::{PeerId, Time};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::InitRefusal;
 use std::fmt;
 use std::net::SocketAddr;
@@ -81,7 +81,7 @@ impl Node {
     pub async fn init(&self, force: bool) -> Result<(), InitError> {
         let (respond, response) = oneshot::channel();
         let listener = Box::new(move |outcome| _ = respond.send(outcome));
-        self.handle.command(move |full, cx| full.init(cx, force, listener)).await?;
+        self.handle.command(move |stack, cx| stack.init(cx, force, listener)).await?;
         Ok(response.await.map_err(|_| Stopped)??)
     }
 
@@ -95,7 +95,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn cluster_id(&self) -> Result<Option<u64>, Stopped> {
-        self.handle.inspect(|full| full.lifecycle().cluster_id()).await
+        self.handle.inspect(|stack| stack.lifecycle().cluster_id()).await
     }
 
     /// Returns the latest contact with another cluster in the last ten seconds. It was refused
@@ -124,7 +124,7 @@ impl Node {
     /// Returns whether the node uses manual bootstrap.
     #[doc(hidden)]
     pub async fn is_manual(&self) -> Result<bool, Stopped> {
-        self.handle.inspect(|full| full.lifecycle().is_manual()).await
+        self.handle.inspect(|stack| stack.lifecycle().is_manual()).await
     }
 
     /// Describes a seed that has this node's name, which is no obstacle with manual bootstrap.
@@ -148,7 +148,7 @@ impl Node {
 }
 
 pub(super) async fn find_refused(
-    commands: &CommandSender<Full>,
+    commands: &CommandSender<Stack>,
 ) -> Result<Option<RefusedCluster>, Stopped> {
     let find = commands.call(|node, now| {
         let lifecycle = node.protocol().lifecycle();

@@ -13,7 +13,7 @@ use bruit_disk_log::Damage;
 use bruit_node::{Counters, Group, KeyId};
 use bruit_proto::{PeerId, Time};
 use bruit_stacks::swim::{Member, SuspicionRecord};
-use bruit_stacks::{Full, history};
+use bruit_stacks::{Stack, history};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn missing_members(&self) -> Result<Vec<Member>, Stopped> {
-        self.handle.inspect(|full| full.swim().missing_members().cloned().collect()).await
+        self.handle.inspect(|stack| stack.swim().missing_members().cloned().collect()).await
     }
 
     /// Returns the last suspicion of the named member: its accusers and their times, this node's
@@ -53,7 +53,7 @@ impl Node {
     /// This method is cancel safe.
     pub async fn last_suspicion(&self, name: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |full| full.swim().last_suspicion(peer).cloned()).await
+        self.handle.inspect(move |stack| stack.swim().last_suspicion(peer).cloned()).await
     }
 
     /// Returns when the host of the named member accepted a TCP connection during its [last
@@ -67,7 +67,7 @@ impl Node {
     /// This method is cancel safe.
     pub async fn pause_evidence(&self, name: &str) -> Result<Option<Time>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |full| full.swim().pause_evidence(peer)).await
+        self.handle.inspect(move |stack| stack.swim().pause_evidence(peer)).await
     }
 
     /// Returns the number of user events for which no [subscription](Node::events) had room, or
@@ -86,7 +86,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn history(&self) -> Result<Vec<Arc<history::Entry>>, Stopped> {
-        self.handle.inspect(|full| full.history().log().iter().cloned().collect()).await
+        self.handle.inspect(|stack| stack.history().log().iter().cloned().collect()).await
     }
 
     /// Returns the corruption found in the data directory at startup, if any. The damaged log was
@@ -108,7 +108,7 @@ impl Node {
         let mut events = self.internal_events();
         for _ in 0..MAX_PING_ATTEMPTS {
             let name = name.to_owned();
-            let sent_seq = self.handle.command(move |full, cx| full.ping(cx, &name)).await??;
+            let sent_seq = self.handle.command(move |stack, cx| stack.ping(cx, &name)).await??;
             loop {
                 match events.next().await.ok_or(Stopped)? {
                     Event::Pinged { seq, rtt, .. } if seq == sent_seq => return Ok(rtt),
@@ -174,13 +174,13 @@ impl Node {
     }
 
     /// Returns a handle for injecting faults into this node, for testing.
-    pub fn faults(&self) -> Faults<'_, Full> {
+    pub fn faults(&self) -> Faults<'_, Stack> {
         self.handle.faults()
     }
 
     /// Returns the underlying [`Handle`], for low-level access to the protocol stack.
     #[doc(hidden)]
-    pub fn handle(&self) -> &Handle<Full, Event> {
+    pub fn handle(&self) -> &Handle<Stack, Event> {
         &self.handle
     }
 }

@@ -10,7 +10,7 @@ use crate::types::error::{JoinError, Stopped};
 use crate::types::event::Event;
 use bruit_node::Mismatch;
 use bruit_proto::{CloseReason, PeerId, Time};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::SeedAddress;
 use std::io;
 use std::net::SocketAddr;
@@ -147,9 +147,9 @@ impl Node {
     /// Records a join, and waits until a restart would find the new members on disk.
     async fn complete_join(&self, seed: SeedAddress) -> Result<(), Stopped> {
         let requester = Arc::clone(&self.requester);
-        self.handle.command(move |full, cx| full.record_join(cx, requester)).await?;
-        self.handle.command(move |full, cx| full.add_seed(cx, seed)).await?;
-        while !self.handle.command(Full::store_members).await? {
+        self.handle.command(move |stack, cx| stack.record_join(cx, requester)).await?;
+        self.handle.command(move |stack, cx| stack.add_seed(cx, seed)).await?;
+        while !self.handle.command(Stack::store_members).await? {
             sleep(STORE_POLL_INTERVAL).await;
         }
         Ok(())

@@ -175,7 +175,7 @@ impl Node {
             Departure { handover, stays_on_failure, requester: Arc::clone(self.requester()) };
         let node = self.clone();
         let departure = async move {
-            node.handle().command(move |full, cx| full.depart(cx, request)).await?;
+            node.handle().command(move |stack, cx| stack.depart(cx, request)).await?;
             let status = node
                 .wait_for_lifecycle(|status| {
                     !matches!(status.phase, Phase::HandingOver | Phase::Leaving)

@@ -5,7 +5,7 @@ use crate::node::extension::Extension;
 use crate::runtime::address::Addresses;
 use crate::runtime::watch;
 use bruit_proto::Record;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -42,10 +42,10 @@ impl Extension for Arc<Addresses> {}
 
 impl LocalRecord {
     /// Also returns the function that updates it, which must run after each turn.
-    pub(crate) fn new(first: &Arc<Record>) -> (LocalRecord, impl Fn(&Full) + Send + use<>) {
+    pub(crate) fn new(first: &Arc<Record>) -> (LocalRecord, impl Fn(&Stack) + Send + use<>) {
         let (sender, own) = watch::channel(Own { record: Arc::clone(first), is_live: true });
-        let update = move |full: &Full| {
-            let me = full.swim().me();
+        let update = move |stack: &Stack| {
+            let me = stack.swim().me();
             sender.send_if_modified(|own| {
                 let has_changed =
                     own.record.digest() != me.record.digest() || own.is_live != me.is_live();

@@ -8,7 +8,7 @@ use crate::runtime::subscribers::Events;
 use crate::runtime::watch;
 use crate::types::event::Event;
 use bruit_proto::Record;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::events::Filter;
 use futures_core::Stream;
 use std::future::poll_fn;
@@ -20,12 +20,12 @@ use std::task::{Context, Poll, ready};
 /// have changed it, but only when its reader asks for the next value.
 pub(crate) struct Snapshots<T> {
     is_affected: Box<dyn Fn(&Event) -> bool + Send + Sync>,
-    read: Arc<dyn Fn(&Full) -> T + Send + Sync>,
+    read: Arc<dyn Fn(&Stack) -> T + Send + Sync>,
     events: Events<Event>,
     local: watch::Receiver<Own>,
     local_waiter: ChangeWaiter,
     /// Not a [`Node`], which would keep the node running.
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     request: Request<T>,
     last_returned: Option<T>,
 }
@@ -34,7 +34,7 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Snapshots<T> {
     pub(crate) fn new(
         node: &Node,
         is_affected: impl Fn(&Event) -> bool + Send + Sync + 'static,
-        read: impl Fn(&Full) -> T + Send + Sync + 'static,
+        read: impl Fn(&Stack) -> T + Send + Sync + 'static,
     ) -> Snapshots<T> {
         Snapshots {
             is_affected: Box::new(is_affected),
@@ -59,7 +59,7 @@ impl<T: Clone + PartialEq + Send + Sync + 'static> Snapshots<T> {
                 self.local.mark_unchanged();
                 self.local_waiter = ChangeWaiter::default();
                 let read = Arc::clone(&self.read);
-                self.request.send(&self.commands, move |full| read(full));
+                self.request.send(&self.commands, move |stack| read(stack));
             }
             let Ok(current) = ready!(self.request.poll_response(cx)) else {
                 return Poll::Ready(None);
@@ -90,7 +90,7 @@ pub struct MemberWatch {
 impl MemberWatch {
     pub(super) fn new(node: &Node, group: Filter) -> MemberWatch {
         let wanted = group.clone();
-        let read = move |full: &Full| live_members(full, &wanted);
+        let read = move |stack: &Stack| live_members(stack, &wanted);
         MemberWatch { group, snapshots: Snapshots::new(node, affects_members, read) }
     }
 
@@ -120,8 +120,8 @@ impl std::fmt::Debug for MemberWatch {
 }
 
 /// The live members of `group`, sorted by name.
-fn live_members(full: &Full, group: &Filter) -> Vec<Arc<Record>> {
-    let live = full.swim().members().filter(|member| member.is_live());
+fn live_members(stack: &Stack, group: &Filter) -> Vec<Arc<Record>> {
+    let live = stack.swim().members().filter(|member| member.is_live());
     let matching = live.filter(|member| group.matches(member.record.name(), member.record.tags()));
     let mut records: Vec<Arc<Record>> = matching.map(|member| Arc::clone(&member.record)).collect();
     records.sort_by(|a, b| a.name().cmp(b.name()));

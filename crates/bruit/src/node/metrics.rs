@@ -12,7 +12,6 @@ use crate::node::extension::Extension;
 use crate::node::health::Verdicts;
 use crate::types::error::Stopped;
 use bruit_proto::Wall;
-use bruit_stacks::Full;
 use bruit_stacks::lifecycle::Phase;
 
 const PHASES: [Phase; 6] = [
@@ -47,8 +46,8 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
         page.gauge("start_time_seconds", help, *millis as f64 / 1000.0);
     }
     let read = node.handle().call(|node, now| {
-        let full = node.protocol();
-        (full.lifecycle().status().phase, full.unready(now.mono), Verdicts::of(full, now.mono))
+        let stack = node.protocol();
+        (stack.lifecycle().status().phase, stack.unready(now.mono), Verdicts::of(stack, now.mono))
     });
     let (current, unready, verdicts) = read.await?;
     page.family(
@@ -61,7 +60,10 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     page.check("running", verdicts.running);
     page.check("joined", verdicts.joined);
     page.check("connected", verdicts.connected);
-    page.check("compatible", node.handle().inspect(Full::outdated_members).await?.is_empty());
+    page.check(
+        "compatible",
+        node.handle().inspect(|stack| stack.outdated_members()).await?.is_empty(),
+    );
     page.check("responsive", verdicts.responsive);
     Ok(())
 }

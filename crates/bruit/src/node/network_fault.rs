@@ -218,7 +218,9 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn merged_with(&self) -> Result<Option<Member>, Stopped> {
-        self.handle().inspect(|full| full.swim().member(full.swim().merged_with()?).cloned()).await
+        self.handle()
+            .inspect(|stack| stack.swim().member(stack.swim().merged_with()?).cloned())
+            .await
     }
 
     /// Returns whether the last connection to `address` failed for lack of a route. An

@@ -4,7 +4,7 @@ use crate::node::Node;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::Context;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::history::{EntryId, Operation, Refused};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +21,8 @@ async fn append(node: &Node, operation: Operation, subject: &str) -> Result<Entr
     loop {
         let subject = subject.to_owned();
         let requester = Arc::clone(node.requester());
-        let append = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            full.record(cx, operation, &subject, &requester)
+        let append = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
+            stack.record(cx, operation, &subject, &requester)
         };
         match node.handle().command(append).await? {
             Err(Refused::Joining | Refused::Waiting) => sleep(RETRY_INTERVAL).await,
@@ -62,8 +62,8 @@ impl Node {
                 }
                 // Confirmations may be among the dropped events.
                 Event::Lagged(_) => {
-                    let unrecorded = move |full: &Full| {
-                        pending.retain(|id| full.history().log().get(id).is_none());
+                    let unrecorded = move |stack: &Stack| {
+                        pending.retain(|id| stack.history().log().get(id).is_none());
                         pending
                     };
                     pending = self.handle().inspect(unrecorded).await?;

@@ -5,7 +5,7 @@ use crate::runtime::handle::CommandSender;
 use crate::runtime::task::LOG_TARGET;
 use crate::types::error::Stopped;
 use crate::types::exposition::Exposition;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::progress::{DataSet, StalledRepair};
 use std::time::Duration;
 use tracing::{info, warn};
@@ -30,12 +30,12 @@ impl Node {
     }
 }
 
-async fn read(commands: &CommandSender<Full>) -> Result<Vec<StalledRepair>, Stopped> {
+async fn read(commands: &CommandSender<Stack>) -> Result<Vec<StalledRepair>, Stopped> {
     commands.call(|node, now| node.protocol().stalled_repairs(now.mono)).await
 }
 
 /// Logs a stall when it begins or its cause changes, and when it ends.
-pub(crate) async fn log_stalls(commands: CommandSender<Full>) {
+pub(crate) async fn log_stalls(commands: CommandSender<Stack>) {
     let mut previous: Vec<StalledRepair> = Vec::new();
     loop {
         tokio::time::sleep(LOG_INTERVAL).await;

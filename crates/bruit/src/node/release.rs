@@ -4,9 +4,9 @@ use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
 use bruit_node::Node;
 use bruit_proto::Context;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 
-type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
+type Release = Box<dyn FnOnce(&mut Stack, &mut Context<'_, Stack>) + Send + Sync>;
 
 /// Sends a command to the node when dropped, on any thread.
 ///
@@ -14,14 +14,14 @@ type Release = Box<dyn FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync>;
 /// cancelled meanwhile, the result is dropped, which frees the slot. A guard that is created after
 /// the `await` would leak it.
 pub(crate) struct ReleaseOnDrop {
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     release: Option<Release>,
 }
 
 impl ReleaseOnDrop {
     pub(crate) fn new(
-        commands: CommandSender<Full>,
-        release: impl FnOnce(&mut Full, &mut Context<'_, Full>) + Send + Sync + 'static,
+        commands: CommandSender<Stack>,
+        release: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) + Send + Sync + 'static,
     ) -> ReleaseOnDrop {
         ReleaseOnDrop { commands, release: Some(Box::new(release)) }
     }
@@ -35,7 +35,7 @@ impl ReleaseOnDrop {
     /// Sends the command now, unless it has been sent.
     pub(crate) fn release(&mut self) {
         let Some(release) = self.release.take() else { return };
-        let command = ControlMessage::Command(Box::new(move |node: &mut Node<Full>, now| {
+        let command = ControlMessage::Command(Box::new(move |node: &mut Node<Stack>, now| {
             node.command(now, release)
         }));
         self.commands.send_detached(command);

@@ -4,7 +4,7 @@ use super::Node;
 use super::extension::Extensions;
 use crate::types::error::CallError;
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::history::Operation;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ impl Node {
         let departed = name.to_owned();
         let extensions = Arc::clone(&self.extensions);
         self.handle
-            .command(move |full, cx| remove(full, cx, &extensions, &departed, prune))
+            .command(move |stack, cx| remove(stack, cx, &extensions, &departed, prune))
             .await??;
         let operation = if prune { Operation::Prune } else { Operation::ForceLeave };
         self.record(operation, &[name.to_owned()]).await
@@ -59,10 +59,10 @@ impl Node {
             return Err(CallError::Partial("a force-leave"));
         }
         let extensions = Arc::clone(&self.extensions);
-        let give_up = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            let names = full.give_up_missing(cx, prune);
+        let give_up = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
+            let names = stack.give_up_missing(cx, prune);
             for name in &names {
-                notify_features(full, cx, &extensions, name)?;
+                notify_features(stack, cx, &extensions, name)?;
             }
             Ok::<_, CallError>(names)
         };
@@ -86,17 +86,17 @@ impl Node {
         if self.is_partial().await? {
             return Err(CallError::Partial("a force-leave"));
         }
-        let list = |full: &Full| full.check_cluster().map(|()| full.left_members());
+        let list = |stack: &Stack| stack.check_cluster().map(|()| stack.left_members());
         let left = self.handle.inspect(list).await?.map_err(CallError::NoCluster)?;
         let mut pruned = Vec::new();
         for batch in left.chunks(PRUNE_BATCH) {
             let mut names = batch.to_vec();
             let extensions = Arc::clone(&self.extensions);
-            let prune = move |full: &mut Full, cx: &mut Context<'_, Full>| {
+            let prune = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
                 // A member may have returned since the list was made.
-                names.retain(|name| full.has_left(name));
+                names.retain(|name| stack.has_left(name));
                 for name in &names {
-                    remove(full, cx, &extensions, name, true)?;
+                    remove(stack, cx, &extensions, name, true)?;
                 }
                 Ok::<_, CallError>(names)
             };
@@ -109,23 +109,23 @@ impl Node {
 }
 
 fn remove(
-    full: &mut Full,
-    cx: &mut Context<'_, Full>,
+    stack: &mut Stack,
+    cx: &mut Context<'_, Stack>,
     extensions: &Extensions,
     name: &str,
     prune: bool,
 ) -> Result<(), CallError> {
-    full.force_leave(cx, name, prune)?;
-    notify_features(full, cx, extensions, name)
+    stack.force_leave(cx, name, prune)?;
+    notify_features(stack, cx, extensions, name)
 }
 
 fn notify_features(
-    full: &mut Full,
-    cx: &mut Context<'_, Full>,
+    stack: &mut Stack,
+    cx: &mut Context<'_, Stack>,
     extensions: &Extensions,
     name: &str,
 ) -> Result<(), CallError> {
     extensions
         .iter()
-        .try_for_each(|extension| extension.on_force_leave(full, cx, PeerId::named(name)))
+        .try_for_each(|extension| extension.on_force_leave(stack, cx, PeerId::named(name)))
 }

@@ -13,7 +13,7 @@ use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_node::MAX_CONTACTS;
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::{Seed, SeedAddress};
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -106,7 +106,7 @@ struct Resolved {
 
 /// Looks the seeds up, and passes the results to the node's lifecycle.
 struct SeedResolver {
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     subscribers: Arc<Subscribers<Event>>,
     names: Arc<SeedNames>,
     own: OwnAddresses,
@@ -226,7 +226,7 @@ impl SeedResolver {
                     Seed { others: others.collect(), ..seed }
                 };
                 let seeds: Vec<Seed> = seeds.into_iter().map(with_contacts).collect();
-                node.command(now, |full, cx| full.report_seeds(cx, &seeds))
+                node.command(now, |stack, cx| stack.report_seeds(cx, &seeds))
             })
             .await
     }
@@ -234,12 +234,12 @@ impl SeedResolver {
 
 /// Starts a join through these addresses. Returns their contact ids, in order.
 pub(crate) async fn join(
-    node: &CommandSender<Full>,
+    node: &CommandSender<Stack>,
     addresses: Vec<SocketAddr>,
 ) -> Result<Vec<PeerId>, Stopped> {
     node.call(move |node, now| {
         let contacts: Vec<PeerId> = addresses.into_iter().map(|at| node.contact(at)).collect();
-        node.command(now, |full, cx| full.join(cx, &contacts));
+        node.command(now, |stack, cx| stack.join(cx, &contacts));
         contacts
     })
     .await

@@ -4,7 +4,7 @@ use crate::node::Node;
 use crate::types::error::Stopped;
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Peers};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::events::{EventId, Infection, Trace};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -80,9 +80,9 @@ impl Node {
     /// This method is cancel safe.
     pub async fn recent_events(&self) -> Result<RecentEvents, Stopped> {
         let now = self.now();
-        let read = move |full: &Full| RecentEvents {
-            events: full.events().infections(now, full.swim().len()).collect(),
-            lacking: full.events().lacking(),
+        let read = move |stack: &Stack| RecentEvents {
+            events: stack.events().infections(now, stack.swim().len()).collect(),
+            lacking: stack.events().lacking(),
         };
         self.handle().inspect(read).await
     }
@@ -99,12 +99,12 @@ impl Node {
         let mut events = self.internal_events();
         let now = self.now();
         let end = Instant::now() + TIMEOUT;
-        let mut survey = self.handle().inspect(move |full| Survey::new(full, id, now)).await?;
+        let mut survey = self.handle().inspect(move |stack| Survey::new(stack, id, now)).await?;
         while Instant::now() < end && !survey.is_done() {
             for peer in survey.next() {
                 self.handle()
-                    .command(move |full, cx| {
-                        full.in_events(cx, |events, cx| events.trace(cx, id, peer))
+                    .command(move |stack, cx| {
+                        stack.in_events(cx, |events, cx| events.trace(cx, id, peer))
                     })
                     .await?;
             }
@@ -123,11 +123,11 @@ impl Node {
 }
 
 impl Survey {
-    fn new(full: &Full, id: EventId, now: bruit_proto::Time) -> Survey {
+    fn new(stack: &Stack, id: EventId, now: bruit_proto::Time) -> Survey {
         let names: BTreeMap<_, Arc<str>> =
-            full.swim().members().map(|m| (m.id(), m.record.name().into())).collect();
-        let me = full.swim().me().id();
-        let others = full.swim().members().filter(|m| m.is_live() && m.id() != me);
+            stack.swim().members().map(|m| (m.id(), m.record.name().into())).collect();
+        let me = stack.swim().me().id();
+        let others = stack.swim().members().filter(|m| m.is_live() && m.id() != me);
         let queued = others.map(|m| (m.id(), 0)).collect();
         let tree = Tree { id, branches: Vec::new(), lacking: Vec::new(), silent: Vec::new() };
         let mut survey = Survey { names, queued, in_flight: vec![(me, 0, Instant::now())], tree };
@@ -136,7 +136,7 @@ impl Survey {
         {
             survey.tree.silent.push(survey.name(peer));
         }
-        survey.record_response(me, full.events().traced(id, now));
+        survey.record_response(me, stack.events().traced(id, now));
         survey
     }
 

@@ -35,15 +35,14 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn view(&self) -> Result<Option<View>, Stopped> {
-        let read = self.handle().inspect(|full| {
-            let core = full.core();
-            let view = full.core().view()?;
+        let read = self.handle().inspect(|stack| {
+            let view = stack.view()?;
             let by_name = |mut records: Vec<Arc<Record>>| {
                 records.sort_unstable_by(|a, b| a.name().cmp(b.name()));
                 records
             };
             Some(View {
-                membership: core.membership(),
+                membership: stack.membership(),
                 neighbours: by_name(
                     view.neighbours().map(|descriptor| descriptor.record()).collect(),
                 ),
@@ -51,7 +50,7 @@ impl Node {
                     view.passive_descriptors().map(|descriptor| descriptor.record()).collect(),
                 ),
                 size: view.size(),
-                full: core.swim().full_membership_peer().cloned(),
+                full: stack.swim().full_membership_peer().cloned(),
             })
         });
         read.await
@@ -59,6 +58,6 @@ impl Node {
 
     /// Returns whether the node uses partial membership only.
     pub(crate) async fn is_partial(&self) -> Result<bool, Stopped> {
-        self.handle().inspect(|full| full.swim().is_partial()).await
+        self.handle().inspect(|stack| stack.swim().is_partial()).await
     }
 }

@@ -6,7 +6,7 @@ use crate::node::release::ReleaseOnDrop;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Peers};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::events::{Covered, EventId, Events, Filter};
 use std::fmt;
 use std::str::FromStr;
@@ -137,13 +137,13 @@ impl Node {
         let name = name.to_owned();
         let payload = payload.as_ref().to_vec();
         let commands = self.handle().commands().clone();
-        let sent = send_rate_limited(self.handle(), move |full, cx| {
-            let addressed = addressed(full, &group, coverage);
+        let sent = send_rate_limited(self.handle(), move |stack, cx| {
+            let addressed = addressed(stack, &group, coverage);
             let group = group.clone();
-            let id =
-                full.in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
-            let slot = ReleaseOnDrop::new(commands.clone(), move |full, cx| {
-                full.in_events(cx, |events, _| events.cancel_coverage(id))
+            let id = stack
+                .in_events(cx, |events, cx| events.event_covered(cx, &name, &payload, group))?;
+            let slot = ReleaseOnDrop::new(commands.clone(), move |stack, cx| {
+                stack.in_events(cx, |events, _| events.cancel_coverage(id))
             });
             Ok((id, addressed, slot))
         });
@@ -152,7 +152,7 @@ impl Node {
         let end = start + deadline;
         let mut seen = None;
         loop {
-            seen = self.handle().inspect(move |full| full.events().covered(id)).await?.or(seen);
+            seen = self.handle().inspect(move |stack| stack.events().covered(id)).await?.or(seen);
             let report = report(id, &addressed, seen.as_ref(), coverage, start.elapsed());
             if report.met || Instant::now() >= end {
                 return Ok(report);
@@ -179,13 +179,13 @@ impl Node {
     pub const EVENT_WAIT_MAX: Duration = Events::COVERED_FOR;
 }
 
-fn addressed(full: &Full, group: &Filter, coverage: Coverage) -> Addressed {
+fn addressed(stack: &Stack, group: &Filter, coverage: Coverage) -> Addressed {
     // With `Membership::Both`, the cluster may also contain partial nodes that are not in the
     // member list.
-    if let (Some(view), Coverage::Count(_)) = (full.core().view(), coverage) {
-        return Addressed::Estimated(view.size().max(full.swim().len() + 1) as usize);
+    if let (Some(view), Coverage::Count(_)) = (stack.view(), coverage) {
+        return Addressed::Estimated(view.size().max(stack.swim().len() + 1) as usize);
     }
-    let matching = full
+    let matching = stack
         .swim()
         .members()
         .filter(|m| m.is_live() && group.matches(m.record.name(), m.record.tags()));

@@ -9,7 +9,7 @@ mod host;
 use crate::runtime::disk::SmallFiles;
 use crate::runtime::handle::CommandSender;
 use crate::types::error::{StartError, Stopped};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 pub(crate) use configured::Advertise;
 use configured::Configured;
 use detector::Detector;
@@ -82,7 +82,7 @@ impl Addresses {
     }
 
     /// Keeps the addresses of a running node current.
-    pub(crate) async fn follow(&self, node: CommandSender<Full>) {
+    pub(crate) async fn follow(&self, node: CommandSender<Stack>) {
         _ = match self {
             Addresses::Configured(configured) => configured.follow(&node).await,
             Addresses::Detected(detector) => detector.follow(&node).await,
@@ -92,7 +92,7 @@ impl Addresses {
     /// Chooses the address for a join through `contacts`, unless it is configured.
     pub(crate) async fn prepare_join(
         &self,
-        node: &CommandSender<Full>,
+        node: &CommandSender<Stack>,
         contacts: &[SocketAddr],
     ) -> Result<(), Stopped> {
         match self {
@@ -103,14 +103,14 @@ impl Addresses {
 }
 
 /// Makes the node advertise these addresses, and logs a change.
-async fn advertise(node: &CommandSender<Full>, new: Vec<SocketAddr>) -> Result<(), Stopped> {
+async fn advertise(node: &CommandSender<Stack>, new: Vec<SocketAddr>) -> Result<(), Stopped> {
     let set = node.call(move |node, now| {
         let old = node.protocol().swim().me().record.addresses();
         // Setting the same addresses would discard the evidence that they are unreachable.
         if old != new {
             let before = list(old);
             let after = list(&new);
-            if node.command(now, |full, cx| full.set_addresses(cx, new)).is_ok() {
+            if node.command(now, |stack, cx| stack.set_addresses(cx, new)).is_ok() {
                 info!(
                     target: LOG_TARGET,
                     old = %before,

@@ -5,19 +5,19 @@ use crate::features::aggregate::{Listeners, Summary};
 use crate::runtime::subscribers::Notification;
 use crate::types::error::CallError;
 use bruit_proto::{Context, Time};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::aggregate::{Aggregate, Config, Event, MAX_WAIT, Query, Refused};
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Enables aggregates on every node, as [`Builder::aggregate`](crate::Builder::aggregate) does.
     ///
     /// # Panics
     /// Panics if the cluster is already running. An invalid configuration causes a panic when the
     /// cluster is first used.
     #[must_use]
-    pub fn aggregate(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
+    pub fn aggregate(self, config: impl Into<Arc<Config>>) -> Cluster<Stack> {
         self.with_features(|settings| settings.enable_aggregate(config.into()))
     }
 }
@@ -40,7 +40,10 @@ impl SimAggregates<'_> {
     ) -> Result<R, CallError> {
         self.0.stack()?;
         self.0.process().extensions.get::<Listeners>().ok_or(CallError::NoAggregate)?;
-        Ok(self.0.command(|full, cx| full.in_aggregate(cx, f))?.ok_or(CallError::NoAggregate)??)
+        Ok(self
+            .0
+            .command(|stack, cx| stack.in_aggregate(cx, f))?
+            .ok_or(CallError::NoAggregate)??)
     }
 
     /// Sets a gauge on this node. A restart discards it.

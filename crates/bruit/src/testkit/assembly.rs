@@ -5,7 +5,7 @@ use crate::features::{Features, Plan};
 use crate::node::extension::{Extensions, FeatureSettings};
 use crate::runtime::driver::Local;
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::parts::Parts;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,8 +33,8 @@ pub(super) struct Process {
 }
 
 impl Assembly {
-    fn add_features(&mut self, full: Full, local: &mut Local) -> Full {
-        let membership = full.core().membership();
+    fn add_features(&mut self, stack: Stack, local: &mut Local) -> Stack {
+        let membership = stack.membership();
         let tags = local.record.tags();
         #[cfg_attr(not(feature = "service"), allow(unused_mut))]
         let mut settings = self.settings.clone();
@@ -50,19 +50,19 @@ impl Assembly {
         let mut parts = Parts::default();
         parts.lifecycle.has_seeds = !self.seeds.is_empty();
         let mut process = Process::default();
-        let full = features.install(full, parts, local, &mut process.extensions);
+        let stack = features.install(stack, parts, local, &mut process.extensions);
         self.processes.insert(local.record.id(), Rc::new(process));
-        full
+        stack
     }
 }
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Changes the settings of the features. The first call makes the cluster add its features to
     /// each node that starts.
     pub(super) fn with_features(
         mut self,
         change: impl FnOnce(&mut FeatureSettings),
-    ) -> Cluster<Full> {
+    ) -> Cluster<Stack> {
         assert!(self.world.is_none(), "enable features before the cluster runs");
         self.report_seed = super::lifecycle::report_seed;
         let assembly = self.assembly.get_or_insert_with(|| {

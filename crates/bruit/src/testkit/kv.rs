@@ -8,13 +8,13 @@ use crate::features::kv::{
 };
 use crate::types::error::CallError;
 use bruit_proto::Context;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::Kv;
 use bruit_stacks::state::Key;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Enables the key-value store on every node, as [`Builder::kv`](crate::Builder::kv) does with
     /// a data directory.
     ///
@@ -22,7 +22,7 @@ impl Cluster<Full> {
     /// Panics if the cluster is already running. An invalid configuration causes a panic when the
     /// cluster is first used.
     #[must_use]
-    pub fn kv(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
+    pub fn kv(self, config: impl Into<Arc<Config>>) -> Cluster<Stack> {
         self.with_features(|settings| settings.enable_kv(config.into()))
     }
 }
@@ -60,7 +60,7 @@ impl SimDatabase<'_> {
     pub fn ready(&mut self, within: Duration) -> Result<bool, CallError> {
         self.replica()?;
         Ok(self.0.wait_until(within, |node| {
-            node.stack().is_ok_and(|full| full.kv().is_some_and(Kv::is_ready))
+            node.stack().is_ok_and(|stack| stack.kv().is_some_and(Kv::is_ready))
         }))
     }
 
@@ -109,18 +109,18 @@ impl SimDatabase<'_> {
     pub fn write(&mut self, write: Write) -> Result<Written, CallError> {
         let waiters = self.waiters()?;
         let write = write.validate()?;
-        let pending = self.0.command(|full, cx| waiters.submit(full, cx, write))??;
+        let pending = self.0.command(|stack, cx| waiters.submit(stack, cx, write))??;
         pending.map_or(Ok(Written::skipped()), |pending| self.wait(pending))
     }
 
     pub(super) fn write_shared<R>(
         &mut self,
         write: (&Key, Option<&str>),
-        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
+        change: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, CallError>,
     ) -> Result<R, CallError> {
         let waiters = self.waiters()?;
         let (result, pending) =
-            self.0.command(|full, cx| waiters.submit_shared(full, cx, write, change))??;
+            self.0.command(|stack, cx| waiters.submit_shared(stack, cx, write, change))??;
         if let Some(pending) = pending {
             self.wait(pending)?;
         }
@@ -145,9 +145,9 @@ impl SimDatabase<'_> {
     /// # Panics
     /// Panics if the purge does not end within [`RUN_TIMEOUT`].
     pub fn purge(&mut self, options: PurgeOptions) -> Result<PurgeProgress, PurgeError> {
-        let id = self.0.command(|full, cx| purge::start(full, cx, options))??.status.id;
+        let id = self.0.command(|stack, cx| purge::start(stack, cx, options))??.status.id;
         let has_ended = self.0.wait_until(RUN_TIMEOUT, |node| {
-            node.stack().ok().and_then(Full::kv).is_none_or(|kv| purge::has_ended(kv, id))
+            node.stack().ok().and_then(|stack| stack.kv()).is_none_or(|kv| purge::has_ended(kv, id))
         });
         assert!(has_ended, "the purge did not end within {RUN_TIMEOUT:?} of virtual time");
         purge::result(self.0.stack()?, id)

@@ -4,17 +4,17 @@ use super::{Cluster, SimNode, World};
 use crate::node::lifecycle::handover_result;
 use crate::types::error::{CallError, Stopped};
 use bruit_sim::name;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed, Status};
 use std::time::Duration;
 
 /// Passes node `i` the address of its seed, as a lookup would.
-pub(super) fn report_seed(world: &mut World<Full>, i: u32, seed: u32) {
+pub(super) fn report_seed(world: &mut World<Stack>, i: u32, seed: u32) {
     let seed = Seed::at(world.contact(i, seed), world.address(seed));
-    world.command(i, |full, cx| full.report_seeds(cx, &[seed]));
+    world.command(i, |stack, cx| stack.report_seeds(cx, &[seed]));
 }
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Starts a graceful leave of node `i`, as [`Node::leave`](crate::Node::leave) does. As time
     /// advances, the node hands its data over, notifies its peers and stops. [`SimNode::leave`]
     /// waits for the outcome.
@@ -34,8 +34,8 @@ impl Cluster<Full> {
     fn depart(&mut self, i: u32, handover: Duration, stays_on_failure: bool) {
         let request =
             Departure { handover: Some(handover), stays_on_failure, requester: name(i).into() };
-        self.command(i, |full, cx| full.depart(cx, request));
-        self.departures.running.insert(i, |full| full.lifecycle().status().phase == Phase::Left);
+        self.command(i, |stack, cx| stack.depart(cx, request));
+        self.departures.running.insert(i, |stack| stack.lifecycle().status().phase == Phase::Left);
     }
 }
 
@@ -55,8 +55,9 @@ impl SimNode<'_> {
     /// # Errors
     /// Fails like [`Node::wait_for_cluster`](crate::Node::wait_for_cluster).
     pub fn wait_for_cluster(&mut self, within: Duration) -> Result<(), CallError> {
-        let wait =
-            |node: &SimNode<'_>| node.stack().ok().and_then(|full| full.lifecycle().status().wait);
+        let wait = |node: &SimNode<'_>| {
+            node.stack().ok().and_then(|stack| stack.lifecycle().status().wait)
+        };
         self.wait_until(Duration::MAX, |node| !node.lifecycle().is_ok_and(Status::is_listening));
         self.wait_until(within, |node| wait(node).is_none());
         self.stack()?.check_cluster().map_err(CallError::NoCluster)
@@ -86,7 +87,7 @@ impl SimNode<'_> {
         self.stack()?;
         self.cluster.depart(self.index, handover, stays_on_failure);
         self.wait_until(Duration::MAX, |node| {
-            !node.stack().is_ok_and(|full| full.lifecycle().status().phase.is_departing())
+            !node.stack().is_ok_and(|stack| stack.lifecycle().status().phase.is_departing())
         });
         self.cluster.departures.running.remove(&self.index);
         self.lifecycle()

@@ -5,7 +5,7 @@ use super::{Cluster, RUN_TIMEOUT};
 use crate::features::inbox::{APPLICATION_PORT, Inbox, Inboxes};
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::unicast::DirectMessage;
 use std::fmt;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub struct SimNode<'a> {
     pub(super) index: u32,
 }
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Returns a handle to node `i`.
     ///
     /// # Panics
@@ -83,7 +83,7 @@ impl SimNode<'_> {
             return inboxes.take(to, message);
         }
         let (report, mut outcome) = oneshot::channel();
-        self.command(|full, cx| inboxes.submit(full, cx, (to, message), report, None))??;
+        self.command(|stack, cx| inboxes.submit(stack, cx, (to, message), report, None))??;
         Ok(self.wait(|| outcome.try_recv().ok())?)
     }
 
@@ -100,7 +100,7 @@ impl SimNode<'_> {
             .unwrap_or_default()
     }
 
-    pub(super) fn stack(&self) -> Result<&Full, Stopped> {
+    pub(super) fn stack(&self) -> Result<&Stack, Stopped> {
         self.cluster
             .world
             .as_ref()
@@ -111,7 +111,7 @@ impl SimNode<'_> {
 
     pub(super) fn command<R>(
         &mut self,
-        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+        f: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> R,
     ) -> Result<R, Stopped> {
         self.stack()?;
         Ok(self.cluster.command(self.index, f))

@@ -54,7 +54,7 @@ impl SimNode<'_> {
     pub fn query(&mut self, query: Query) -> Result<Replies, QueryError> {
         let router = self.query_router();
         let ask =
-            |node: &mut Self, query| node.command(|full, cx| router.ask(full, cx, query, None));
+            |node: &mut Self, query| node.command(|stack, cx| router.ask(stack, cx, query, None));
         match ask(self, query.clone())? {
             Err(InvalidQuery::NoCluster) if self.wait_for_cluster(query.time_limit()).is_ok() => {
                 Ok(ask(self, query)??)
@@ -79,7 +79,7 @@ impl SimNode<'_> {
     /// # Errors
     /// Returns [`Stopped`] if the node was killed.
     pub fn cancel_query(&mut self, id: QueryId) -> Result<(), Stopped> {
-        self.command(|full, cx| full.cancel_query(cx, id))
+        self.command(|stack, cx| stack.cancel_query(cx, id))
     }
 
     /// Sends a query to one member and waits for its answer, as
@@ -125,7 +125,7 @@ impl SimNode<'_> {
     /// Returns [`Stopped`] if the node was killed.
     pub fn answer_query(&mut self, id: QueryId, answer: Answer) -> Result<(), Stopped> {
         let router = self.query_router();
-        self.command(|full, cx| router.answer(full, cx, id, answer.into()))
+        self.command(|stack, cx| router.answer(stack, cx, id, answer.into()))
     }
 
     fn query_router(&self) -> Arc<Router> {

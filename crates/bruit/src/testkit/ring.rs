@@ -6,19 +6,19 @@ use crate::features::ring::{
 };
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use std::sync::Arc;
 use std::time::Duration;
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Makes each node a member of the ring, as [`Builder::ring`](crate::Builder::ring) and
     /// [`Builder::ring_status`](crate::Builder::ring_status) do.
     ///
     /// # Panics
     /// Panics if the cluster is already running.
     #[must_use]
-    pub fn ring(self, config: Config, status: RingStatus) -> Cluster<Full> {
+    pub fn ring(self, config: Config, status: RingStatus) -> Cluster<Stack> {
         self.with_features(|settings| {
             settings.enable_ring(config);
             settings.set(status);
@@ -68,7 +68,7 @@ impl SimRing<'_> {
         drain: Option<Duration>,
     ) -> Result<RingStatus, CallError> {
         self.0.ring_state()?;
-        Ok(self.0.command(|full, cx| full.command_ring(cx, status, drain))??)
+        Ok(self.0.command(|stack, cx| stack.command_ring(cx, status, drain))??)
     }
 
     fn wait_for(&mut self, condition: impl Fn(&RingSnapshot) -> bool) {
@@ -127,7 +127,7 @@ impl SimRing<'_> {
         {
             self.0.send(id, DRAIN_PORT, &drain_message(within))?;
         } else {
-            self.0.command(|full, cx| full.release_claim(cx, id))??;
+            self.0.command(|stack, cx| stack.release_claim(cx, id))??;
         }
         let status = |snapshot: &RingSnapshot| {
             snapshot.get(id).map_or(RingStatus::Left, |member| member.standing)

@@ -4,16 +4,16 @@ use super::{Cluster, SimNode};
 use crate::features::service::{
     Catalog, DEFAULT_STALE_FOR, Lookup, Resolved, Selector, Service, ServiceError,
 };
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::time::Duration;
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Enables service discovery on every node.
     ///
     /// # Panics
     /// Panics if the cluster is already running.
     #[must_use]
-    pub fn services(self) -> Cluster<Full> {
+    pub fn services(self) -> Cluster<Stack> {
         self.services_stale_for(DEFAULT_STALE_FOR)
     }
 
@@ -23,7 +23,7 @@ impl Cluster<Full> {
     /// # Panics
     /// Panics if the cluster is already running.
     #[must_use]
-    pub fn services_stale_for(self, duration: Duration) -> Cluster<Full> {
+    pub fn services_stale_for(self, duration: Duration) -> Cluster<Stack> {
         self.with_features(|settings| settings.set_services_stale_for(duration))
     }
 
@@ -59,7 +59,7 @@ impl SimServices<'_> {
     /// Fails like [`Services::register`](crate::service::Services::register).
     pub fn register(&mut self, service: Service) -> Result<(), ServiceError> {
         self.0
-            .command(move |full, cx| full.register_service(cx, &service))
+            .command(move |stack, cx| stack.register_service(cx, &service))
             .map_err(|_| ServiceError::Stopped)?
     }
 
@@ -69,7 +69,7 @@ impl SimServices<'_> {
     /// Fails like [`Services::deregister`](crate::service::Services::deregister).
     pub fn deregister(&mut self, id: &str) -> Result<bool, ServiceError> {
         self.0
-            .command(|full, cx| full.deregister_service(cx, id))
+            .command(|stack, cx| stack.deregister_service(cx, id))
             .map_err(|_| ServiceError::Stopped)?
     }
 

@@ -4,19 +4,19 @@ use super::{Cluster, SimNode};
 use crate::features::state::{SharedValue, operations};
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::state::{Config, Endpoint, Key, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Cluster<Full> {
+impl Cluster<Stack> {
     /// Enables endpoint state on every node, as [`Builder::state`](crate::Builder::state) does.
     ///
     /// # Panics
     /// Panics if the cluster is already running. An invalid configuration causes a panic when the
     /// cluster is first used.
     #[must_use]
-    pub fn state(self, config: impl Into<Arc<Config>>) -> Cluster<Full> {
+    pub fn state(self, config: impl Into<Arc<Config>>) -> Cluster<Stack> {
         self.with_features(|settings| settings.enable_state(config.into()))
     }
 }
@@ -39,7 +39,7 @@ impl SimState<'_> {
     /// # Errors
     /// Fails like [`State::set`](crate::State::set).
     pub fn set(&mut self, key: &str, value: &str) -> Result<u64, CallError> {
-        self.0.command(|full, cx| operations::set(full, cx, &Key::own(key), value))?
+        self.0.command(|stack, cx| operations::set(stack, cx, &Key::own(key), value))?
     }
 
     /// Sets a shared key, and returns its version. With the key-value store, this waits until the
@@ -49,7 +49,9 @@ impl SimState<'_> {
     /// Fails like [`State::set_in`](crate::State::set_in).
     pub fn set_in(&mut self, namespace: &str, key: &str, value: &str) -> Result<u64, CallError> {
         let key = Key::shared(namespace, key);
-        self.write_shared((&key, Some(value)), |full, cx| operations::set_in(full, cx, &key, value))
+        self.write_shared((&key, Some(value)), |stack, cx| {
+            operations::set_in(stack, cx, &key, value)
+        })
     }
 
     /// Removes one of this node's own keys.
@@ -57,7 +59,7 @@ impl SimState<'_> {
     /// # Errors
     /// Fails like [`State::remove`](crate::State::remove).
     pub fn remove(&mut self, key: &str) -> Result<(), CallError> {
-        self.0.command(|full, cx| operations::remove(full, cx, &Key::own(key)))?
+        self.0.command(|stack, cx| operations::remove(stack, cx, &Key::own(key)))?
     }
 
     /// Removes a shared key.
@@ -66,14 +68,14 @@ impl SimState<'_> {
     /// Fails like [`State::remove_in`](crate::State::remove_in).
     pub fn remove_in(&mut self, namespace: &str, key: &str) -> Result<(), CallError> {
         let key = Key::shared(namespace, key);
-        self.write_shared((&key, None), |full, cx| operations::remove_in(full, cx, &key))
+        self.write_shared((&key, None), |stack, cx| operations::remove_in(stack, cx, &key))
     }
 
     #[cfg_attr(not(feature = "kv"), allow(unused_variables))]
     fn write_shared<R>(
         &mut self,
         write: (&Key, Option<&str>),
-        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
+        change: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, CallError>,
     ) -> Result<R, CallError> {
         #[cfg(feature = "kv")]
         if self.0.stack()?.kv().is_some() {

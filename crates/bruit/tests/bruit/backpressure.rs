@@ -5,7 +5,7 @@ use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until_event};
 use bruit::proto::Context;
 use bruit::stacks::events::{Config, Filter};
-use bruit::stacks::{CoreConfig, Full};
+use bruit::stacks::{CoreConfig, Stack};
 use bruit::{CallError, Event, Node};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -54,7 +54,7 @@ fn fast_sender_is_throttled_and_no_event_is_missed() {
             .await
             .expect("all events arrive")
             .expect("each event is delivered once");
-        assert_eq!(b.handle().inspect(|full| full.events().missed()).await.unwrap(), 0);
+        assert_eq!(b.handle().inspect(|stack| stack.events().missed()).await.unwrap(), 0);
     });
 }
 
@@ -99,8 +99,8 @@ fn event_fails_while_the_rate_limit_stays_exceeded() {
             let a = a.clone();
             async move {
                 loop {
-                    let many = |full: &mut Full, cx: &mut Context<'_, Full>| {
-                        (0..8).for_each(|_| drop(full.event(cx, "flood", b"", Filter::all())));
+                    let many = |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
+                        (0..8).for_each(|_| drop(stack.event(cx, "flood", b"", Filter::all())));
                     };
                     a.handle().command(many).await.expect("the node is running");
                     tokio::time::sleep(Duration::from_millis(10)).await;

@@ -118,7 +118,7 @@ fn join_fails_on_a_leaving_node() {
     in_simulation(async || {
         let (a, b) = (start("a").await, start("b").await);
         join(&b, &a).await;
-        b.handle().command(|full, cx| full.leave(cx)).await.unwrap();
+        b.handle().command(|stack, cx| stack.leave(cx)).await.unwrap();
         assert!(
             timeout(TIMEOUT, b.join([a.local_addr().to_string()]))
                 .await

@@ -78,7 +78,7 @@ async fn form_cluster(nodes: [Node; 3]) -> [Node; 3] {
         // An entry from a peer is listed before it is on disk.
         let is_persisted = || async {
             node.handle()
-                .inspect(|full| full.history().is_quiet())
+                .inspect(|stack| stack.history().is_quiet())
                 .await
                 .expect("the node is running")
         };
@@ -213,7 +213,7 @@ async fn a_damaged_table_is_reported_and_set_aside_and_the_node_runs() {
     for i in 0..20 {
         let appended = a
             .handle()
-            .command(move |full, cx| full.append(cx, Operation::Join, &format!("n{i}"), "ops"))
+            .command(move |stack, cx| stack.append(cx, Operation::Join, &format!("n{i}"), "ops"))
             .await;
         appended.unwrap().unwrap();
         // Batches that are written together share one record.

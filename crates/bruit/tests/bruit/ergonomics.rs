@@ -116,7 +116,10 @@ fn stalls_and_accusations_are_logged_at_a_limited_rate() {
         };
         let is_harmed = async || {
             let now = c.now();
-            c.handle().inspect(move |full| full.swim().harmful_stalls(now).is_some()).await.unwrap()
+            c.handle()
+                .inspect(move |stack| stack.swim().harmful_stalls(now).is_some())
+                .await
+                .unwrap()
         };
         stall(20).await;
         sleep(20 * SECOND).await;

@@ -1,12 +1,13 @@
 //! History replication and persistence in the simulator.
 
+use bruit::Event;
 use bruit::Operation;
+use bruit::stacks::Stack;
 use bruit::testkit::{Cluster, World, converged};
-use bruit::{Event, Full};
 use std::time::Duration;
 
 /// Returns whether all running nodes have the same history, with `entries` entries.
-fn equal(world: &World<Full>, entries: usize) -> bool {
+fn equal(world: &World<Stack>, entries: usize) -> bool {
     let up: Vec<u32> = (0..world.len()).filter(|i| world.is_up(*i)).collect();
     let of = |i: u32| {
         (world.protocol(i).history().log().digest(), world.protocol(i).history().log().len())
@@ -76,7 +77,7 @@ fn a_crash_right_after_a_delivery_does_not_repeat_it() {
     let mut cluster = Cluster::new(3);
     cluster.run_until(converged).expect("the cluster converges");
     cluster.run(Duration::from_secs(5));
-    let deliveries = |cluster: &mut Cluster<Full>| {
+    let deliveries = |cluster: &mut Cluster<Stack>| {
         cluster.events(1).iter().filter(|event| matches!(event, Event::Delivered(_))).count()
     };
     cluster.event(0, "reboot", b"").unwrap();

@@ -183,7 +183,7 @@ fn nodes_with_and_without_explicit_state_interoperate() {
         assert!(program.kv().ready(TIMEOUT).await.unwrap());
         assert!(program.kv().get("k").await.unwrap().is_some());
         let is_included = || {
-            agent.handle().inspect(|full| full.runs_aggregation(bruit::PeerId::named("program")))
+            agent.handle().inspect(|stack| stack.runs_aggregation(bruit::PeerId::named("program")))
         };
         until_that("aggregates include the program", async || is_included().await.unwrap()).await;
     });

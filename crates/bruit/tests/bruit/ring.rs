@@ -302,14 +302,14 @@ fn simulated_nodes_keep_their_role_across_restarts() {
         };
         assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
         cluster
-            .command(2, |full, cx| {
-                full.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))
+            .command(2, |stack, cx| {
+                stack.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))
             })
             .unwrap();
         assert_eq!(restart(&mut cluster, 5), RingStatus::Leaving);
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left, "the drain keeps its deadline");
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left);
-        cluster.command(2, |full, cx| full.command_ring(cx, RingStatus::Ready, None)).unwrap();
+        cluster.command(2, |stack, cx| stack.command_ring(cx, RingStatus::Ready, None)).unwrap();
         assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
         cluster.partition(&[2]);
         assert_eq!(restart(&mut cluster, 60), RingStatus::Joining, "it has not reached its seed");

@@ -42,8 +42,9 @@ async fn cancel_after(node: &Node, polls: usize, call: impl Future) {
 async fn a_cancelled_aggregate_watch_ends_its_query() {
     let node = start("a").await;
     let query = |name: &str| bruit::AggregateQuery::of(name).unwrap();
-    let watchers =
-        async || node.handle().inspect(|full| full.aggregate().unwrap().watchers()).await.unwrap();
+    let watchers = async || {
+        node.handle().inspect(|stack| stack.aggregate().unwrap().watchers()).await.unwrap()
+    };
     cancel_after(&node, 1, node.aggregate().watch(query("cancelled"))).await;
     assert_eq!(watchers().await, 0);
     let watch = node.aggregate().watch(query("dropped")).await.unwrap();
@@ -71,7 +72,7 @@ fn a_cancelled_aggregate_query_frees_its_slot() {
                 .await;
             assert_eq!(
                 a.handle()
-                    .inspect(|full| full.aggregate().unwrap().tracked_entries())
+                    .inspect(|stack| stack.aggregate().unwrap().tracked_entries())
                     .await
                     .unwrap(),
                 0,
@@ -134,7 +135,10 @@ fn a_cancelled_event_wait_stops_collecting_reports() {
         until(async || a.recent_events().await.unwrap().events.len() == 4).await;
         for id in a.recent_events().await.unwrap().events.iter().map(|event| event.event.stamp.id) {
             assert!(
-                a.handle().inspect(move |full| full.events().covered(id).is_none()).await.unwrap()
+                a.handle()
+                    .inspect(move |stack| stack.events().covered(id).is_none())
+                    .await
+                    .unwrap()
             );
         }
     });

@@ -4,11 +4,11 @@
 use crate::nodes::{count_live, join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, next_event, until};
-use bruit::stacks::composite::{Composite, Event as StackEvent};
-use bruit::stacks::{Event as CoreEvent, history};
+use bruit::stacks::Event as CoreEvent;
+use bruit::stacks::Stack;
 use bruit::{
-    CallError, Core, CoreConfig, Driver, Event, Filter, Local, Node, NotRemoved, Notification,
-    Partition, Profile, StartError, StateConfig,
+    CallError, CoreConfig, Driver, Event, Filter, Local, Node, NotRemoved, Notification, Partition,
+    Profile, StartError, StateConfig,
 };
 use tokio::time::timeout;
 
@@ -225,15 +225,10 @@ async fn disabled_or_misconfigured_state_returns_an_error() {
     ));
 }
 
-/// Builds the stack that a node runs when the library is compiled without the feature `state`.
-fn stateless(local: &Local) -> Composite<history::History> {
-    let core = Core::new(local.seed, CoreConfig::of(Profile::Local), local.record.clone());
-    let (me, session) = (local.record.id(), local.record.session());
-    Composite::new(
-        local.seed,
-        core,
-        history::History::new(me, session, history::Config::default(), &local.restored),
-    )
+/// Builds the stack of a node without endpoint state.
+fn stateless(local: &Local) -> Stack {
+    let config = CoreConfig::of(Profile::Local);
+    Stack::new(local.seed, config.clone(), config.history(), local.record.clone(), &local.restored)
 }
 
 /// A node without endpoint state still delivers an event that follows a state update in the same
@@ -245,28 +240,24 @@ fn node_without_state_skips_state_messages_and_reads_the_rest() {
         let old =
             Driver::bind("127.0.0.1:0").name("old").run(stateless).await.expect("the node starts");
         let contact = old.contact(nodes[0].local_addr()).await.unwrap();
-        old.command(move |mine, cx| mine.in_core(cx, |core, cx| core.join(cx, &[contact])))
-            .await
-            .unwrap();
+        old.command(move |mine, cx| mine.join(cx, &[contact])).await.unwrap();
         until(async || count_live(&nodes[0]).await == 4).await;
         // The node rejects digests from peers that are not in its member list yet.
-        until(async || {
-            old.inspect(|mine| mine.core().swim().members().count()).await.unwrap() == 4
-        })
-        .await;
+        until(async || old.inspect(|mine| mine.swim().members().count()).await.unwrap() == 4).await;
         let rejected = old.counters().await.unwrap().rejections();
         let mut events = old.events();
-        let both = nodes[0].handle().command(|full, cx| {
-            full.in_state(cx, |state, cx| state.set(cx, "load", "1"))
+        let both = nodes[0].handle().command(|stack, cx| {
+            stack
+                .in_state(cx, |state, cx| state.set(cx, "load", "1"))
                 .expect("it has state")
                 .expect("a short value");
-            full.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
+            stack.event(cx, "deploy", b"v2", Filter::default()).expect("a short event")
         });
         both.await.unwrap();
         let delivered = async {
             while !matches!(
                 events.next().await.expect("the node is running"),
-                Notification::Event(StackEvent::Core(CoreEvent::Delivered(_)))
+                Notification::Event(CoreEvent::Delivered(_))
             ) {}
         };
         timeout(TIMEOUT, delivered).await.expect("timed out");
@@ -292,7 +283,10 @@ async fn shared_keys_survive_restart_and_own_keys_do_not() {
     node.state().set_in("bucket", "n_val", "3").await.unwrap();
     node.state().set("load", "1").await.unwrap();
     until(async || {
-        node.handle().inspect(|full| full.state().expect("it has state").is_saved()).await.unwrap()
+        node.handle()
+            .inspect(|stack| stack.state().expect("it has state").is_saved())
+            .await
+            .unwrap()
     })
     .await;
     let generation = own_generation(&node).await;

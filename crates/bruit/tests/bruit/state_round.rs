@@ -20,7 +20,7 @@ fn builder(name: &str, detector: Detector) -> Builder {
 }
 
 async fn counters(node: &Node) -> Counters {
-    node.handle().inspect(|full| full.state().unwrap().counters()).await.unwrap()
+    node.handle().inspect(|stack| stack.state().unwrap().counters()).await.unwrap()
 }
 
 /// Counts the SYNs so far to live seeds, to other live nodes and to crashed nodes. A live node

@@ -9,8 +9,8 @@ use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::boundary::{Boundary, Mark};
 use bruit_proto::{
-    Batch, Class, CloseReason, MAX_PER_TURN, Moved, Origin, Path, PeerId, Protocol, Receipt,
-    Record, Sink, StreamId, Time, Timers, Wire,
+    Batch, Class, CloseReason, MAX_PER_TURN, Malformed, Moved, Origin, Path, PeerId, Protocol,
+    Receipt, Record, Sink, StreamId, Time, Timers, Wire,
 };
 use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_encrypted};
 use std::net::SocketAddr;
@@ -370,7 +370,11 @@ where
     }
 
     fn reject(&mut self, from: Origin, why: &'static str) {
-        self.reject_from(from.peer, None, why);
+        if why == Malformed::UNKNOWN.0 {
+            self.counters.drop().unknown_message += 1;
+        } else {
+            self.reject_from(from.peer, None, why);
+        }
     }
 
     fn moved(&self, stream: StreamId) -> Option<Moved> {

@@ -4,9 +4,12 @@
 //! those with another. Each is judged by itself, so it does not matter which names and addresses
 //! the clusters have in common. Input without a mark is accepted.
 
-use crate::reserved::{CLUSTER_MARK_SEQS, CLUSTER_MARK_TAG};
 use crate::{PeerId, Reader, mix, mutant, put_varint};
+use std::ops::RangeInclusive;
 
+/// A mark is encoded like SWIM's reply to a name check, with a sequence number that none has.
+const CLUSTER_MARK_TAG: u8 = 11;
+const CLUSTER_MARK_SEQS: RangeInclusive<u32> = 0x8000_0000..=0xffff_ffff;
 const STRICT: u32 = 1 << 30;
 const FINGERPRINT: u32 = STRICT - 1;
 

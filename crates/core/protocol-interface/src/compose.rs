@@ -13,64 +13,70 @@ use std::time::Duration;
 /// same protocol twice.
 pub trait Part {
     /// The composition.
-    type Whole: Protocol;
+    type Outer: Protocol;
     /// The protocol that this part runs.
-    type Of: Protocol;
+    type Inner: Protocol;
     /// The enum of all parts' events, which the composition queues in its [`Wiring`].
-    type Said;
-    /// The part's index in its composition, below 32. It is also the part's default storage key
-    /// prefix.
-    const LANE: u8;
+    type PartEvent;
+    /// The part's index in its composition, below 32.
+    const INDEX: u8;
+    /// The prefix of the part's storage keys.
+    const KEY_PREFIX: &'static [u8] = &[Self::INDEX];
     /// Wraps a message of the part in the composition's message type.
-    fn message(message: <Self::Of as Protocol>::Message) -> <Self::Whole as Protocol>::Message;
+    fn message(message: <Self::Inner as Protocol>::Message) -> <Self::Outer as Protocol>::Message;
     /// Unwraps a message of the composition. Returns `None` if it belongs to another part.
-    fn back(message: <Self::Whole as Protocol>::Message)
-    -> Option<<Self::Of as Protocol>::Message>;
+    fn unwrap_message(
+        message: <Self::Outer as Protocol>::Message,
+    ) -> Option<<Self::Inner as Protocol>::Message>;
     /// Wraps a timer of the part in the composition's timer type.
-    fn timer(timer: <Self::Of as Protocol>::Timer) -> <Self::Whole as Protocol>::Timer;
+    fn timer(timer: <Self::Inner as Protocol>::Timer) -> <Self::Outer as Protocol>::Timer;
     /// Wraps an event of the part in the enum of all parts' events.
-    fn said(event: <Self::Of as Protocol>::Event) -> Self::Said;
+    fn event(event: <Self::Inner as Protocol>::Event) -> Self::PartEvent;
 }
 
 /// Implements [`Part`] for a marker type. It does not generate the forwarding of callbacks;
 /// [`compose!`](crate::compose!) does.
 ///
 /// The arguments are the marker, the composition, the part's protocol, the variant name and the
-/// part's index. The composition's enums `Message`, `Timer` and `Said` (the parts' events) must be
+/// part's index. The composition's enums `Message`, `Timer` and `PartEvent` (the parts' events) must be
 /// in scope, each with a variant of that name.
 ///
-/// For a generic composition, pass the generic parameters first and the full type of `Said` last:
-/// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, Said<F::Event>)`.
+/// For a generic composition, pass the generic parameters first and the full type of `PartEvent` last:
+/// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, PartEvent<F::Event>)`.
 #[macro_export]
 macro_rules! part {
-    ([$($bound:tt)*], $marker:ty, $whole:ty, $of:ty, $variant:ident, $index:expr, $said:ty) => {
+    (
+        [$($bound:tt)*], $marker:ty, $outer:ty, $inner:ty, $variant:ident, $index:expr, $part_event:ty
+        $(, $key_prefix:expr)?
+    ) => {
         impl<$($bound)*> $crate::Part for $marker {
-            type Whole = $whole;
-            type Of = $of;
-            type Said = $said;
-            const LANE: u8 = $index;
+            type Outer = $outer;
+            type Inner = $inner;
+            type PartEvent = $part_event;
+            const INDEX: u8 = $index;
+            $(const KEY_PREFIX: &'static [u8] = &$key_prefix;)?
             fn message(
-                message: <$of as $crate::Protocol>::Message,
-            ) -> <$whole as $crate::Protocol>::Message {
+                message: <$inner as $crate::Protocol>::Message,
+            ) -> <$outer as $crate::Protocol>::Message {
                 Message::$variant(message)
             }
-            fn back(
-                message: <$whole as $crate::Protocol>::Message,
-            ) -> Option<<$of as $crate::Protocol>::Message> {
+            fn unwrap_message(
+                message: <$outer as $crate::Protocol>::Message,
+            ) -> Option<<$inner as $crate::Protocol>::Message> {
                 if let Message::$variant(message) = message { Some(message) } else { None }
             }
             fn timer(
-                timer: <$of as $crate::Protocol>::Timer,
-            ) -> <$whole as $crate::Protocol>::Timer {
+                timer: <$inner as $crate::Protocol>::Timer,
+            ) -> <$outer as $crate::Protocol>::Timer {
                 Timer::$variant(timer)
             }
-            fn said(event: <$of as $crate::Protocol>::Event) -> $said {
-                Said::$variant(event)
+            fn event(event: <$inner as $crate::Protocol>::Event) -> $part_event {
+                PartEvent::$variant(event)
             }
         }
     };
-    ($marker:ty, $whole:ty, $of:ty, $variant:ident, $index:literal) => {
-        $crate::part!([], $marker, $whole, $of, $variant, $index, Said);
+    ($marker:ty, $outer:ty, $inner:ty, $variant:ident, $index:literal) => {
+        $crate::part!([], $marker, $outer, $inner, $variant, $index, PartEvent);
     };
 }
 
@@ -94,7 +100,6 @@ pub struct Wiring<S> {
     events: VecDeque<S>,
     owners: Option<Box<Owners>>,
     reached: u32,
-    prefixes: &'static [(u8, &'static [u8])],
 }
 
 /// The owning part of each stream and receipt. Boxed, because an idle node has none.
@@ -106,35 +111,19 @@ struct Owners {
 
 impl<S> Default for Wiring<S> {
     fn default() -> Self {
-        Wiring::with_key_prefixes(&[])
+        Wiring { events: VecDeque::new(), owners: None, reached: 0 }
     }
 }
 
 impl<S> Wiring<S> {
-    /// Creates the routing state with custom storage key prefixes, given by part index. Other parts
-    /// use their index as the prefix.
-    pub fn with_key_prefixes(prefixes: &'static [(u8, &'static [u8])]) -> Wiring<S> {
-        Wiring { events: VecDeque::new(), owners: None, reached: 0, prefixes }
-    }
-
-    /// Takes over the streams and receipts of a nested composition. `outer_index` maps its part
-    /// indices to this one's.
-    pub fn adopt<T>(&mut self, inner: &mut Wiring<T>, outer_index: impl Fn(u8) -> u8) {
-        let Some(inner) = &mut inner.owners else { return };
-        let owners = self.owners();
-        for (stream, index) in inner.streams.drain(..) {
-            owners.streams.retain(|x| x.0 != stream);
-            owners.streams.push((stream, outer_index(index)));
-        }
-        for (receipt, index) in inner.receipts.drain(..) {
-            owners.receipts.retain(|x| x.0 != receipt);
-            owners.receipts.push((receipt, outer_index(index)));
-        }
-    }
-
     /// Removes and returns the oldest queued event of a part.
     pub fn next_event(&mut self) -> Option<S> {
         self.events.pop_front()
+    }
+
+    /// Removes and returns the oldest queued event that `is_wanted` selects.
+    pub fn take_event(&mut self, is_wanted: impl Fn(&S) -> bool) -> Option<S> {
+        self.events.remove(self.events.iter().position(is_wanted)?)
     }
 
     /// Returns whether the event queue is empty.
@@ -191,46 +180,42 @@ impl<S> Wiring<S> {
 /// The sink of one part. It wraps the part's messages, timers and keys, queues its events, and
 /// forwards to the outer sink.
 pub(crate) struct PartSink<'a, X: Part> {
-    outer: &'a mut dyn Sink<X::Whole>,
-    wiring: &'a mut Wiring<X::Said>,
+    outer: &'a mut dyn Sink<X::Outer>,
+    wiring: &'a mut Wiring<X::PartEvent>,
 }
 
 impl<'a, X: Part> PartSink<'a, X> {
-    pub(crate) fn new(outer: &'a mut dyn Sink<X::Whole>, wiring: &'a mut Wiring<X::Said>) -> Self {
+    pub(crate) fn new(
+        outer: &'a mut dyn Sink<X::Outer>,
+        wiring: &'a mut Wiring<X::PartEvent>,
+    ) -> Self {
         PartSink { outer, wiring }
-    }
-
-    /// Prepends the storage key prefix of the part.
-    fn add_prefix(&self, key: &mut Vec<u8>) {
-        let prefix =
-            self.wiring.prefixes.iter().find(|x| x.0 == X::LANE).map_or(&[X::LANE][..], |x| x.1);
-        key.splice(..0, prefix.iter().copied());
     }
 }
 
-impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
-    fn send(&mut self, to: PeerId, message: <X::Of as Protocol>::Message) {
+impl<X: Part> Sink<X::Inner> for PartSink<'_, X> {
+    fn send(&mut self, to: PeerId, message: <X::Inner as Protocol>::Message) {
         self.outer.send(to, X::message(message));
     }
-    fn send_group(&mut self, message: <X::Of as Protocol>::Message) {
+    fn send_group(&mut self, message: <X::Inner as Protocol>::Message) {
         self.outer.send_group(X::message(message));
     }
-    fn reply(&mut self, path: Path, message: <X::Of as Protocol>::Message) {
+    fn reply(&mut self, path: Path, message: <X::Inner as Protocol>::Message) {
         self.outer.reply(path, X::message(message));
     }
     fn open(&mut self, to: PeerId, class: Class, deadline: Duration) -> StreamId {
         let stream = self.outer.open(to, class, deadline);
-        self.wiring.owners().streams.push((stream, X::LANE));
+        self.wiring.owners().streams.push((stream, X::INDEX));
         stream
     }
     fn write(
         &mut self,
         stream: StreamId,
-        message: <X::Of as Protocol>::Message,
-    ) -> Result<(), <X::Of as Protocol>::Message> {
+        message: <X::Inner as Protocol>::Message,
+    ) -> Result<(), <X::Inner as Protocol>::Message> {
         self.outer
             .write(stream, X::message(message))
-            .map_err(|m| X::back(m).expect("a sink returns the message it was given"))
+            .map_err(|m| X::unwrap_message(m).expect("a sink returns the message it was given"))
     }
     fn wake(&mut self, stream: StreamId) {
         self.outer.wake(stream);
@@ -238,22 +223,22 @@ impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
     fn close(&mut self, stream: StreamId) {
         self.outer.close(stream);
     }
-    fn set(&mut self, timer: <X::Of as Protocol>::Timer, after: Duration) {
+    fn set(&mut self, timer: <X::Inner as Protocol>::Timer, after: Duration) {
         self.outer.set(X::timer(timer), after);
     }
-    fn cancel(&mut self, timer: <X::Of as Protocol>::Timer) {
+    fn cancel(&mut self, timer: <X::Inner as Protocol>::Timer) {
         self.outer.cancel(X::timer(timer));
     }
     fn persist(&mut self, mut batch: Batch) -> Receipt {
         for (key, _) in &mut batch {
-            self.add_prefix(key);
+            key.splice(..0, X::KEY_PREFIX.iter().copied());
         }
         let receipt = self.outer.persist(batch);
-        self.wiring.owners().receipts.push((receipt, X::LANE));
+        self.wiring.owners().receipts.push((receipt, X::INDEX));
         receipt
     }
     fn write_ahead(&mut self, mut key: Vec<u8>) {
-        self.add_prefix(&mut key);
+        key.splice(..0, X::KEY_PREFIX.iter().copied());
         self.outer.write_ahead(key);
     }
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
@@ -274,7 +259,7 @@ impl<X: Part> Sink<X::Of> for PartSink<'_, X> {
     fn report(&mut self, peer: PeerId, exchange: &'static str, reason: &'static str) {
         self.outer.report(peer, exchange, reason);
     }
-    fn notify(&mut self, event: <X::Of as Protocol>::Event) {
-        self.wiring.events.push_back(X::said(event));
+    fn notify(&mut self, event: <X::Inner as Protocol>::Event) {
+        self.wiring.events.push_back(X::event(event));
     }
 }

@@ -193,7 +193,8 @@ impl<'a, P: Protocol> Context<'a, P> {
     }
 
     /// Reports an invalid message from a peer. The node counts it under `reason`; it is never
-    /// treated as a local error.
+    /// treated as a local error. With the reason of [`Malformed::UNKNOWN`](crate::Malformed::UNKNOWN),
+    /// the message counts as skipped instead.
     pub fn reject(&mut self, from: Origin, reason: &'static str) {
         self.sink.reject(from, reason);
     }
@@ -239,14 +240,14 @@ impl<'a, P: Protocol> Context<'a, P> {
 
     /// Calls `f` with a context for part `X`, which has the given RNG and peers and forwards its
     /// effects to this context.
-    pub fn with_part<X: Part<Whole = P>, R>(
+    pub fn with_part<X: Part<Outer = P>, R>(
         &mut self,
-        wiring: &mut Wiring<X::Said>,
+        wiring: &mut Wiring<X::PartEvent>,
         rng: &mut Rng,
         peers: &dyn Peers,
-        f: impl FnOnce(&mut Context<'_, X::Of>) -> R,
+        f: impl FnOnce(&mut Context<'_, X::Inner>) -> R,
     ) -> R {
-        wiring.mark_reached(X::LANE);
+        wiring.mark_reached(X::INDEX);
         let mut sink = PartSink::<X>::new(&mut *self.sink, wiring);
         f(&mut Context { now: self.now, wall: self.wall, rng, peers, sink: &mut sink })
     }

@@ -38,7 +38,8 @@
 //! 4. Bound every queue and table.
 //! 5. Run the conformance tests in [`conformance`].
 //!
-//! `bruit-events` is a good example: it is small, and uses direct sends, piggybacking and a stream.
+//! Start with the example `custom_protocol` of the crate `bruit`, and then read `mail.rs` in
+//! `bruit-multicast`.
 
 #[doc(hidden)]
 pub mod boundary;
@@ -53,7 +54,6 @@ mod notation;
 mod peer;
 mod protocol;
 mod record;
-pub mod reserved;
 mod restored;
 mod rng;
 mod room;

@@ -63,40 +63,24 @@ enum Addresses {
 static NO_TAGS: Tags = Tags(Vec::new());
 
 /// The error for an invalid name, address list or set of tags in a [`Record`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadRecord {
     /// The name is empty or longer than 128 bytes.
+    #[error(
+        "invalid node name {0:?}: it is {len} bytes long; use 1 to {max} bytes",
+        len = .0.len(), max = Record::MAX_NAME
+    )]
     Name(String),
     /// The number of addresses is not between 1 and 8.
+    #[error("cannot advertise {0} addresses; use 1 to {max}", max = Record::MAX_ADDRESSES)]
     Addresses(usize),
     /// The total size of the tags, in bytes, exceeds [`Tags::MAX`].
+    #[error(
+        "tags are too large: {0} bytes in total; shorten them to at most {max}",
+        max = Tags::MAX
+    )]
     Tags(usize),
 }
-
-impl fmt::Display for BadRecord {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            BadRecord::Name(name) => {
-                write!(
-                    f,
-                    "invalid node name {name:?}: it is {} bytes long; use 1 to {} bytes",
-                    name.len(),
-                    Record::MAX_NAME
-                )
-            }
-            BadRecord::Addresses(n) => {
-                write!(f, "cannot advertise {n} addresses; use 1 to {}", Record::MAX_ADDRESSES)
-            }
-            BadRecord::Tags(n) => write!(
-                f,
-                "tags are too large: {n} bytes in total; shorten them to at most {}",
-                Tags::MAX
-            ),
-        }
-    }
-}
-
-impl std::error::Error for BadRecord {}
 
 impl Record {
     /// The maximum length of a name, in bytes of UTF-8.

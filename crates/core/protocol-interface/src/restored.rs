@@ -31,7 +31,7 @@ impl Restored {
 
     /// Copies the rows that part `X` of a composition persisted, without the part's key prefix.
     pub fn part<X: Part>(&self) -> Restored {
-        let prefix = self.key(&[X::LANE]);
+        let prefix = self.key(X::KEY_PREFIX);
         let mut subset = SortedRows::default();
         let rows = self
             .0
@@ -46,9 +46,11 @@ impl Restored {
 
     /// Moves out the rows that part `X` of a composition persisted, without the part's key prefix.
     pub fn take<X: Part>(&mut self) -> Restored {
-        let prefix = self.key(&[X::LANE]);
+        let prefix = self.key(X::KEY_PREFIX);
         let mut subset = self.0.rows.split_off(&prefix);
-        self.0.rows.append(subset.split_off(&self.key(&[X::LANE + 1])));
+        let mut end = prefix.clone();
+        *end.last_mut().expect("a part has a prefix") += 1;
+        self.0.rows.append(subset.split_off(&end));
         Restored(PrefixedRows { rows: subset, prefix })
     }
 
@@ -126,16 +128,16 @@ mod tests {
     struct In<const N: u8>;
 
     impl<const N: u8> Part for In<N> {
-        type Whole = Noop;
-        type Of = Noop;
-        type Said = ();
-        const LANE: u8 = N;
+        type Outer = Noop;
+        type Inner = Noop;
+        type PartEvent = ();
+        const INDEX: u8 = N;
         fn message((): ()) {}
-        fn back((): ()) -> Option<()> {
+        fn unwrap_message((): ()) -> Option<()> {
             None
         }
         fn timer((): ()) {}
-        fn said((): ()) {}
+        fn event((): ()) {}
     }
 
     #[test]

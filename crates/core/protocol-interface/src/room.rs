@@ -39,25 +39,25 @@ impl<'a, M> Room<'a, M> {
     /// Calls `f` with a view of this space that accepts the messages of part `X`.
     pub fn with_part<X: Part, R>(
         &mut self,
-        f: impl FnOnce(&mut Room<'_, <X::Of as Protocol>::Message>) -> R,
+        f: impl FnOnce(&mut Room<'_, <X::Inner as Protocol>::Message>) -> R,
     ) -> R
     where
-        X::Whole: Protocol<Message = M>,
+        X::Outer: Protocol<Message = M>,
     {
         f(&mut Room(&mut Mapped::<X>(&mut *self.0)))
     }
 }
 
-struct Mapped<'a, X: Part>(&'a mut dyn Offer<<X::Whole as Protocol>::Message>);
+struct Mapped<'a, X: Part>(&'a mut dyn Offer<<X::Outer as Protocol>::Message>);
 
-impl<X: Part> Offer<<X::Of as Protocol>::Message> for Mapped<'_, X> {
+impl<X: Part> Offer<<X::Inner as Protocol>::Message> for Mapped<'_, X> {
     fn offer(
         &mut self,
-        message: <X::Of as Protocol>::Message,
-    ) -> Result<(), <X::Of as Protocol>::Message> {
+        message: <X::Inner as Protocol>::Message,
+    ) -> Result<(), <X::Inner as Protocol>::Message> {
         self.0
             .offer(X::message(message))
-            .map_err(|m| X::back(m).expect("a sink returns the message it was given"))
+            .map_err(|m| X::unwrap_message(m).expect("a sink returns the message it was given"))
     }
     fn left(&self) -> usize {
         self.0.left()

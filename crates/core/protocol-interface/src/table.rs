@@ -2,47 +2,51 @@
 
 /// Generates a composition from a table of parts.
 ///
-/// The macro defines the enums `Message`, `Timer` and `Said` (the parts' events), a marker type and
+/// The macro defines the enums `Message`, `Timer` and `PartEvent` (the parts' events), a marker type and
 /// an accessor method for each part, and a [`Protocol`](crate::Protocol) implementation that
 /// forwards each callback to the parts.
 ///
 /// ```text
 /// compose! {
-///     impl [] Node, tells Event, says [], seats at, fills [Events, Beat];
-///     //    protocol   accessor    field       RNG         peers       tags        index
-///     /// User events.
-///     Events: Events = in_events,  [events],   [rngs.0],   [outer],    [32..=47],  0;
-///     ..
+///     impl [] Node;
+///     event: Event;
+///     markers: part;
+///     piggyback: [Events];
+///     parts in self: Node {
+///         /// User events.
+///         Events: Events {
+///             index: 0,
+///             field: [events], rng: [events_rng], peers: [outer], accessor: call_events,
+///         }
+///         ..
+///     }
 /// }
 /// ```
 ///
 /// The header has these clauses:
 ///
-/// * `impl [PARAMETERS] TYPE`: the composition, a struct with a field `wiring: Wiring<Said>`.
-/// * `tells TYPE`: the composition's event type.
-/// * `says [Own = Q]`: the type parameters of the generated enums. Here one part has the generic
-///   type `Q`, and its row begins with `Own: <Own = Q>`. A following `and NAME(TYPE)` adds a
-///   variant to `Said` for the events of a nested composition.
-/// * `seats MODULE`: the module for the marker types, such as `at::Events<Node>`.
-/// * `fills [PARTS]`: the parts that may piggyback on packets, in order of priority.
-/// * `on the wire` (optional): also implements [`Wire`](crate::Wire) and
-///   [`Notation`](crate::Notation) for `Message`, using the tag range in each row.
+/// | clause | meaning |
+/// |---|---|
+/// | `impl [PARAMETERS] TYPE` | the composition |
+/// | `generic: [Fast = F]` (optional) | the type parameters of the generated enums. Here one part has the generic type `F`, and begins with `Fast: <Fast = F>` |
+/// | `event` | the composition's event type |
+/// | `markers` | the module for the marker types, such as `part::Events<Node>` |
+/// | `piggyback` | the parts that may add to outgoing packets, in order of priority |
+/// | `derive: Wire` (optional) | also implements [`Wire`](crate::Wire) and [`Notation`](crate::Notation) for `Message` |
+/// | `parts in PLACE: TYPE` | the struct with the parts' fields and `wiring: Wiring<PartEvent>`, which gets the accessors: `self`, or a field of it |
 ///
-/// The peers column is one of:
+/// A part has these clauses:
 ///
-/// * `[outer]`: the composition's own peers.
-/// * `[swim]`: a field.
-/// * `[view or swim]`: an optional field, with a fallback.
-/// * `[replicas within swim]`: the first field, with the round trips and zones of the second.
-/// * `[by swim.full_membership()]`: a method call that returns the peers.
-///
-/// The index may be followed by:
-///
-/// * `under [0, 1]`: the part's storage key prefix, if it is not the index.
-/// * `optional`: the field is an `Option`, and a node may run without the part.
-/// * `optional by METHOD`: as `optional`, but the part's messages are passed to that method of the
-///   composition.
-/// * `required by METHOD`: the same, for a part that is always present.
+/// | clause | meaning |
+/// |---|---|
+/// | `index` | identifies the part's streams and prefixes its storage keys, so it must never change |
+/// | `key_prefix` (optional) | another prefix for its storage keys |
+/// | `tags` (optional) | the tags of the messages that it decodes |
+/// | `presence: optional` (optional) | its field is an `Option`, and a node may run without it |
+/// | `field`, `rng` | where the protocol and its random stream are kept |
+/// | `peers` | `[outer]` for the composition's own; `[swim]` for a field; `[view or swim]` for an optional field with a fallback; `[replicas within swim]` for the first field, with the round trips and zones of the second; `[by swim.full_membership()]` for a call |
+/// | `accessor` | the generated method that runs a closure on the part, without ending the turn |
+/// | `handler` (optional) | a method that receives the part's messages in its place |
 ///
 /// Routing events between parts is left to the composition. It must define
 /// `fn drain(&mut self, cx)`, which is called at the end of every callback, takes the parts' events
@@ -50,68 +54,77 @@
 #[macro_export]
 macro_rules! compose {
     (
-        impl [$($bound:tt)*] $whole:ty, tells $event:ty,
-        says [$($open:ident = $given:ty),*] $(and $extra:ident($what:ty))?, seats $seats:ident,
-        fills [$($first:ident),*] $(, on the $wire:ident)?;
-        $(
+        impl [$($bound:tt)*] $outer:ty;
+        $(generic: [$($open:ident = $given:ty),*];)?
+        event: $event:ty;
+        markers: $markers:ident;
+        piggyback: [$($first:ident),*];
+        $(derive: $wire:ident;)?
+        parts in self $(.$holder:ident)?: $parts:ty {$(
             $(#[$doc:meta])*
-            $part:ident: $($of:ident)? $(<$free:ident = $open_of:ident>)? = $accessor:ident,
-            [$($field:tt)+], [$($rng:tt)+], [$($peers:tt)+], [$($tag:pat)?],
-            $index:literal $(under [$($key:literal),+])? $(, $how:ident $(by $hook:ident)?)?;
-        )+
+            $part:ident: $($inner:ident)? $(<$free:ident = $open_of:ident>)? {
+                index: $index:literal,
+                $(key_prefix: $key_prefix:tt,)?
+                $(tags: [$tag:pat],)?
+                $(presence: $presence:ident,)?
+                field: [$($field:tt)+],
+                rng: [$($rng:tt)+],
+                peers: [$($peers:tt)+],
+                accessor: $accessor:ident,
+                $(handler: $handler:ident,)?
+            }
+        )+}
     ) => {
         /// A message of one of the parts. On the wire, its tag identifies the part.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum Message<$($open),*> {
-            $($(#[$doc])* $part($(<$of as $crate::Protocol>::Message)? $($free)?),)+
+        pub enum Message<$($($open),*)?> {
+            $($(#[$doc])* $part($(<$inner as $crate::Protocol>::Message)? $($free)?),)+
         }
 
         /// A timer of one of the parts.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Timer<$($open),*> {
-            $($(#[$doc])* $part($(<$of as $crate::Protocol>::Timer)? $($free)?),)+
+        pub enum Timer<$($($open),*)?> {
+            $($(#[$doc])* $part($(<$inner as $crate::Protocol>::Timer)? $($free)?),)+
         }
 
         /// An event of one of the parts.
         #[derive(Debug)]
-        pub enum Said<$($open),*> {
-            $($(#[$doc])* $part($(<$of as $crate::Protocol>::Event)? $($free)?),)+
-            $(
-                /// An event of a nested composition, which has already routed it among its own
-                /// parts.
-                $extra($what),
-            )?
+        pub enum PartEvent<$($($open),*)?> {
+            $($(#[$doc])* $part($(<$inner as $crate::Protocol>::Event)? $($free)?),)+
         }
 
         /// The marker types that identify the parts of the composition.
-        pub mod $seats {
+        pub mod $markers {
             $($(#[$doc])* #[derive(Debug)] pub struct $part<W>(std::marker::PhantomData<W>);)+
         }
 
         $crate::compose! {
-            @seats [$($bound)*] $whole, Said<$(<$given as $crate::Protocol>::Event),*>, $seats,
-            $($part: $($of)? $($open_of)? = $index),+
+            @markers [$($bound)*] $outer, PartEvent<$($(<$given as $crate::Protocol>::Event),*)?>, $markers,
+            $($part: $($inner)? $($open_of)? = $index $(; $key_prefix)?),+
         }
 
-        $crate::compose!(@wire [$($wire)?] [$($open)*] $($part [$($tag)?])+);
+        $crate::compose!(@wire [$($wire)?] [$($($open)*)?] $($part [$($tag)?])+);
 
-        impl<$($bound)*> $whole {
-            /// The storage key prefixes of the parts that do not use their index as the prefix.
-            const KEYS: &'static [(u8, &'static [u8])] = &[$($(($index, &[$($key),+]),)?)+];
+        impl<$($bound)*> $outer {
+            fn parts(&mut self) -> &mut $parts {
+                &mut (*self)$(.$holder)?
+            }
+        }
 
+        impl<$($bound)*> $parts {
             $($crate::compose! {
-                @accessor [$($how)?] $accessor, $($of)? $($open_of)?, $seats::$part<Self>,
-                [$($field)+], [$($rng)+], [$($peers)+]
+                @accessor [$($presence)?] $accessor, $outer, $($inner)? $($open_of)?,
+                $markers::$part<$outer>, [$($field)+], [$($rng)+], [$($peers)+]
             })+
         }
 
-        impl<$($bound)*> $crate::Protocol for $whole {
-            type Message = Message<$(<$given as $crate::Protocol>::Message),*>;
-            type Timer = Timer<$(<$given as $crate::Protocol>::Timer),*>;
+        impl<$($bound)*> $crate::Protocol for $outer {
+            type Message = Message<$($(<$given as $crate::Protocol>::Message),*)?>;
+            type Timer = Timer<$($(<$given as $crate::Protocol>::Timer),*)?>;
             type Event = $event;
 
             fn on_start(&mut self, cx: &mut $crate::Context<'_, Self>) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_start(cx));)+
+                $(_ = self.parts().$accessor(cx, |part, cx| part.on_start(cx));)+
                 self.drain(cx);
             }
 
@@ -123,9 +136,11 @@ macro_rules! compose {
             ) {
                 match message {
                     $(Message::$part(message) => {
-                        self.wiring.claim(from.path, $index);
+                        let parts = self.parts();
+                        parts.wiring.claim(from.path, $index);
                         $crate::compose!(
-                            @dispatch [$($how $(by $hook)?)?] self, cx, from, message, $accessor
+                            @dispatch [$($handler)?] [$($presence)?]
+                            parts, cx, from, message, $accessor
                         );
                     })+
                 }
@@ -135,7 +150,7 @@ macro_rules! compose {
             fn on_timer(&mut self, cx: &mut $crate::Context<'_, Self>, timer: Self::Timer) {
                 match timer {
                     $(Timer::$part(timer) => {
-                        _ = self.$accessor(cx, |part, cx| part.on_timer(cx, timer));
+                        _ = self.parts().$accessor(cx, |part, cx| part.on_timer(cx, timer));
                     })+
                 }
                 self.drain(cx);
@@ -147,7 +162,7 @@ macro_rules! compose {
                 peer: $crate::PeerId,
                 change: $crate::Change,
             ) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_peer(cx, peer, change));)+
+                $(_ = self.parts().$accessor(cx, |part, cx| part.on_peer(cx, peer, change));)+
                 self.drain(cx);
             }
 
@@ -157,9 +172,9 @@ macro_rules! compose {
                 stream: $crate::StreamId,
                 event: $crate::StreamEvent,
             ) {
-                match self.wiring.stream(stream, event) {
+                match self.parts().wiring.stream(stream, event) {
                     $(Some($index) => {
-                        _ = self.$accessor(cx, |part, cx| part.on_stream(cx, stream, event));
+                        _ = self.parts().$accessor(cx, |part, cx| part.on_stream(cx, stream, event));
                     })+
                     _ => {}
                 }
@@ -172,9 +187,9 @@ macro_rules! compose {
                 receipt: $crate::Receipt,
                 outcome: Result<(), $crate::PersistError>,
             ) {
-                match self.wiring.receipt(receipt) {
+                match self.parts().wiring.receipt(receipt) {
                     $(Some($index) => {
-                        _ = self.$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome));
+                        _ = self.parts().$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome));
                     })+
                     _ => {}
                 }
@@ -182,12 +197,12 @@ macro_rules! compose {
             }
 
             fn on_pause(&mut self, cx: &mut $crate::Context<'_, Self>, lost: $crate::Duration) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_pause(cx, lost));)+
+                $(_ = self.parts().$accessor(cx, |part, cx| part.on_pause(cx, lost));)+
                 self.drain(cx);
             }
 
             fn on_stray_packet(&mut self, cx: &mut $crate::Context<'_, Self>) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_stray_packet(cx));)+
+                $(_ = self.parts().$accessor(cx, |part, cx| part.on_stray_packet(cx));)+
                 self.drain(cx);
             }
 
@@ -196,7 +211,7 @@ macro_rules! compose {
                 cx: &mut $crate::Context<'_, Self>,
                 from: $crate::Origin,
             ) {
-                $(_ = self.$accessor(cx, |part, cx| part.on_foreign_input(cx, from));)+
+                $(_ = self.parts().$accessor(cx, |part, cx| part.on_foreign_input(cx, from));)+
                 self.drain(cx);
             }
 
@@ -208,15 +223,15 @@ macro_rules! compose {
             ) {
                 let owner = match to {
                     $crate::Outlet::Packet(_) => None,
-                    $crate::Outlet::Stream(stream) => Some(self.wiring.owner(stream)),
+                    $crate::Outlet::Stream(stream) => Some(self.parts().wiring.owner(stream)),
                 };
-                for index in [$(<$seats::$first<Self> as $crate::Part>::LANE),*] {
+                for index in [$(<$markers::$first<Self> as $crate::Part>::INDEX),*] {
                     if owner.is_some_and(|owner| owner != Some(index)) {
                         continue;
                     }
                     match index {
-                        $($index => room.with_part::<$seats::$part<Self>, _>(|room| {
-                            _ = self.$accessor(cx, |part, cx| part.fill(cx, to, room));
+                        $($index => room.with_part::<$markers::$part<Self>, _>(|room| {
+                            _ = self.parts().$accessor(cx, |part, cx| part.fill(cx, to, room));
                         }),)+
                         _ => {}
                     }
@@ -225,7 +240,7 @@ macro_rules! compose {
             }
         }
 
-        impl<$($bound)*> $crate::Composition for $whole {
+        impl<$($bound)*> $crate::Composition for $outer {
             const PARTS: u8 = {
                 let mut parts = 0;
                 $(if $index >= parts { parts = $index + 1; })+
@@ -233,27 +248,30 @@ macro_rules! compose {
             };
             fn reached(&mut self) -> u32 {
                 // An absent optional part counts as reached.
+                let parts = self.parts();
                 let mut present = 0;
                 $(present |= u32::from(
-                    $crate::compose!(@there [$($how)?] self, [$($field)+])
+                    $crate::compose!(@is_present [$($presence)?] parts, [$($field)+])
                 ) << $index;)+
-                self.wiring.take_reached() | !present
+                parts.wiring.take_reached() | !present
             }
             fn drained(&self) -> bool {
-                self.wiring.is_drained()
+                self$(.$holder)?.wiring.is_drained()
             }
         }
     };
 
     (
-        @seats $bound:tt $whole:ty, $said:ty, $seats:ident,
-        $($part:ident: $of:ty = $index:literal),+
+        @markers $bound:tt $outer:ty, $part_event:ty, $markers:ident,
+        $($part:ident: $inner:ty = $index:literal $(; $key_prefix:tt)?),+
     ) => {
-        $($crate::part!($bound, $seats::$part<$whole>, $whole, $of, $part, $index, $said);)+
+        $($crate::part!(
+            $bound, $markers::$part<$outer>, $outer, $inner, $part, $index, $part_event $(, $key_prefix)?
+        );)+
     };
 
     (@wire [] $open:tt $($row:tt)+) => {};
-    (@wire [wire] [$($open:ident)*] $($part:ident [$tag:pat])+) => {
+    (@wire [Wire] [$($open:ident)*] $($part:ident [$($tag:pat)?])+) => {
         impl<$($open: $crate::Wire),*> $crate::Wire for Message<$($open),*> {
             fn encode(&self, out: &mut Vec<u8>) {
                 match self { $(Message::$part(message) => message.encode(out),)+ }
@@ -261,13 +279,13 @@ macro_rules! compose {
             fn decode(input: &mut $crate::Reader<'_>) -> Result<Self, $crate::Malformed> {
                 let Some(tag) = input.peek() else { return Err($crate::Malformed("truncated")) };
                 let start = *input;
-                $(if matches!(tag, $tag) {
+                $($(if matches!(tag, $tag) {
                     match $crate::Wire::decode(input) {
                         // Parts may share tags, so try the next part.
                         Err($crate::Malformed::UNKNOWN) => *input = start,
                         decoded => return decoded.map(Message::$part),
                     }
-                })+
+                })?)+
                 Err($crate::Malformed::UNKNOWN)
             }
             fn for_group(&self) -> bool {
@@ -291,10 +309,10 @@ macro_rules! compose {
         }
     };
 
-    (@dispatch [] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+    (@dispatch [] [] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
         $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message))
     };
-    (@dispatch [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
+    (@dispatch [] [optional] $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident) => {
         if $me.$accessor($cx, |part, cx| part.on_message(cx, $from, $message)).is_none() {
             $cx.reject($from, "message for a protocol that this node does not run");
             if let Some(stream) = $from.path.stream() {
@@ -303,14 +321,14 @@ macro_rules! compose {
         }
     };
     (
-        @dispatch [$how:ident by $hook:ident]
+        @dispatch [$handler:ident] $presence:tt
         $me:tt, $cx:ident, $from:ident, $message:ident, $accessor:ident
     ) => {
-        $me.$hook($cx, $from, $message)
+        $me.$handler($cx, $from, $message)
     };
 
-    (@there [optional] $me:tt, [$($field:tt)+]) => { $me.$($field)+.is_some() };
-    (@there $how:tt $me:tt, $field:tt) => { true };
+    (@is_present [optional] $me:tt, [$($field:tt)+]) => { $me.$($field)+.is_some() };
+    (@is_present $presence:tt $me:tt, $field:tt) => { true };
 
     (@peers $me:tt, $cx:ident, [outer]) => { $cx.peers };
     (@peers $me:tt, $cx:ident, [by $($call:tt)+]) => { $me.$($call)+ };
@@ -326,32 +344,32 @@ macro_rules! compose {
     (@peers $me:tt, $cx:ident, [$($field:tt)+]) => { &$me.$($field)+ };
 
     (
-        @accessor [optional] $accessor:ident, $of:ty, $seat:ty,
+        @accessor [optional] $accessor:ident, $outer:ty, $inner:ty, $marker:ty,
         [$($field:tt)+], [$($rng:tt)+], $peers:tt
     ) => {
-        fn $accessor<T>(
+        pub(crate) fn $accessor<T>(
             &mut self,
-            cx: &mut $crate::Context<'_, Self>,
-            f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
+            cx: &mut $crate::Context<'_, $outer>,
+            f: impl FnOnce(&mut $inner, &mut $crate::Context<'_, $inner>) -> T,
         ) -> Option<T> {
             let part = self.$($field)+.as_mut()?;
             let peers = $crate::compose!(@peers self, cx, $peers);
-            Some(cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
+            Some(cx.with_part::<$marker, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
                 f(part, cx)
             }))
         }
     };
     (
-        @accessor $how:tt $accessor:ident, $of:ty, $seat:ty,
+        @accessor $presence:tt $accessor:ident, $outer:ty, $inner:ty, $marker:ty,
         [$($field:tt)+], [$($rng:tt)+], $peers:tt
     ) => {
-        fn $accessor<T>(
+        pub(crate) fn $accessor<T>(
             &mut self,
-            cx: &mut $crate::Context<'_, Self>,
-            f: impl FnOnce(&mut $of, &mut $crate::Context<'_, $of>) -> T,
+            cx: &mut $crate::Context<'_, $outer>,
+            f: impl FnOnce(&mut $inner, &mut $crate::Context<'_, $inner>) -> T,
         ) -> T {
             let peers = $crate::compose!(@peers self, cx, $peers);
-            cx.with_part::<$seat, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
+            cx.with_part::<$marker, _>(&mut self.wiring, &mut self.$($rng)+, peers, |cx| {
                 f(&mut self.$($field)+, cx)
             })
         }

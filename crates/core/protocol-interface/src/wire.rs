@@ -1,5 +1,3 @@
-use std::fmt;
-
 /// The binary encoding of a message. Implementations must be pure, and must not allocate based on
 /// an unchecked length.
 pub trait Wire: Sized {
@@ -33,21 +31,14 @@ pub trait Wire: Sized {
 
 /// The error for bytes from a peer that are not a valid message, with the reason. Such bytes change
 /// no state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Malformed(pub &'static str);
 
 impl Malformed {
     /// The error for an unknown tag. Such a message is skipped instead of rejected.
     pub const UNKNOWN: Malformed = Malformed("unknown message");
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// A bounds-checked cursor over a byte slice.
 #[derive(Clone, Copy, Debug)]

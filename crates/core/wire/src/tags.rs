@@ -2,8 +2,7 @@
 //!
 //! Each protocol defines its own tags next to its messages; the ranges here keep them disjoint. Tag
 //! 0 is never assigned, so that a run of zero bytes is not a valid message. A new protocol takes
-//! its tags from [`UNASSIGNED`], and a new message of an existing protocol from the range
-//! `extension`.
+//! its tags from [`UNASSIGNED`], and a new message takes a free tag of its protocol's range.
 
 use std::ops::RangeInclusive;
 
@@ -16,12 +15,12 @@ macro_rules! tags {
     (history) => { 48..=55 };
     (state) => { 56..=63 };
     (rumor) => { 64..=64 };
-    (extension) => { 65..=79 };
+    (lifecycle) => { 65..=79 };
     (multicast) => { 80..=81 };
     (plumtree) => { 88..=88 };
     (hyparview) => { 96..=103 };
     (query) => { 104..=104 };
-    (lifecycle) => { 105..=105 };
+    (lifecycle_answer) => { 105..=105 };
     (aggregate) => { 108..=115 };
     (ring) => { 116..=117 };
     (unicast) => { 118..=119 };
@@ -35,7 +34,7 @@ macro_rules! owners {
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
 pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(
-    swim events history state rumor extension multicast plumtree hyparview query lifecycle
+    swim events history state rumor lifecycle multicast plumtree hyparview query lifecycle_answer
     aggregate ring unicast kv user
 );
 

@@ -118,7 +118,7 @@ pub enum Timer {
 
 /// Events of the embedded anti-entropy protocol. The `part!` macro requires this name.
 #[derive(Debug)]
-pub(crate) enum Said {
+pub(crate) enum PartEvent {
     Repair(antientropy::Event<Item>),
 }
 
@@ -133,7 +133,7 @@ pub struct Kv {
     me: PeerId,
     /// Anti-entropy, which owns the data.
     repair: AntiEntropy<Table>,
-    wiring: Wiring<Said>,
+    wiring: Wiring<PartEvent>,
     saver: Saver,
     expiry: Expiry,
     downtime: Downtime,

@@ -57,8 +57,6 @@ use clocks::Clocks;
 use responder::Responder;
 use std::task::Poll;
 
-/// The port of the direct messages that carry requests and answers.
-pub const PORT: u8 = bruit_proto::reserved::QUERY_PORT;
 /// The maximum size of a query's name, in bytes.
 pub const MAX_NAME: usize = 128;
 /// The maximum size of a payload, and of the output in an answer, in bytes. With the other fields

@@ -142,8 +142,10 @@ impl Swim {
             // A seed's hostname may resolve to the local node, so the joiner can be this very
             // process.
             let is_self = record.session() == self.me().record.session();
-            let _ = cx
-                .write(stream, if is_self { Message::Busy { ask: None } } else { Message::Taken });
+            let _ = cx.write(
+                stream,
+                if is_self { Message::Busy { ask: None } } else { Message::NameTaken },
+            );
             return cx.close(stream);
         }
         if !self.open_session(stream) {
@@ -156,7 +158,7 @@ impl Swim {
             }
             let old = (held.incarnation, held.status) >= (incarnation, Status::Alive);
             if old && (held.record.digest() != record.digest() || held.status != Status::Alive) {
-                let above = Message::Above { incarnation: held.incarnation };
+                let above = Message::StaleIncarnation { incarnation: held.incarnation };
                 return self.enqueue(cx, stream, above);
             }
         }
@@ -402,14 +404,16 @@ impl Swim {
                     || held.is_none_or(|m| m.record.session() == claim.session)
                 {
                     claim.released = true;
-                    let above = Message::Above { incarnation: held.map_or(0, |m| m.incarnation) };
+                    let above = Message::StaleIncarnation {
+                        incarnation: held.map_or(0, |m| m.incarnation),
+                    };
                     if let Some(stream) = claim.path.stream() {
                         self.enqueue(cx, stream, above);
                     }
                     continue;
                 }
                 let session = held.map_or(0, |m| m.record.session());
-                cx.send(claim.peer, Message::Check { seq: claim.seq, session });
+                cx.send(claim.peer, Message::NameCheck { seq: claim.seq, session });
                 claim.checks_sent += 1;
                 claim.next_check = now + self.paced(CHECK_INTERVAL);
             }
@@ -421,7 +425,7 @@ impl Swim {
         }
     }
 
-    pub(crate) fn on_check(
+    pub(crate) fn on_name_check(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
@@ -429,13 +433,13 @@ impl Swim {
         session: u64,
     ) {
         if session == self.me().record.session() && !self.is_leaving() {
-            cx.reply(from.path, Message::Here { seq });
+            cx.reply(from.path, Message::NameCheckAck { seq });
         }
     }
 
     /// Handles the holder's reply to a check: the holder keeps its name and the claimant is
     /// rejected.
-    pub(crate) fn on_here(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
+    pub(crate) fn on_name_check_ack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
         let claims = &mut self.active.admission.claims;
         let Some(i) =
             claims.iter().position(|c| c.seq == seq && Some(c.peer) == from.peer && !c.released)
@@ -447,7 +451,7 @@ impl Swim {
             self.record_name_claim(cx.now, NameClaim { holder: claim.peer, address });
         }
         if let Some(stream) = claim.path.stream() {
-            let _ = cx.write(stream, Message::Taken);
+            let _ = cx.write(stream, Message::NameTaken);
             cx.close(stream);
         }
     }

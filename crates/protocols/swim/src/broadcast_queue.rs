@@ -107,7 +107,7 @@ impl Swim {
         let due = queue.last_round.map_or(cx.now, |last_round| cx.now.max(last_round + interval));
         if queue.next_round.is_none_or(|next_round| due < next_round) {
             queue.next_round = Some(due);
-            cx.set(Timer::News, due.since(cx.now));
+            cx.set(Timer::Gossip, due.since(cx.now));
         }
     }
 

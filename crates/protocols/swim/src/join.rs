@@ -468,9 +468,14 @@ impl Swim {
         cx.set(Timer::Join, backoff);
     }
 
-    /// Handles `Above`: the cluster has the local name at `incarnation`, so the join is repeated
+    /// Handles `StaleIncarnation`: the cluster has the local name at `incarnation`, so the join is repeated
     /// with a higher one.
-    pub(crate) fn on_above(&mut self, cx: &mut Context<'_, Self>, from: Origin, incarnation: u64) {
+    pub(crate) fn on_stale_incarnation(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        incarnation: u64,
+    ) {
         let Some(stream) = from.path.stream().filter(|s| self.is_initiated(*s)) else { return };
         if is_far_ahead(incarnation, self.me().incarnation) && self.active.join.joined {
             return cx.reject(from, "incarnation far ahead");
@@ -483,7 +488,7 @@ impl Swim {
         self.send_join(cx, stream);
     }
 
-    pub(crate) fn on_taken(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+    pub(crate) fn on_name_taken(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         if from.path.stream().is_some_and(|stream| self.active.join.runs_on(stream)) {
             self.cancel_round(cx);
             self.lose_name(cx);

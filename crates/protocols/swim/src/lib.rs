@@ -92,7 +92,7 @@ pub use deadline::{LONGEST_LAN_FLOOR, MAX_OUTAGE_TOLERANCE};
 pub use disruptions::{Disruptions, NameClaim, Series, StallLengths};
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
-pub use message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
+pub use message::{LifecycleProbe, MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 pub use missing::{MAX_MISSING_LIST, MissingMember, call_index};
 pub use pause_check::{DEFAULT_PAUSE_TOLERANCE, MAX_PAUSE_TOLERANCE};
 pub use reachability::Unreachable;
@@ -108,7 +108,6 @@ use bruit_proto::{
     BadRecord, Change, CloseReason, Context, Duration, Origin, Outlet, PeerId, Peers, PersistError,
     Protocol, Receipt, Record, Rng, Room, StreamEvent, StreamId, Tags, Time,
 };
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -116,7 +115,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timer {
     /// The next gossip round is due.
-    News,
+    Gossip,
     /// A direct ping has timed out, so indirect pings are due.
     Indirect,
     /// The next protocol period begins.
@@ -195,36 +194,21 @@ pub enum Event {
 }
 
 /// The error of a rejected call. The call had no effect.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// No member has the given name.
+    #[error("member {0:?} not found; list the members to see their names")]
     Unknown(String),
     /// The local node has left or is leaving.
+    #[error("this node has left or is leaving the cluster; restart it to make changes")]
     Leaving,
     /// [`MAX_PINGS`] pings are already in flight.
+    #[error("too many pings in flight (limit {MAX_PINGS}); wait for some to complete")]
     Busy,
     /// The new record is invalid or exceeds a size limit.
+    #[error("{0}")]
     Record(BadRecord),
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refused::Unknown(name) => {
-                write!(f, "member {name:?} not found; list the members to see their names")
-            }
-            Refused::Leaving => f.write_str(
-                "this node has left or is leaving the cluster; restart it to make changes",
-            ),
-            Refused::Busy => {
-                write!(f, "too many pings in flight (limit {MAX_PINGS}); wait for some to complete")
-            }
-            Refused::Record(why) => why.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// The SWIM state machine of one node.
 pub struct Swim {
@@ -445,6 +429,8 @@ impl Protocol for Swim {
                 self.note_survivor(cx, peer);
             }
         }
+        // The stack has taken the probes of the protocols that this node runs.
+        let message = message.without_probe();
         if self.is_partial() {
             return self.on_partial_message(cx, from, message);
         }
@@ -455,32 +441,46 @@ impl Protocol for Swim {
                 self.on_ack(cx, from, seq, digest);
             }
             Message::PingReq { seq, target } => self.on_ping_req(cx, from, seq, target),
-            Message::Nack { seq } if from.path.stream().is_some() => {
-                self.on_stream_nack(cx, from, seq)
-            }
+            Message::Nack { .. } if from.path.stream().is_some() => {}
             Message::Nack { seq } => self.on_nack(cx, from, seq),
+            Message::QueryProbe { .. }
+            | Message::QueryProbeAck { .. }
+            | Message::LifecycleProbe { .. }
+            | Message::LifecycleProbeAck { .. } => {
+                unreachable!("probes have become pings and acks")
+            }
+            Message::StateStreamsQuery => self.on_state_streams_query(cx, from),
+            Message::StateStreamsReply => self.on_state_streams_reply(from),
             Message::Update(update) => self.on_update(cx, from, update),
-            Message::Who if from.path.stream().is_some() => self.on_stream_who(cx, from),
-            Message::Who => self.on_who(cx, from),
-            Message::Check { seq, session } => self.on_check(cx, from, seq, session),
-            Message::Here { seq } => self.on_here(cx, from, seq),
+            Message::RecordRequest if from.path.stream().is_some() => {
+                self.on_stream_record_request(cx, from)
+            }
+            Message::RecordRequest => self.on_record_request(cx, from),
+            Message::NameCheck { seq, session } => self.on_name_check(cx, from, seq, session),
+            Message::NameCheckAck { seq } => self.on_name_check_ack(cx, from, seq),
             Message::Join { incarnation, record } => self.on_join(cx, from, incarnation, record),
-            Message::Above { incarnation } => self.on_above(cx, from, incarnation),
-            Message::Taken => self.on_taken(cx, from),
+            Message::StaleIncarnation { incarnation } => {
+                self.on_stale_incarnation(cx, from, incarnation)
+            }
+            Message::NameTaken => self.on_name_taken(cx, from),
             Message::Busy { ask } => self.on_busy(cx, from, ask),
-            Message::Recent { asks, fingerprints } => self.on_recent(cx, from, asks, &fingerprints),
-            Message::Want { fingerprints } => self.on_want(cx, from, &fingerprints),
-            Message::Sent { digest, clock } => self.on_sent(cx, from, digest, clock),
-            Message::Sums { depth, sums } => self.on_sums(cx, from, depth, &sums),
-            Message::Buckets { depth, buckets, fingerprints } => {
-                self.on_buckets(cx, from, depth, &buckets, &fingerprints)
+            Message::RecentMembers { is_request, fingerprints } => {
+                self.on_recent_members(cx, from, is_request, &fingerprints)
+            }
+            Message::MemberRequest { fingerprints } => {
+                self.on_member_request(cx, from, &fingerprints)
+            }
+            Message::SyncEnd { digest, clock } => self.on_sync_end(cx, from, digest, clock),
+            Message::Checksums { depth, sums } => self.on_checksums(cx, from, depth, &sums),
+            Message::DifferingBuckets { depth, buckets, fingerprints } => {
+                self.on_differing_buckets(cx, from, depth, &buckets, &fingerprints)
             }
         }
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
         match timer {
-            Timer::News => self.send_broadcasts(cx),
+            Timer::Gossip => self.send_broadcasts(cx),
             Timer::Indirect => self.on_ping_timeout(cx),
             Timer::Probe => {
                 self.ping_unlisted_neighbours(cx);

@@ -311,7 +311,7 @@ impl Swim {
             // A new node receives pings from many unknown peers. Delta syncs will fetch their
             // records.
             None if self.is_settling() => {}
-            None => return cx.reply(from.path, Message::Who),
+            None => return cx.reply(from.path, Message::RecordRequest),
             Some(status) if self.replies_with_tombstone(status) => {
                 let tombstone = self.members.get(peer).map(|held| self.tombstone(held));
                 if let Some(tombstone) = tombstone {
@@ -364,7 +364,7 @@ impl Swim {
         self.members.digest_without(self.active.admission.unpublished())
     }
 
-    pub(crate) fn on_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+    pub(crate) fn on_record_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         let answer =
             if self.is_leaving() { self.leave_update() } else { Some(self.local_update()) };
         if let Some(answer) = answer {

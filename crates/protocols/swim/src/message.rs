@@ -23,36 +23,62 @@ pub enum Message {
     PingReq { seq: u32, target: PeerId },
     /// A helper's report that the target of a ping request did not answer (Lifeguard section IV-A).
     Nack { seq: u32 },
+    /// Asks whether the receiver runs queries. One that does answers with a query hello.
+    QueryProbe { digest: u32 },
+    /// The reply to a `QueryProbe` from a node that does not run queries.
+    QueryProbeAck { digest: u32 },
+    /// Asks for the receiver's cluster status, with which its lifecycle answers.
+    LifecycleProbe { probe: LifecycleProbe, digest: u32 },
+    /// The reply to a `LifecycleProbe` from a node with partial membership.
+    LifecycleProbeAck { probe: LifecycleProbe, digest: u32 },
+    /// Asks the target of a probe over TCP whether it exchanges endpoint state over streams.
+    StateStreamsQuery,
+    /// The reply to a `StateStreamsQuery` from a node that does.
+    StateStreamsReply,
     /// A membership update.
     Update(Update),
     /// A request for the receiver's record, which the sender lacks.
-    Who,
+    RecordRequest,
     /// Checks whether the process with `session` is still running. Sent to the holder of a name
     /// that a joiner claims.
-    Check { seq: u32, session: u64 },
-    /// The reply to a `Check`: the process is running.
-    Here { seq: u32 },
+    NameCheck { seq: u32, session: u64 },
+    /// The reply to a `NameCheck`: the process is running.
+    NameCheckAck { seq: u32 },
     /// Starts a join and requests a full sync. Carries the joiner's record and incarnation.
     Join { incarnation: u64, record: Arc<Record> },
     /// A reply to `Join`: the name is known at `incarnation`, so the joiner must retry with a
     /// higher one.
-    Above { incarnation: u64 },
+    StaleIncarnation { incarnation: u64 },
     /// A reply to `Join`: a running process holds the name.
-    Taken,
+    NameTaken,
     /// Declines a join or sync. `ask` is a member to try instead.
     Busy { ask: Option<Arc<Record>> },
     /// The fingerprints of the sender's most recently changed members. Starts a delta sync if
-    /// `asks`; otherwise it is the reply.
-    Recent { asks: bool, fingerprints: Vec<u32> },
+    /// `is_request`; otherwise it is the reply.
+    RecentMembers { is_request: bool, fingerprints: Vec<u32> },
     /// Requests the members with these fingerprints.
-    Want { fingerprints: Vec<u32> },
+    MemberRequest { fingerprints: Vec<u32> },
     /// Marks the end of the requested members. Carries the sender's current digest and Lamport
     /// clock.
-    Sent { digest: u32, clock: u64 },
+    SyncEnd { digest: u32, clock: u64 },
     /// The sums of the fingerprints of the sender's live members, in 2^`depth` buckets.
-    Sums { depth: u8, sums: Vec<u32> },
-    /// The reply to `Sums`: the buckets that differ, and the sender's fingerprints in them.
-    Buckets { depth: u8, buckets: Vec<u16>, fingerprints: Vec<u32> },
+    Checksums { depth: u8, sums: Vec<u32> },
+    /// The reply to `Checksums`: the buckets that differ, and the sender's fingerprints in them.
+    DifferingBuckets { depth: u8, buckets: Vec<u16>, fingerprints: Vec<u32> },
+}
+
+/// The content of a [`Message::LifecycleProbe`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LifecycleProbe {
+    /// Identifies the seed that was probed, or is zero. The answer repeats it.
+    pub token: u16,
+    /// Whether the sender belongs to a cluster that lacks the receiver.
+    pub knows_cluster: bool,
+}
+
+impl LifecycleProbe {
+    /// The highest token.
+    pub const MAX_TOKEN: u16 = (1 << 12) - 1;
 }
 
 /// A membership update, which nodes relay unchanged.

@@ -10,22 +10,28 @@ impl Notation for Message {
             Message::Ack { .. } => "swim.ack",
             Message::PingReq { .. } => "swim.ping-req",
             Message::Nack { .. } => "swim.nack",
+            Message::QueryProbe { .. } => "query.probe",
+            Message::QueryProbeAck { .. } => "query.unsupported",
+            Message::LifecycleProbe { .. } => "lifecycle.probe",
+            Message::LifecycleProbeAck { .. } => "lifecycle.probe-ack",
+            Message::StateStreamsQuery => "swim.state-streams-query",
+            Message::StateStreamsReply => "swim.state-streams-reply",
             Message::Update(Update::Alive { .. }) => "swim.alive",
             Message::Update(Update::Suspect { .. }) => "swim.suspect",
             Message::Update(Update::Dead { .. }) => "swim.dead",
             Message::Update(Update::Left { .. }) => "swim.left",
-            Message::Who => "swim.who",
-            Message::Check { .. } => "swim.check",
-            Message::Here { .. } => "swim.here",
+            Message::RecordRequest => "swim.record-request",
+            Message::NameCheck { .. } => "swim.name-check",
+            Message::NameCheckAck { .. } => "swim.name-check-ack",
             Message::Join { .. } => "swim.join",
-            Message::Above { .. } => "swim.above",
-            Message::Taken => "swim.taken",
+            Message::StaleIncarnation { .. } => "swim.stale-incarnation",
+            Message::NameTaken => "swim.name-taken",
             Message::Busy { .. } => "swim.busy",
-            Message::Recent { .. } => "swim.recent",
-            Message::Want { .. } => "swim.want",
-            Message::Sent { .. } => "swim.sent",
-            Message::Sums { .. } => "swim.sums",
-            Message::Buckets { .. } => "swim.buckets",
+            Message::RecentMembers { .. } => "swim.recent-members",
+            Message::MemberRequest { .. } => "swim.member-request",
+            Message::SyncEnd { .. } => "swim.sync-end",
+            Message::Checksums { .. } => "swim.checksums",
+            Message::DifferingBuckets { .. } => "swim.differing-buckets",
         }
     }
 
@@ -35,29 +41,46 @@ impl Notation for Message {
             Message::Ack { seq, .. } => format!("ack {seq}"),
             Message::PingReq { seq, target } => format!("ping-req {seq} {}", name(*target)),
             Message::Nack { seq } => format!("nack {seq}"),
+            Message::QueryProbe { .. } => "query probe".into(),
+            Message::QueryProbeAck { .. } => "queries unsupported".into(),
+            Message::LifecycleProbe { probe, .. } => {
+                let sender = if probe.knows_cluster { ", from a cluster" } else { "" };
+                format!("lifecycle probe {}{sender}", probe.token)
+            }
+            Message::LifecycleProbeAck { probe, .. } => {
+                format!("ack of lifecycle probe {}", probe.token)
+            }
+            Message::StateStreamsQuery => "endpoint state over streams?".into(),
+            Message::StateStreamsReply => "endpoint state over streams supported".into(),
             Message::Update(update) => format_update(update, name),
-            Message::Who => "who".into(),
-            Message::Check { seq, session } => format!("check {seq} session {session:x}"),
-            Message::Here { seq } => format!("here {seq}"),
+            Message::RecordRequest => "record request".into(),
+            Message::NameCheck { seq, session } => format!("name check {seq} session {session:x}"),
+            Message::NameCheckAck { seq } => format!("name check ack {seq}"),
             Message::Join { incarnation, record } => {
                 format!("join {}:{incarnation}", record.name())
             }
-            Message::Above { incarnation } => format!("above {incarnation}"),
-            Message::Taken => "taken".into(),
+            Message::StaleIncarnation { incarnation } => {
+                format!("rejoin above incarnation {incarnation}")
+            }
+            Message::NameTaken => "name taken".into(),
             Message::Busy { ask: Some(record) } => format!("busy, ask {}", record.name()),
             Message::Busy { ask: None } => "busy".into(),
-            Message::Recent { asks, fingerprints } => {
+            Message::RecentMembers { is_request, fingerprints } => {
                 format!(
                     "recent {} members{}",
                     fingerprints.len(),
-                    if *asks { ", and yours?" } else { "" }
+                    if *is_request { ", and yours?" } else { "" }
                 )
             }
-            Message::Want { fingerprints } => format!("want {} members", fingerprints.len()),
-            Message::Sent { digest, clock } => format!("sent digest {digest:08x} clock {clock}"),
-            Message::Sums { sums, .. } => format!("sums of {} buckets", sums.len()),
-            Message::Buckets { buckets, fingerprints, .. } => {
-                format!("{} buckets with {} members", buckets.len(), fingerprints.len())
+            Message::MemberRequest { fingerprints } => {
+                format!("request for {} members", fingerprints.len())
+            }
+            Message::SyncEnd { digest, clock } => {
+                format!("end of sync, digest {digest:08x} clock {clock}")
+            }
+            Message::Checksums { sums, .. } => format!("checksums of {} buckets", sums.len()),
+            Message::DifferingBuckets { buckets, fingerprints, .. } => {
+                format!("{} differing buckets with {} members", buckets.len(), fingerprints.len())
             }
         }
     }

@@ -191,7 +191,7 @@ impl Swim {
     /// Requests the record of a contact that did not answer an overlay join, to detect whether it
     /// runs full membership.
     pub fn request_identity(&mut self, cx: &mut Context<'_, Self>, contact: PeerId) {
-        cx.send(contact, Message::Who);
+        cx.send(contact, Message::RecordRequest);
     }
 
     /// Handles a SWIM message under partial membership.
@@ -202,9 +202,7 @@ impl Swim {
         message: Message,
     ) {
         match message {
-            Message::Ping { seq, .. } => {
-                cx.reply(from.path, Message::Ack { seq, digest: NO_DIGEST })
-            }
+            Message::Ping { seq, .. } => cx.reply(from.path, Message::ack(seq, NO_DIGEST)),
             Message::Ack { seq, .. } => {
                 self.complete_user_ping(cx, from, seq);
             }

@@ -296,7 +296,7 @@ impl Swim {
     }
 
     fn send_ack(&self, cx: &mut Context<'_, Self>, to: Path, seq: u32) {
-        cx.reply(to, Message::Ack { seq, digest: self.advertised_digest() });
+        cx.reply(to, Message::ack(seq, self.advertised_digest()));
     }
 
     pub(crate) fn next_seq(&mut self) -> u32 {

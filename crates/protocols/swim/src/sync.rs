@@ -2,21 +2,20 @@
 //!
 //! ```text
 //! initiator                                        responder
-//!   Recent{fingerprints of recent changes}     ->
-//!                                              <-  Recent{fingerprints of recent changes},
-//!                                                  Want{missing ones}
-//!   requested members, Want{missing ones}      ->
-//!                                              <-  requested members, Sent{digest}
-//!   if the digests match: Sent, close. Otherwise:
-//!   Sums{fingerprint sums in 2^d buckets}      ->
-//!                                              <-  Buckets{fingerprints in differing buckets}
-//!   members the responder lacks, Want{missing} ->
-//!                                              <-  requested members, Sent{digest}
-//!   Sent, close                                ->  close
+//!   RecentMembers                          ->
+//!                                          <-  RecentMembers, MemberRequest{missing ones}
+//!   members, MemberRequest{missing ones}   ->
+//!                                          <-  members, SyncEnd{digest}
+//!   if the digests match: SyncEnd, close. Otherwise:
+//!   Checksums{of 2^d buckets}              ->
+//!                                          <-  DifferingBuckets{their fingerprints}
+//!   members that it lacks, MemberRequest   ->
+//!                                          <-  members, SyncEnd{digest}
+//!   SyncEnd, close                         ->  close
 //! ```
 //!
-//! In the full sync that follows a join, the responder sends all members without a `Want`, and then
-//! `Sent`. A returning node also receives the tombstones of members that left. A node that is sent
+//! In the full sync that follows a join, the responder sends all members without a `MemberRequest`, and then
+//! `SyncEnd`. A returning node also receives the tombstones of members that left. A node that is sent
 //! a member that it lists as dead or left replies with the tombstone. Only members seen within half
 //! the tombstone time are sent, so a sync cannot resurrect a member whose tombstone has just
 //! expired elsewhere.
@@ -184,7 +183,7 @@ impl Swim {
             self.active.sync.connecting_since = Some(cx.now);
             self.active.counters.deltas += 1;
             let fingerprints = self.recent_fingerprints();
-            self.enqueue(cx, stream, Message::Recent { asks: true, fingerprints });
+            self.enqueue(cx, stream, Message::RecentMembers { is_request: true, fingerprints });
         }
     }
 
@@ -238,25 +237,29 @@ impl Swim {
         session.learned <= MAX_RELAYED_UPDATES
     }
 
-    pub(crate) fn on_recent(
+    pub(crate) fn on_recent_members(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
-        asks: bool,
+        is_request: bool,
         fingerprints: &[u32],
     ) {
         let Some(stream) = from.path.stream() else {
             return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
-        if asks && (self.is_leaving() || !self.open_session(stream)) {
+        if is_request && (self.is_leaving() || !self.open_session(stream)) {
             self.write_leave_update(cx, stream);
             return cx.reply(from.path, Message::Busy { ask: None });
         }
         let missing = self.missing_fingerprints(fingerprints, |_| true);
-        if asks {
+        if is_request {
             let mine = self.recent_fingerprints();
-            self.enqueue(cx, stream, Message::Recent { asks: false, fingerprints: mine });
-            self.enqueue(cx, stream, Message::Want { fingerprints: missing });
+            self.enqueue(
+                cx,
+                stream,
+                Message::RecentMembers { is_request: false, fingerprints: mine },
+            );
+            self.enqueue(cx, stream, Message::MemberRequest { fingerprints: missing });
         } else if let Some(session) = self.active.sync.session(stream) {
             session.missing = missing;
         }
@@ -278,7 +281,7 @@ impl Swim {
         fingerprints.iter().filter(|f| mine.binary_search(f).is_err()).copied().collect()
     }
 
-    pub(crate) fn on_want(
+    pub(crate) fn on_member_request(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
@@ -302,16 +305,16 @@ impl Swim {
             session.out.extend(ids.into_iter().map(Outgoing::Member));
         }
         let next = if initiated {
-            Message::Want { fingerprints: std::mem::take(&mut session.missing) }
+            Message::MemberRequest { fingerprints: std::mem::take(&mut session.missing) }
         } else {
-            Message::Sent { digest, clock }
+            Message::SyncEnd { digest, clock }
         };
         self.enqueue(cx, stream, next);
     }
 
-    /// Handles `Sent`: finishes the sync, or starts a bucket comparison if the digests differ and
+    /// Handles `SyncEnd`: finishes the sync, or starts a bucket comparison if the digests differ and
     /// none has run yet.
-    pub(crate) fn on_sent(
+    pub(crate) fn on_sync_end(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
@@ -334,7 +337,7 @@ impl Swim {
         if !equal && !std::mem::replace(&mut session.compared_buckets, true) {
             let depth = depth_for(self.members.count());
             let sums = self.sums(depth);
-            return self.enqueue(cx, stream, Message::Sums { depth, sums });
+            return self.enqueue(cx, stream, Message::Checksums { depth, sums });
         }
         // The tombstones that answer the last members are still queued. Without them, those members
         // would not learn that they have a death to refute.
@@ -343,7 +346,8 @@ impl Swim {
                 _ = cx.write(stream, message);
             }
         }
-        let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
+        let last =
+            Message::SyncEnd { digest: self.members.digest(), clock: self.active.clock.now() };
         if cx.write(stream, last).is_ok() {
             cx.close(stream);
         }
@@ -361,7 +365,7 @@ impl Swim {
         sums
     }
 
-    pub(crate) fn on_sums(
+    pub(crate) fn on_checksums(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
@@ -386,10 +390,10 @@ impl Swim {
             .map(short_fingerprint)
             .take(MAX_FINGERPRINTS)
             .collect();
-        self.enqueue(cx, stream, Message::Buckets { depth, buckets, fingerprints });
+        self.enqueue(cx, stream, Message::DifferingBuckets { depth, buckets, fingerprints });
     }
 
-    pub(crate) fn on_buckets(
+    pub(crate) fn on_differing_buckets(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
@@ -419,10 +423,10 @@ impl Swim {
             return;
         };
         session.out.extend(ids.into_iter().map(Outgoing::Member));
-        self.enqueue(cx, stream, Message::Want { fingerprints: missing });
+        self.enqueue(cx, stream, Message::MemberRequest { fingerprints: missing });
     }
 
-    /// Queues a full sync for `joiner`: all other members, followed by `Sent`.
+    /// Queues a full sync for `joiner`: all other members, followed by `SyncEnd`.
     pub(crate) fn send_full_sync(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -445,7 +449,8 @@ impl Swim {
             .filter(|m| is_returning && m.status == crate::Status::Left && m.id() != joiner);
         let left: Vec<Outgoing> =
             left.map(|m| Outgoing::Message(Message::Update(self.tombstone(m)))).collect();
-        let last = Message::Sent { digest: self.members.digest(), clock: self.active.clock.now() };
+        let last =
+            Message::SyncEnd { digest: self.members.digest(), clock: self.active.clock.now() };
         if let Some(session) =
             self.active.sync.session(stream).filter(|t| t.out.len() < MAX_QUEUED_MESSAGES)
         {

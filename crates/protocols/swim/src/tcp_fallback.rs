@@ -11,7 +11,6 @@
 
 use crate::sync::IDLE_TIMEOUT;
 use crate::{Message, Status, Swim};
-use bruit_proto::reserved::{STATE_STREAMS_QUERY_SEQ, STATE_STREAMS_REPLY_SEQ};
 use bruit_proto::{Class, Context, Origin, PeerId, Peers, StreamId, mutant};
 
 /// The maximum number of peers that are pinged in every period.
@@ -30,34 +29,6 @@ pub struct TcpAnswer {
     pub peer: PeerId,
     /// Whether both nodes have called [`Swim::enable_state_streams`].
     pub has_state_streams: bool,
-}
-
-/// The messages with which a probe over TCP negotiates the exchange of endpoint state over streams.
-/// They are encoded as nacks, which earlier releases ignore.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum StateStreams {
-    /// Asks whether the target of the probe supports the exchange.
-    Query,
-    /// Confirms that the sender supports the exchange.
-    Reply,
-}
-
-impl StateStreams {
-    /// Decodes the sequence number of a nack that has arrived on a stream.
-    fn decode(seq: u32) -> Option<StateStreams> {
-        match seq {
-            STATE_STREAMS_QUERY_SEQ => Some(StateStreams::Query),
-            STATE_STREAMS_REPLY_SEQ => Some(StateStreams::Reply),
-            _ => None,
-        }
-    }
-
-    fn encode(self) -> Message {
-        match self {
-            StateStreams::Query => Message::Nack { seq: STATE_STREAMS_QUERY_SEQ },
-            StateStreams::Reply => Message::Nack { seq: STATE_STREAMS_REPLY_SEQ },
-        }
-    }
 }
 
 pub(crate) struct TcpFallback {
@@ -131,18 +102,19 @@ impl Swim {
             _ = cx.write(stream, Message::Update(accusation));
         }
         if self.active.tcp_fallback.has_state_streams {
-            _ = cx.write(stream, StateStreams::Query.encode());
+            _ = cx.write(stream, Message::StateStreamsQuery);
         }
     }
 
-    pub(crate) fn on_stream_nack(&mut self, cx: &mut Context<'_, Self>, from: Origin, seq: u32) {
-        if !self.active.tcp_fallback.has_state_streams {
-            return;
+    pub(crate) fn on_state_streams_query(&self, cx: &mut Context<'_, Self>, from: Origin) {
+        if self.active.tcp_fallback.has_state_streams && from.path.stream().is_some() {
+            cx.reply(from.path, Message::StateStreamsReply);
         }
-        match StateStreams::decode(seq) {
-            Some(StateStreams::Query) => cx.reply(from.path, StateStreams::Reply.encode()),
-            Some(StateStreams::Reply) => self.active.tcp_fallback.confirmed_on = from.path.stream(),
-            None => {}
+    }
+
+    pub(crate) fn on_state_streams_reply(&mut self, from: Origin) {
+        if self.active.tcp_fallback.has_state_streams && from.path.stream().is_some() {
+            self.active.tcp_fallback.confirmed_on = from.path.stream();
         }
     }
 
@@ -185,17 +157,17 @@ impl Swim {
         }
     }
 
-    /// Answers a ping over TCP with `Who` if its sender is unknown, as [`compare`](Swim::compare)
+    /// Answers a ping over TCP with `RecordRequest` if its sender is unknown, as [`compare`](Swim::compare)
     /// does for a datagram. A rebuilt node may have no other way to find its cluster.
     pub(crate) fn ask_unknown_peer_over_tcp(&self, cx: &mut Context<'_, Self>, from: Origin) {
         let is_unknown = from.peer.is_some_and(|peer| self.members.get(peer).is_none());
         if is_unknown && self.catches_up_over_tcp() {
-            cx.reply(from.path, Message::Who);
+            cx.reply(from.path, Message::RecordRequest);
         }
     }
 
-    /// Handles `Who` on the stream of a ping. That stream is closing, so a sync carries the answer.
-    pub(crate) fn on_stream_who(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
+    /// Handles `RecordRequest` on the stream of a ping. That stream is closing, so a sync carries the answer.
+    pub(crate) fn on_stream_record_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         if let Some(peer) = from.peer.filter(|peer| self.contains(*peer)) {
             self.start_delta(cx, peer);
         }
@@ -239,20 +211,5 @@ impl Swim {
             cx.label(stream, "probe over TCP");
             self.accuse_over_tcp(cx, stream, peer);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn state_streams_are_negotiated_with_nacks() {
-        let forms = [(StateStreams::Query, 0xffff_ffff), (StateStreams::Reply, 0xffff_fffe)];
-        for (message, seq) in forms {
-            assert_eq!(message.encode(), Message::Nack { seq });
-            assert_eq!(StateStreams::decode(seq), Some(message));
-        }
-        assert_eq!([0, 0xffff_fffd].map(StateStreams::decode), [None; 2]);
     }
 }

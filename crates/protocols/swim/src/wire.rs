@@ -1,8 +1,13 @@
 //! The wire format of SWIM messages: a tag byte, then the fields in order. Numbers are varints
 //! unless they have a fixed width.
+//!
+//! Some messages share the tag of a ping, an ack or a nack, and differ in their sequence number.
+//! Ordinary sequence numbers count up from below 2^14. Tag 11 with bit 31 set in that number is the
+//! cluster mark, which the node removes before it decodes a message.
 
-use crate::message::{MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
+use crate::message::{LifecycleProbe, MAX_ACCUSERS, MAX_DEPTH, MAX_FINGERPRINTS, Message, Update};
 use bruit_proto::{Malformed, PeerId, Reader, Record, Wire, put_varint, varint_size};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 const PING: u8 = 1;
@@ -13,18 +18,82 @@ const ALIVE: u8 = 5;
 const SUSPECT: u8 = 6;
 const DEAD: u8 = 7;
 const LEFT: u8 = 8;
-const WHO: u8 = 9;
-const CHECK: u8 = 10;
-const HERE: u8 = 11;
+const RECORD_REQUEST: u8 = 9;
+const NAME_CHECK: u8 = 10;
+const NAME_CHECK_ACK: u8 = 11;
 const JOIN: u8 = 12;
-const ABOVE: u8 = 13;
-const TAKEN: u8 = 14;
+const STALE_INCARNATION: u8 = 13;
+const NAME_TAKEN: u8 = 14;
 const BUSY: u8 = 15;
-const RECENT: u8 = 16;
-const WANT: u8 = 17;
-const SENT: u8 = 18;
-const SUMS: u8 = 19;
-const BUCKETS: u8 = 20;
+const RECENT_MEMBERS: u8 = 16;
+const MEMBER_REQUEST: u8 = 17;
+const SYNC_END: u8 = 18;
+const CHECKSUMS: u8 = 19;
+const DIFFERING_BUCKETS: u8 = 20;
+
+/// The sequence number of a query probe and of its ack.
+const QUERY_PROBE_SEQ: u32 = 0xffff_ffff;
+/// The sequence numbers of a lifecycle probe and of its ack. The low 13 bits hold the content.
+const LIFECYCLE_PROBE_SEQS: RangeInclusive<u32> = 0xffff_0000..=0xffff_1fff;
+/// The bit that holds [`LifecycleProbe::knows_cluster`]. The token is below it.
+const KNOWS_CLUSTER: u32 = 1 << 12;
+/// The sequence numbers of the nacks that negotiate endpoint state over streams.
+const STATE_STREAMS_QUERY_SEQ: u32 = 0xffff_ffff;
+const STATE_STREAMS_REPLY_SEQ: u32 = 0xffff_fffe;
+
+impl LifecycleProbe {
+    fn from_seq(seq: u32) -> Option<LifecycleProbe> {
+        LIFECYCLE_PROBE_SEQS.contains(&seq).then_some(LifecycleProbe {
+            token: seq as u16 & LifecycleProbe::MAX_TOKEN,
+            knows_cluster: seq & KNOWS_CLUSTER != 0,
+        })
+    }
+
+    fn seq(self) -> u32 {
+        let flag = if self.knows_cluster { KNOWS_CLUSTER } else { 0 };
+        LIFECYCLE_PROBE_SEQS.start() | flag | u32::from(self.token)
+    }
+}
+
+impl Message {
+    fn ping(seq: u32, digest: u32) -> Message {
+        match LifecycleProbe::from_seq(seq) {
+            Some(probe) => Message::LifecycleProbe { probe, digest },
+            None if seq == QUERY_PROBE_SEQ => Message::QueryProbe { digest },
+            None => Message::Ping { seq, digest },
+        }
+    }
+
+    /// Returns the reply to the ping or probe that was encoded with `seq`.
+    pub(crate) fn ack(seq: u32, digest: u32) -> Message {
+        match LifecycleProbe::from_seq(seq) {
+            Some(probe) => Message::LifecycleProbeAck { probe, digest },
+            None if seq == QUERY_PROBE_SEQ => Message::QueryProbeAck { digest },
+            None => Message::Ack { seq, digest },
+        }
+    }
+
+    fn nack(seq: u32) -> Message {
+        match seq {
+            STATE_STREAMS_QUERY_SEQ => Message::StateStreamsQuery,
+            STATE_STREAMS_REPLY_SEQ => Message::StateStreamsReply,
+            seq => Message::Nack { seq },
+        }
+    }
+
+    /// Returns a probe or its ack as the ping or ack that it is to a node without that protocol.
+    pub(crate) fn without_probe(self) -> Message {
+        match self {
+            Message::QueryProbe { digest } => Message::Ping { seq: QUERY_PROBE_SEQ, digest },
+            Message::QueryProbeAck { digest } => Message::Ack { seq: QUERY_PROBE_SEQ, digest },
+            Message::LifecycleProbe { probe, digest } => Message::Ping { seq: probe.seq(), digest },
+            Message::LifecycleProbeAck { probe, digest } => {
+                Message::Ack { seq: probe.seq(), digest }
+            }
+            other => other,
+        }
+    }
+}
 
 impl Wire for Message {
     fn encode(&self, out: &mut Vec<u8>) {
@@ -36,46 +105,54 @@ impl Wire for Message {
                 put_id(out, *target);
             }
             Message::Nack { seq } => put_tagged(out, NACK, u64::from(*seq)),
+            Message::QueryProbe { .. }
+            | Message::QueryProbeAck { .. }
+            | Message::LifecycleProbe { .. }
+            | Message::LifecycleProbeAck { .. } => self.clone().without_probe().encode(out),
+            Message::StateStreamsQuery => put_tagged(out, NACK, STATE_STREAMS_QUERY_SEQ.into()),
+            Message::StateStreamsReply => put_tagged(out, NACK, STATE_STREAMS_REPLY_SEQ.into()),
             Message::Update(update) => update.encode(out),
-            Message::Who => out.push(WHO),
-            Message::Check { seq, session } => {
-                put_tagged(out, CHECK, u64::from(*seq));
+            Message::RecordRequest => out.push(RECORD_REQUEST),
+            Message::NameCheck { seq, session } => {
+                put_tagged(out, NAME_CHECK, u64::from(*seq));
                 out.extend_from_slice(&session.to_be_bytes());
             }
-            Message::Here { seq } => put_tagged(out, HERE, u64::from(*seq)),
+            Message::NameCheckAck { seq } => put_tagged(out, NAME_CHECK_ACK, u64::from(*seq)),
             Message::Join { incarnation, record } => {
                 put_tagged(out, JOIN, *incarnation);
                 record.encode(out);
             }
-            Message::Above { incarnation } => put_tagged(out, ABOVE, *incarnation),
-            Message::Taken => out.push(TAKEN),
+            Message::StaleIncarnation { incarnation } => {
+                put_tagged(out, STALE_INCARNATION, *incarnation)
+            }
+            Message::NameTaken => out.push(NAME_TAKEN),
             Message::Busy { ask } => {
                 out.extend_from_slice(&[BUSY, u8::from(ask.is_some())]);
                 if let Some(record) = ask {
                     record.encode(out);
                 }
             }
-            Message::Recent { asks, fingerprints } => {
-                out.extend_from_slice(&[RECENT, u8::from(*asks)]);
+            Message::RecentMembers { is_request, fingerprints } => {
+                out.extend_from_slice(&[RECENT_MEMBERS, u8::from(*is_request)]);
                 put_words(out, fingerprints);
             }
-            Message::Want { fingerprints } => {
-                out.push(WANT);
+            Message::MemberRequest { fingerprints } => {
+                out.push(MEMBER_REQUEST);
                 put_words(out, fingerprints);
             }
-            Message::Sent { digest, clock } => {
-                out.push(SENT);
+            Message::SyncEnd { digest, clock } => {
+                out.push(SYNC_END);
                 out.extend_from_slice(&digest.to_be_bytes());
                 put_varint(out, *clock);
             }
-            Message::Sums { depth, sums } => {
-                out.extend_from_slice(&[SUMS, *depth]);
+            Message::Checksums { depth, sums } => {
+                out.extend_from_slice(&[CHECKSUMS, *depth]);
                 for sum in sums.iter() {
                     out.extend_from_slice(&sum.to_be_bytes());
                 }
             }
-            Message::Buckets { depth, buckets, fingerprints } => {
-                out.extend_from_slice(&[BUCKETS, *depth]);
+            Message::DifferingBuckets { depth, buckets, fingerprints } => {
+                out.extend_from_slice(&[DIFFERING_BUCKETS, *depth]);
                 put_varint(out, buckets.len() as u64);
                 for b in buckets.iter() {
                     put_varint(out, u64::from(*b));
@@ -92,33 +169,36 @@ impl Wire for Message {
         }
         input.u8()?;
         Ok(match tag {
-            PING => Message::Ping { seq: read_seq(input)?, digest: input.u32()? },
-            ACK => Message::Ack { seq: read_seq(input)?, digest: input.u32()? },
+            PING => Message::ping(read_seq(input)?, input.u32()?),
+            ACK => Message::ack(read_seq(input)?, input.u32()?),
             PING_REQ => Message::PingReq { seq: read_seq(input)?, target: read_peer(input)? },
-            NACK => Message::Nack { seq: read_seq(input)? },
-            WHO => Message::Who,
-            CHECK => Message::Check { seq: read_seq(input)?, session: input.u64()? },
-            HERE => Message::Here { seq: read_seq(input)? },
+            NACK => Message::nack(read_seq(input)?),
+            RECORD_REQUEST => Message::RecordRequest,
+            NAME_CHECK => Message::NameCheck { seq: read_seq(input)?, session: input.u64()? },
+            NAME_CHECK_ACK => Message::NameCheckAck { seq: read_seq(input)? },
             JOIN => Message::Join {
                 incarnation: input.varint()?,
                 record: Arc::new(Record::decode(input)?),
             },
-            ABOVE => Message::Above { incarnation: input.varint()? },
-            TAKEN => Message::Taken,
+            STALE_INCARNATION => Message::StaleIncarnation { incarnation: input.varint()? },
+            NAME_TAKEN => Message::NameTaken,
             BUSY => Message::Busy {
                 ask: read_flag(input)?.then(|| Record::decode(input).map(Arc::new)).transpose()?,
             },
-            RECENT => Message::Recent { asks: read_flag(input)?, fingerprints: read_words(input)? },
-            WANT => Message::Want { fingerprints: read_words(input)? },
-            SENT => Message::Sent { digest: input.u32()?, clock: input.varint()? },
-            SUMS => {
+            RECENT_MEMBERS => Message::RecentMembers {
+                is_request: read_flag(input)?,
+                fingerprints: read_words(input)?,
+            },
+            MEMBER_REQUEST => Message::MemberRequest { fingerprints: read_words(input)? },
+            SYNC_END => Message::SyncEnd { digest: input.u32()?, clock: input.varint()? },
+            CHECKSUMS => {
                 let depth = read_depth(input)?;
-                Message::Sums {
+                Message::Checksums {
                     depth,
                     sums: (0..1u32 << depth).map(|_| input.u32()).collect::<Result<_, _>>()?,
                 }
             }
-            BUCKETS => {
+            DIFFERING_BUCKETS => {
                 let depth = read_depth(input)?;
                 let count = input.varint()?;
                 if count > 1 << depth {
@@ -131,7 +211,7 @@ impl Wire for Message {
                         .ok_or(Malformed("bucket out of range"))
                 };
                 let buckets = (0..count).map(bucket).collect::<Result<_, _>>()?;
-                Message::Buckets { depth, buckets, fingerprints: read_words(input)? }
+                Message::DifferingBuckets { depth, buckets, fingerprints: read_words(input)? }
             }
             _ => return Err(Malformed::UNKNOWN),
         })
@@ -278,22 +358,34 @@ mod tests {
         let (peer, by) = (PeerId(7), PeerId(9));
         let mut messages = vec![
             Message::Ping { seq: 300, digest: 0xDEAD_BEEF },
-            Message::Ack { seq: u32::MAX, digest: 1 },
+            Message::Ack { seq: u32::MAX - 1, digest: 1 },
+            Message::QueryProbe { digest: 1 },
+            Message::QueryProbeAck { digest: 1 },
+            Message::LifecycleProbe {
+                probe: LifecycleProbe { token: 0, knows_cluster: false },
+                digest: 1,
+            },
+            Message::LifecycleProbeAck {
+                probe: LifecycleProbe { token: LifecycleProbe::MAX_TOKEN, knows_cluster: true },
+                digest: 1,
+            },
+            Message::StateStreamsQuery,
+            Message::StateStreamsReply,
             Message::PingReq { seq: 1, target: peer },
             Message::Nack { seq: 1 },
-            Message::Who,
-            Message::Check { seq: 1, session: u64::MAX },
-            Message::Here { seq: 1 },
+            Message::RecordRequest,
+            Message::NameCheck { seq: 1, session: u64::MAX },
+            Message::NameCheckAck { seq: 1 },
             Message::Join { incarnation: 3, record: record.clone() },
-            Message::Above { incarnation: 9 },
-            Message::Taken,
+            Message::StaleIncarnation { incarnation: 9 },
+            Message::NameTaken,
             Message::Busy { ask: None },
             Message::Busy { ask: Some(record.clone()) },
-            Message::Recent { asks: true, fingerprints: vec![1, 2] },
-            Message::Want { fingerprints: vec![] },
-            Message::Sent { digest: 5, clock: 70 },
-            Message::Sums { depth: 2, sums: vec![1, 2, 3, 4] },
-            Message::Buckets { depth: 9, buckets: vec![0, 511], fingerprints: vec![9] },
+            Message::RecentMembers { is_request: true, fingerprints: vec![1, 2] },
+            Message::MemberRequest { fingerprints: vec![] },
+            Message::SyncEnd { digest: 5, clock: 70 },
+            Message::Checksums { depth: 2, sums: vec![1, 2, 3, 4] },
+            Message::DifferingBuckets { depth: 9, buckets: vec![0, 511], fingerprints: vec![9] },
         ];
         messages.extend(
             [
@@ -305,6 +397,24 @@ mod tests {
             .map(Message::Update),
         );
         messages
+    }
+
+    #[test]
+    fn probes_have_the_documented_sequence_numbers() {
+        let probe = |token, knows_cluster| LifecycleProbe { token, knows_cluster };
+        for (seq, message) in [
+            (0xfffe_ffff, Message::Ping { seq: 0xfffe_ffff, digest: 7 }),
+            (0xffff_0123, Message::LifecycleProbe { probe: probe(0x123, false), digest: 7 }),
+            (0xffff_1fff, Message::LifecycleProbe { probe: probe(0xfff, true), digest: 7 }),
+            (0xffff_2000, Message::Ping { seq: 0xffff_2000, digest: 7 }),
+            (0xffff_ffff, Message::QueryProbe { digest: 7 }),
+        ] {
+            assert_eq!(Message::ping(seq, 7), message);
+            assert_eq!(message.without_probe(), Message::Ping { seq, digest: 7 });
+        }
+        assert_eq!(Message::nack(0xffff_ffff), Message::StateStreamsQuery);
+        assert_eq!(Message::nack(0xffff_fffe), Message::StateStreamsReply);
+        assert_eq!(Message::nack(0xffff_fffd), Message::Nack { seq: 0xffff_fffd });
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Direct messages between members, acknowledged and delivered at most once.
 //!
 //! ```text
-//!   send ── DirectMessage, on a stream ──────> Event::Came ──> the receiver accepts or refuses it
+//!   send ── DirectMessage, on a stream ──────> Event::Received ──> the receiver accepts or refuses
 //!   Event::Done <──────────────── Ack ──────── acknowledge
 //! ```
 //!
@@ -78,12 +78,13 @@ pub enum Undelivered {
 
 /// An event emitted by [`Unicast`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant's documentation covers its fields")]
 pub enum Event {
     /// A message arrived on this stream from this member. The sender waits for a call of
     /// [`Unicast::acknowledge`].
-    Came(StreamId, PeerId, DirectMessage),
+    Received { stream: StreamId, from: PeerId, message: DirectMessage },
     /// The outcome of a call of [`Unicast::send`], emitted once for each message.
-    Done(StreamId, Result<(), Undelivered>),
+    Done { stream: StreamId, outcome: Result<(), Undelivered> },
 }
 
 /// A timer of [`Unicast`].
@@ -157,7 +158,7 @@ impl Unicast {
         Ok(id)
     }
 
-    /// Replies to a [received](Event::Came) message, reporting whether it was accepted. The
+    /// Replies to a [received](Event::Received) message, reporting whether it was accepted. The
     /// messages of one stream must be acknowledged in the order of their arrival.
     pub fn acknowledge(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, accepted: bool) {
         self.inbound.acknowledge(cx, stream, accepted);
@@ -299,7 +300,7 @@ impl Unicast {
     ) {
         let was_in_flight = self.pending.remove(&id) || self.unmetered.remove(&id);
         if was_in_flight {
-            cx.notify(Event::Done(id, outcome));
+            cx.notify(Event::Done { stream: id, outcome });
         }
     }
 }
@@ -329,7 +330,7 @@ impl Protocol for Unicast {
             // keys exclude outsiders.
             (Meaning::Direct(direct), Some(peer)) => {
                 self.inbound.on_message(stream);
-                cx.notify(Event::Came(stream, peer, direct));
+                cx.notify(Event::Received { stream, from: peer, message: direct });
             }
             (Meaning::Direct(_), None) => {
                 cx.reject(from, "direct message from an unidentified sender");

@@ -23,7 +23,7 @@ use crate::cluster::{cluster, with_state};
 use crate::paper::{Runner, Seeds};
 use bruit_node::Mode;
 use bruit_sim::{Links, World, runner};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::sync::Arc;
 
 pub use figures::{Figures, Spread, Trial};
@@ -74,7 +74,7 @@ impl Default for Options {
 }
 
 impl Options {
-    fn world(&self, seed: u64) -> World<Full> {
+    fn world(&self, seed: u64) -> World<Stack> {
         let links =
             Links { loss_ppm: self.loss_ppm, udp_loss_ppm: self.udp_loss_ppm, ..Links::default() };
         match &self.state {

@@ -6,22 +6,22 @@ use bruit_proto::{NoPeers, PeerId, Peers, Record, Tags, Time, mix};
 use bruit_sim::{Disk, Links, ProcessStart, World};
 use bruit_stacks::lifecycle::Seed;
 use bruit_stacks::parts::AggregatePart;
-use bruit_stacks::{CoreConfig, Full, state};
+use bruit_stacks::{CoreConfig, Stack, state};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 pub use bruit_sim::{id, name};
 
-/// Creates a [`Full`] node called `name`, with its state restored from the disk of its host.
+/// Creates a [`Stack`] node called `name`, with its state restored from the disk of its host.
 /// Traffic is encrypted if `encryption` is given, and `add` enables optional protocols.
 pub fn full_with(
     start: &ProcessStart<'_>,
     config: &CoreConfig,
     name: &str,
     encryption: Option<EncryptionConfig>,
-    add: impl FnOnce(Full) -> Full,
-) -> Node<Full> {
+    add: impl FnOnce(Stack) -> Stack,
+) -> Node<Stack> {
     tagged_full_with(start, config, name, Tags::default(), encryption, add)
 }
 
@@ -37,30 +37,30 @@ pub(crate) fn tagged_full_with(
     name: &str,
     tags: Tags,
     encryption: Option<EncryptionConfig>,
-    add: impl FnOnce(Full) -> Full,
-) -> Node<Full> {
+    add: impl FnOnce(Stack) -> Stack,
+) -> Node<Stack> {
     let record = Record::new(name, start.seed, vec![start.address], tags);
     let record = Arc::new(record.expect("the record is within the size limits"));
-    let full =
-        Full::full(start.seed, config.clone(), config.history(), record, &start.disk.restored());
+    let stack =
+        Stack::new(start.seed, config.clone(), config.history(), record, &start.disk.restored());
     let settings = Settings {
         encryption,
         group: start.group,
         ..Settings::new(PeerId::named(name), start.seed)
     };
-    Node::new(settings, add(full), Box::new(NoPeers))
+    Node::new(settings, add(stack), Box::new(NoPeers))
 }
 
 /// Returns the aggregation of the node `full`, with one gauge.
-pub(crate) fn gauge(full: &Full, name: &str, value: f64) -> AggregatePart {
-    let mut part = AggregatePart::new(&full.swim().me().record, Arc::default());
+pub(crate) fn gauge(stack: &Stack, name: &str, value: f64) -> AggregatePart {
+    let mut part = AggregatePart::new(&stack.swim().me().record, Arc::default());
     part.protocol.set(Time::ZERO, name, value).expect("the gauge is valid");
     part
 }
 
 /// Returns the key-value replica that node `me` would restore from `disk`.
 pub(crate) fn restore_replica(me: PeerId, disk: &Disk) -> Kv {
-    Kv::new(me, Arc::default(), Full::take_kv(&mut disk.restored()))
+    Kv::new(me, Arc::default(), Stack::take_kv(&mut disk.restored()))
         .expect("the default settings are valid")
 }
 
@@ -79,8 +79,8 @@ pub fn cluster(
     links: Links,
     config: CoreConfig,
     mode: Option<Mode>,
-) -> World<Full> {
-    World::new(n, seed, links, nodes(config, mode, |full, _| full))
+) -> World<Stack> {
+    World::new(n, seed, links, nodes(config, mode, |stack, _| stack))
 }
 
 /// Returns the constructor of a world's nodes. Each is named after its host, and `add` enables its
@@ -88,11 +88,11 @@ pub fn cluster(
 pub(crate) fn nodes(
     config: CoreConfig,
     mode: Option<Mode>,
-    add: impl Fn(Full, &ProcessStart<'_>) -> Full,
-) -> impl Fn(ProcessStart<'_>) -> Node<Full> {
+    add: impl Fn(Stack, &ProcessStart<'_>) -> Stack,
+) -> impl Fn(ProcessStart<'_>) -> Node<Stack> {
     move |start| {
         let encryption = mode.map(|mode| encryption_config(start.seed, mode));
-        full_with(&start, &config, &name(start.node), encryption, |full| add(full, &start))
+        full_with(&start, &config, &name(start.node), encryption, |stack| add(stack, &start))
     }
 }
 
@@ -104,22 +104,22 @@ pub fn with_state(
     links: Links,
     config: CoreConfig,
     state: Arc<state::Config>,
-) -> World<Full> {
+) -> World<Stack> {
     World::new(
         n,
         seed,
         links,
-        nodes(config, None, move |full, start| {
-            full.with_state(state.clone(), &start.disk.restored())
+        nodes(config, None, move |stack, start| {
+            stack.with_state(state.clone(), &start.disk.restored())
         }),
     )
 }
 
 /// Creates a world of `n` hosts that run the protocols of a default agent.
-pub fn agents(n: u32, seed: u64, links: Links) -> World<Full> {
-    let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
-        let load = gauge(&full, "load", 1.0);
-        full.into_agent(Default::default(), &start.disk.restored(), |parts| {
+pub fn agents(n: u32, seed: u64, links: Links) -> World<Stack> {
+    let make = nodes(CoreConfig::default(), Some(Mode::Require), |stack, start| {
+        let load = gauge(&stack, "load", 1.0);
+        stack.into_agent(Default::default(), &start.disk.restored(), |parts| {
             parts.aggregate = Some(load)
         })
     });
@@ -137,31 +137,35 @@ pub(crate) fn seeded_by_first(host: u32) -> bruit_stacks::lifecycle::Config {
 ///
 /// Returns the time until every node has all members in its view (with partial membership, at least
 /// one neighbour), or `None` if `timeout` expires first.
-pub fn form(world: &mut World<Full>, n: u32, timeout: Duration) -> Option<Duration> {
+pub fn form(world: &mut World<Stack>, n: u32, timeout: Duration) -> Option<Duration> {
     for i in 0..n {
         world.start(i);
     }
     for i in 1..n {
         join(world, i, &[0]);
     }
-    let has_joined = |full: &Full| {
-        if full.swim().is_partial() { !full.swim().is_empty() } else { full.swim().len() == n - 1 }
+    let has_joined = |stack: &Stack| {
+        if stack.swim().is_partial() {
+            !stack.swim().is_empty()
+        } else {
+            stack.swim().len() == n - 1
+        }
     };
     world.run_until(timeout, |world| (0..n).all(|i| has_joined(world.protocol(i))))
 }
 
 /// Passes node `i` the current addresses of its seeds, which may include itself, as a lookup would.
 /// Returns the time until the next lookup.
-pub fn report_seeds(world: &mut World<Full>, i: u32, seeds: &[u32]) -> Duration {
+pub fn report_seeds(world: &mut World<Stack>, i: u32, seeds: &[u32]) -> Duration {
     let others = seeds.iter().filter(|seed| **seed != i);
     let seeds: Vec<Seed> =
         others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
-    world.command(i, |full, cx| full.report_seeds(cx, &seeds))
+    world.command(i, |stack, cx| stack.report_seeds(cx, &seeds))
 }
 
 /// Makes one node check its own state, which panics if it is inconsistent. The time selects the
 /// node, because checking all of them at every step would dominate a campaign.
-pub(crate) fn check_one_node(world: &World<Full>) {
+pub(crate) fn check_one_node(world: &World<Stack>) {
     let start = (mix(world.now().as_micros() as u64) % u64::from(world.len())) as u32;
     if let Some(i) = (start..world.len()).chain(0..start).find(|i| world.is_up(*i)) {
         world.protocol(i).check_invariants();
@@ -169,7 +173,7 @@ pub(crate) fn check_one_node(world: &World<Full>) {
 }
 
 /// Makes node `i` join the cluster through the given hosts.
-pub fn join(world: &mut World<Full>, i: u32, through: &[u32]) {
+pub fn join(world: &mut World<Stack>, i: u32, through: &[u32]) {
     let contacts: Vec<_> = through.iter().map(|host| world.contact(i, *host)).collect();
-    world.command(i, |full, cx| full.join(cx, &contacts));
+    world.command(i, |stack, cx| stack.join(cx, &contacts));
 }

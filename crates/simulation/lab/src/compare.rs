@@ -8,7 +8,7 @@
 use crate::cluster::{cluster, id, join, with_state};
 use bruit_proto::{Change, Peers, Rng};
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
+use bruit_stacks::{CoreConfig, Event, Stack};
 use bruit_state::{Config, Detector};
 use serde::Serialize;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl Detections {
 
 /// A running comparison. The hosts with the highest numbers are the ones that crash.
 struct Comparison {
-    world: World<Full>,
+    world: World<Stack>,
     options: Options,
     threshold: f64,
     crashed: bool,
@@ -139,7 +139,7 @@ impl Comparison {
         let survivors = self.survivors();
         let alive = |target: u32| !crashed || target < survivors;
         for emitted in self.world.take_events() {
-            let FullEvent::Core(Event::Member { peer, change }) = emitted.event else { continue };
+            let Event::Member { peer, change } = emitted.event else { continue };
             let target = (0..n).find(|i| id(*i) == peer).expect("the peer is a simulated node");
             match change {
                 Change::Down => {
@@ -168,7 +168,7 @@ impl Comparison {
 }
 
 /// Starts and joins all nodes, waits for membership to converge, and runs the warm-up.
-fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
+fn form(world: &mut World<Stack>, seed: u64) -> Option<()> {
     let n = world.len();
     let mut rng = Rng::seeded(seed);
     for i in 0..n {
@@ -186,7 +186,7 @@ fn form(world: &mut World<Full>, seed: u64) -> Option<()> {
 
 /// Returns the bytes sent per node per second in the idle phase. `before` is the byte count at its
 /// start.
-fn rate(world: &World<Full>, before: u64) -> f64 {
+fn rate(world: &World<Stack>, before: u64) -> f64 {
     (world.total_traffic().bytes() - before) as f64
         / f64::from(world.len())
         / IDLE_TIME.as_secs_f64()

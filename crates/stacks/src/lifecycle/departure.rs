@@ -6,11 +6,10 @@
 mod event_handover;
 
 use super::{Phase, STORE_TIMEOUT};
-use crate::Full;
-use crate::core::CoreWiring;
+use crate::stack::{Cx, Protocols};
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_kv::{HandoverState, Kv};
-use bruit_proto::{Context, Duration, Peers, Time, mutant};
+use bruit_proto::{Duration, Peers, Time, mutant};
 use event_handover::EventHandover;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -122,18 +121,14 @@ impl Departing {
     }
 
     /// Starts a leave. A further request can only make it more certain or quicker.
-    pub(super) fn start(
-        &mut self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
-        request: Departure,
-    ) {
+    pub(super) fn start(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>, request: Departure) {
         match (&mut self.step, request.handover) {
             (Step::None, Some(timeout)) => {
                 self.unconfirmed = Unconfirmed::default();
                 self.step =
                     Step::HandingOver { request, events: EventHandover::until(cx.now + timeout) };
-                full.hand_over_kv(cx, timeout);
+                protocols.start_kv_handover(cx, timeout);
+                protocols.request_pass();
             }
             (Step::HandingOver { request: running, .. }, Some(_)) => {
                 running.stays_on_failure &= request.stays_on_failure
@@ -144,15 +139,15 @@ impl Departing {
             }
             (Step::HandingOver { events, .. }, None) => {
                 self.unconfirmed = Unconfirmed {
-                    data: data_handover(full) != HandoverState::Complete,
-                    events: !events.is_complete(full),
+                    data: data_handover(protocols) != HandoverState::Complete,
+                    events: !events.is_complete(protocols),
                 };
                 self.begin_recording(cx.now, request.requester);
             }
             _ => {}
         }
         if matches!(self.step, Step::HandingOver { .. }) && self.is_irrevocable() {
-            full.in_kv(cx, |kv, _| kv.allow_handover_to_memory());
+            protocols.change_kv(cx, |kv, _| kv.allow_handover_to_memory());
         }
     }
 
@@ -192,29 +187,30 @@ impl Departing {
     }
 
     /// Takes the steps that are due. Returns the next deadline.
-    pub(super) fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
-        let next_request = self.advance_handover(full, cx);
-        let next_append = self.append_pending(full, cx);
+    pub(super) fn advance(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> Option<Time> {
+        let next_request = self.advance_handover(protocols, cx);
+        let next_append = self.append_pending(protocols, cx);
         let is_recorded = match self.step {
             // The history is not replicated under partial membership.
-            Step::Recording { deadline, .. } => cx.now >= deadline || full.swim().is_partial(),
+            Step::Recording { deadline, .. } => cx.now >= deadline || protocols.swim().is_partial(),
             Step::Recorded => true,
             // Membership has begun to leave by itself, or has lost the node's name.
-            Step::None | Step::HandingOver { .. } => full.swim().is_leaving(),
+            Step::None | Step::HandingOver { .. } => protocols.swim().is_leaving(),
             Step::Announcing { .. } | Step::Storing { .. } | Step::Left => false,
         };
         if is_recorded {
-            self.was_last_replica = is_last_replica(full, cx.now);
+            self.was_last_replica = is_last_replica(protocols, cx.now);
             self.step = Step::Announcing { deadline: cx.now + ANNOUNCE_TIMEOUT };
-            if !full.swim().is_leaving() {
-                full.leave(cx);
+            if !protocols.swim().is_leaving() {
+                protocols.leave(cx);
+                protocols.request_pass();
             }
         }
         if matches!(self.step, Step::Storing { .. }) {
-            full.with_swim(cx, |swim, cx| swim.store_members(cx));
+            protocols.call_swim(cx, |swim, cx| swim.store_members(cx));
         }
         match self.step {
-            Step::Storing { deadline } if cx.now < deadline && full.swim().is_storing() => {
+            Step::Storing { deadline } if cx.now < deadline && protocols.swim().is_storing() => {
                 Some(deadline)
             }
             Step::Storing { .. } => {
@@ -234,13 +230,13 @@ impl Departing {
 
     /// Ends a handover once both of its parts have an outcome. Returns the next deadline for
     /// events; the store has its own timer.
-    fn advance_handover(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
+    fn advance_handover(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> Option<Time> {
         let Step::HandingOver { request, events } = &mut self.step else { return None };
-        let event_state = events.advance(full, cx);
+        let event_state = events.advance(protocols, cx);
         if event_state == HandoverState::Running {
             return Some(events.next_deadline());
         }
-        let data_state = data_handover(full);
+        let data_state = data_handover(protocols);
         if data_state == HandoverState::Running {
             return None;
         }
@@ -251,7 +247,7 @@ impl Departing {
         };
         if self.unconfirmed.any() && request.stays_on_failure {
             self.step = Step::None;
-            full.in_kv(cx, Kv::cancel_handover);
+            protocols.change_kv(cx, Kv::cancel_handover);
         } else {
             let requester = Arc::clone(&request.requester);
             self.begin_recording(cx.now, requester);
@@ -260,13 +256,13 @@ impl Departing {
     }
 
     /// Appends the pending joins, and then the leave. Returns when to try again.
-    fn append_pending(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> Option<Time> {
+    fn append_pending(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> Option<Time> {
         // The join through the seeds is pending from the start, but has happened only if there is a
-        // peer. Until the members' state shows their revisions, its entry would miss the history's
-        // tree, and cost every member a sync.
+        // peer. Until they have its state, members of 0.7.0 leave it out of the history's tree, and
+        // its entry would cost every member a sync.
         let has_join = !self.pending_joins.is_empty()
-            && !full.swim().is_empty()
-            && !full.awaits_initial_state();
+            && !protocols.swim().is_empty()
+            && !protocols.awaits_initial_state();
         if !has_join && !matches!(self.step, Step::Recording { entry: None, .. }) {
             return None;
         }
@@ -274,12 +270,14 @@ impl Departing {
             return Some(self.next_append);
         }
         self.next_append = cx.now + APPEND_INTERVAL;
-        if self.append_joins(full, cx).is_err() {
+        if self.append_joins(protocols, cx).is_err() {
             return Some(self.next_append);
         }
         if let Step::Recording { requester, entry: entry @ None, .. } = &mut self.step {
-            let me = Arc::clone(&full.swim().me().record);
-            match full.append(cx, Operation::Leave, me.name(), requester) {
+            let me = Arc::clone(&protocols.swim().me().record);
+            match protocols.change_history(cx, |history, cx| {
+                history.append(cx, Operation::Leave, me.name(), requester)
+            }) {
                 Ok(id) => *entry = Some(id),
                 Err(history::Refused::Joining | history::Refused::Waiting) => {
                     return Some(self.next_append);
@@ -294,15 +292,17 @@ impl Departing {
     /// Appends the pending joins, if the node has a peer. Fails if the history cannot take one yet.
     pub(super) fn append_joins(
         &mut self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        protocols: &mut Protocols,
+        cx: Cx<'_, '_>,
     ) -> Result<(), history::Refused> {
-        let me = Arc::clone(&full.swim().me().record);
+        let me = Arc::clone(&protocols.swim().me().record);
         while let Some(requester) = self.pending_joins.front()
-            && !full.swim().is_empty()
+            && !protocols.swim().is_empty()
         {
-            if let Err(busy @ (history::Refused::Joining | history::Refused::Waiting)) =
-                full.append(cx, Operation::Join, me.name(), requester)
+            if let Err(busy @ (history::Refused::Joining | history::Refused::Waiting)) = protocols
+                .change_history(cx, |history, cx| {
+                    history.append(cx, Operation::Join, me.name(), requester)
+                })
             {
                 return Err(busy);
             }
@@ -313,13 +313,13 @@ impl Departing {
 }
 
 /// Returns the state of the store's handover. A node without the store has no data to hand over.
-fn data_handover(full: &Full) -> HandoverState {
-    full.kv().and_then(Kv::handover).unwrap_or(HandoverState::Complete)
+fn data_handover(protocols: &Protocols) -> HandoverState {
+    protocols.kv().and_then(Kv::handover).unwrap_or(HandoverState::Complete)
 }
 
-fn is_last_replica(full: &Full, now: Time) -> bool {
-    full.kv().is_some_and(|kv| kv.identity().is_some())
-        && !full.lifecycle().is_searching()
-        && full.kv.peers.is_empty()
-        && full.members_awaited_by_kv(now).is_empty()
+fn is_last_replica(protocols: &Protocols, now: Time) -> bool {
+    protocols.kv().is_some_and(|kv| kv.identity().is_some())
+        && !protocols.lifecycle().is_searching()
+        && protocols.kv.peers.is_empty()
+        && protocols.members_awaited_by_kv(now).is_empty()
 }

@@ -5,13 +5,10 @@ use super::init::{Action, Evidence, InitRefusal, Vote};
 use super::link::Input;
 use super::listening::Reason;
 use super::probes::{MAX_CALLS, STREAM_TIMEOUT};
-use super::{Bootstrap, Cx, ForeignCluster, Lifecycle, Request};
-use crate::Full;
-use crate::composite::Message;
-use crate::core::CoreWiring;
-use crate::extension::Extension;
+use super::{Bootstrap, Cx, ForeignCluster, Lifecycle, Message, Request};
+use crate::stack::{self, Protocols};
 use bruit_kv::Kv;
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Time, mutant};
+use bruit_proto::{Class, Duration, Origin, PeerId, Time, mutant};
 
 impl Lifecycle {
     /// Returns the id of the node's cluster. With automatic bootstrap, a sole replica without values
@@ -43,9 +40,9 @@ impl Lifecycle {
             && !mutant("init ignores an existing cluster")
     }
 
-    pub(crate) fn introduction(&mut self, is_reply: bool) -> Extension {
+    pub(crate) fn introduction(&mut self, is_reply: bool) -> Message {
         self.identity.on_outsider();
-        Extension::Introduction { ids: self.identity.ids().to_vec(), is_reply }
+        Message::Introduction { ids: self.identity.ids().to_vec(), is_reply }
     }
 
     pub(crate) fn on_introduction(
@@ -111,10 +108,11 @@ fn millis(time: Time) -> u64 {
     time.since(Time::ZERO).as_millis() as u64
 }
 
-impl Full {
+impl Protocols {
     /// Takes the identity from the database, or else chooses a cluster, and applies the result.
-    pub(super) fn advance_identity(&mut self, cx: &mut Context<'_, Self>) {
-        let Some((kv, lifecycle)) = self.kv.get_mut().zip(self.lifecycle.get_mut()) else { return };
+    pub(super) fn advance_identity(&mut self, cx: stack::Cx<'_, '_>) {
+        let Some(kv) = self.kv.get_mut() else { return };
+        let lifecycle = &mut self.lifecycle;
         let is_manual = lifecycle.is_manual();
         let database = kv.identity().filter(|_| !lifecycle.init.is_storing());
         if database.is_some() || !is_manual {
@@ -133,16 +131,19 @@ impl Full {
             }
         }
         if has_chosen {
-            self.with_swim(cx, |swim, cx| swim.retry_join(cx, None));
+            self.call_swim(cx, |swim, cx| swim.retry_join(cx, None));
         }
     }
 
     /// Takes the next step of the operator's request. Returns its outcome, once.
     pub(super) fn advance_init(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: stack::Cx<'_, '_>,
     ) -> Option<Result<(), InitRefusal>> {
-        let lifecycle = self.lifecycle.get_mut().filter(|it| it.init.is_running())?;
+        let lifecycle = &mut self.lifecycle;
+        if !lifecycle.init.is_running() {
+            return None;
+        }
         let kv = self.kv.get();
         let obstacle = if lifecycle.knows_of_cluster(cx.now) {
             Some(InitRefusal::HasCluster)
@@ -159,7 +160,7 @@ impl Full {
         };
         match lifecycle.init.next(cx.now, evidence)? {
             Action::AskSeeds => self.ask_seeds(cx),
-            Action::CreateDatabase => _ = self.in_kv(cx, Kv::found),
+            Action::CreateDatabase => _ = self.change_kv(cx, Kv::found),
             Action::Found => {
                 lifecycle.link.apply(Input::Overridden);
                 lifecycle.has_founded = true;
@@ -171,15 +172,15 @@ impl Full {
     }
 
     /// Asks every seed by datagram, and a few of those that have not agreed also over TCP.
-    fn ask_seeds(&mut self, cx: &mut Context<'_, Self>) {
+    fn ask_seeds(&mut self, cx: stack::Cx<'_, '_>) {
         let now = cx.now;
         let request =
-            |token| Message::Extension(Extension::InitRequest { token, sent_ms: millis(now) });
+            |token| stack::Message::Lifecycle(Message::InitRequest { token, sent_ms: millis(now) });
         for seed in self.lifecycle().seeds.all() {
             cx.send(seed.contact, request(seed.token));
         }
         let mut streams = Vec::new();
-        self.in_lifecycle(cx, |Lifecycle { seeds, init, .. }, cx, _| {
+        self.with_lifecycle(cx, |Lifecycle { seeds, init, .. }, cx, _| {
             for seed in
                 seeds.all().filter(|seed| init.needs_vote_of(seed.token, now)).take(MAX_CALLS)
             {

@@ -8,7 +8,6 @@
 use super::seeds::Seeds;
 use bruit_proto::{Duration, PeerId, Time, mutant};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,58 +29,37 @@ pub enum Vote {
 }
 
 /// The reason why a node has not created a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InitRefusal {
     /// This node belongs to a cluster, or is joining one.
+    #[error("this node already belongs to a cluster, or is joining one")]
     HasCluster,
     /// This seed belongs to a cluster.
+    #[error("the seed {0} already belongs to a cluster")]
     SeedHasCluster(SocketAddr),
     /// The name of a seed does not resolve.
+    #[error("the name of a seed does not resolve, so a cluster may exist behind it")]
     UnresolvedSeed,
     /// These seeds have not answered.
+    #[error(
+        "no answer from {}, which may belong to a cluster",
+        .0.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(", ")
+    )]
     SilentSeeds(Vec<SocketAddr>),
     /// Another request is running, here or on another node, or a seed has just restarted.
+    #[error("another request to create the cluster is running, or a seed has just restarted")]
     Concurrent,
     /// This node cannot write to its disk.
+    #[error("this node cannot write to its data directory")]
     Disk,
     /// The disk has not confirmed the cluster in time. It exists as soon as the disk does.
+    #[error("the disk is failing or slow; the cluster exists as soon as it has been written")]
     Unconfirmed,
     /// This node is leaving.
+    #[error("this node is leaving")]
     Leaving,
 }
-
-impl fmt::Display for InitRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            InitRefusal::HasCluster => "this node already belongs to a cluster, or is joining one",
-            InitRefusal::SeedHasCluster(seed) => {
-                return write!(f, "the seed {seed} already belongs to a cluster");
-            }
-            InitRefusal::UnresolvedSeed => {
-                "the name of a seed does not resolve, so a cluster may exist behind it"
-            }
-            InitRefusal::SilentSeeds(seeds) => {
-                let seeds: Vec<String> = seeds.iter().map(SocketAddr::to_string).collect();
-                return write!(
-                    f,
-                    "no answer from {}, which may belong to a cluster",
-                    seeds.join(", ")
-                );
-            }
-            InitRefusal::Concurrent => {
-                "another request to create the cluster is running, or a seed has just restarted"
-            }
-            InitRefusal::Disk => "this node cannot write to its data directory",
-            InitRefusal::Unconfirmed => {
-                "the disk is failing or slow; the cluster exists as soon as it has been written"
-            }
-            InitRefusal::Leaving => "this node is leaving",
-        })
-    }
-}
-
-impl std::error::Error for InitRefusal {}
 
 /// What a node knows in a turn.
 pub(super) struct Evidence<'a> {

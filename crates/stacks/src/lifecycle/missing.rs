@@ -17,13 +17,12 @@
 //! probes, to be offered the list.
 
 use super::link::Witness;
-use super::message::{ClusterStatus, Probe};
+use super::message::{ClusterStatus, Message};
 use super::probes::{MAX_CALLS, send};
 use super::{CALL_INTERVAL, Cx, Lifecycle, Phase, Request, earliest};
-use crate::extension::Extension;
 use bruit_data_structures::Backoff;
 use bruit_proto::{Class, Duration, PeerId, Peers, StreamId, Time, mutant};
-use bruit_swim::{MissingMember, Swim};
+use bruit_swim::{LifecycleProbe, MissingMember, Swim};
 use std::collections::VecDeque;
 
 /// The idle timeout of a request for a list, like that of a join.
@@ -116,7 +115,7 @@ impl MissingLists {
                     .filter(|peer| swim.contains(*peer))
                     .or_else(|| cx.pick_one(&|_| false))
                 {
-                    send(cx, peer, Probe { token: 0, knows_cluster: false }, false);
+                    send(cx, peer, LifecycleProbe { token: 0, knows_cluster: false }, false);
                 }
             }
         }
@@ -167,13 +166,13 @@ impl MissingLists {
 impl Lifecycle {
     /// Returns the message that offers this node's missing members to a peer. A node that has just
     /// started does not know them yet.
-    pub(crate) fn missing_offer(&self, swim: &Swim) -> Option<Extension> {
+    pub(crate) fn missing_offer(&self, swim: &Swim) -> Option<Message> {
         if self.is_searching() {
             return None;
         }
         // The result of earlier calls could be outdated by the time that it counts.
         let needs_witness = self.link.phase() == Phase::CutOff && self.has_met_enough_nodes(swim);
-        Some(Extension::MissingDigest { missing: swim.missing_digest()?, needs_witness })
+        Some(Message::MissingDigest { missing: swim.missing_digest()?, needs_witness })
     }
 
     /// Returns whether a peer has offered a list of missing members that has not arrived.
@@ -280,7 +279,7 @@ impl Lifecycle {
         for (index, peer) in
             members.iter().cycle().skip(probe_round.intervals * count).take(count).enumerate()
         {
-            send(cx, *peer, Probe { token: 0, knows_cluster: false }, index < MAX_CALLS);
+            send(cx, *peer, LifecycleProbe { token: 0, knows_cluster: false }, index < MAX_CALLS);
         }
         probe_round.intervals += 1;
         probe_round.next_interval = Some(cx.now + CALL_INTERVAL);

@@ -1,8 +1,13 @@
 //! The mistakes in a setup that keep a node from its cluster.
 
 use bruit_wire::Mismatch;
-use std::fmt;
 use std::net::SocketAddr;
+
+const HUNG_UP: &str = "closed the connection during the handshake";
+const STAY_APART: &str = "A test copy or another cluster must stay apart";
+const OTHER_CAUSES: &str = "That node's log has the cause. It may also be a TCP proxy without a \
+                            backend, or Serf or Consul, which bruit cannot join but `bruit \
+                            observe` can inspect";
 
 /// A mistake in the setup of a node or of its seed. The `Display` form includes the remedy.
 ///
@@ -10,7 +15,7 @@ use std::net::SocketAddr;
 /// the causes that [`WrongKey`](Obstacle::WrongKey) or [`NoKey`](Obstacle::NoKey) covers. Both
 /// take two rejections in a row, which a TCP proxy without a backend also causes. For a node that
 /// has lost its cluster, a former member counts as a seed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[cfg_attr(
     feature = "serde",
@@ -20,22 +25,37 @@ use std::net::SocketAddr;
 pub enum Obstacle {
     /// This node has a key, and a seed rejects it. The seed has another key, no key, or another
     /// cluster label.
+    #[error(
+        "the node at {seed} {HUNG_UP}: the keys or cluster labels differ, or it has no key. \
+         {STAY_APART}. Otherwise use the same key and label (a key file from before a rotation no \
+         longer works). {OTHER_CAUSES}"
+    )]
     WrongKey {
         /// The address of the seed.
         seed: SocketAddr,
     },
     /// This node has no key, and a seed rejects it. The seed requires a key, or has another cluster
     /// label.
+    #[error(
+        "the node at {seed} {HUNG_UP}: it requires a key and this node has none, or the cluster \
+         labels differ. {STAY_APART}. Otherwise give this node the cluster's key and label. \
+         {OTHER_CAUSES}"
+    )]
     NoKey {
         /// The address of the seed.
         seed: SocketAddr,
     },
     /// Another running node has the name of this one.
+    #[error(
+        "{} {}",
+        .by.map_or("a running member".into(), |by| format!("the node at {by}")), Mismatch::Name
+    )]
     NameTaken {
         /// The address of that node, if it is known.
         by: Option<SocketAddr>,
     },
     /// A seed has sent a reply that this node cannot accept.
+    #[error("the node at {seed} {why}")]
     Incompatible {
         /// The address of the seed.
         seed: SocketAddr,
@@ -43,63 +63,28 @@ pub enum Obstacle {
         why: Mismatch,
     },
     /// This node is bound to loopback, and a seed is on another machine.
+    #[error(
+        "this node is bound to the loopback address {bound} and cannot reach other machines; set \
+         `bind` to an address of this machine's network"
+    )]
     Loopback {
         /// The address of this node.
         bound: SocketAddr,
     },
     /// The name of a seed does not exist, and this node knows no other member. That does not keep
     /// it from forming a new cluster, since a name may get its first address only afterwards.
+    #[error("the name of a seed does not exist; check the seeds and DNS")]
     UnknownSeed,
     /// This node is in contact with a part of its cluster, and another part encrypts with a key
     /// that it lacks. That part includes a seed, or is at least as large. Both keep running, as in
     /// a partition, and neither can tell which key is the current one.
+    #[error(
+        "the cluster is split: the node at {peer} encrypts with a key that this node does not \
+         have, so one side has probably missed a key rotation; compare `bruit keys ls`, and give \
+         that side the current key"
+    )]
     SplitByKey {
         /// The address of a node in the other part.
         peer: SocketAddr,
     },
 }
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const HUNG_UP: &str = "closed the connection during the handshake";
-        const STAY_APART: &str = "A test copy or another cluster must stay apart";
-        const OTHER_CAUSES: &str = "That node's log has the cause. It may also be a TCP proxy \
-                                    without a backend, or Serf or Consul, which bruit cannot join \
-                                    but `bruit observe` can inspect";
-        match self {
-            Obstacle::WrongKey { seed } => write!(
-                f,
-                "the node at {seed} {HUNG_UP}: the keys or cluster labels differ, or it has no \
-                 key. {STAY_APART}. Otherwise use the same key and label (a key file from before \
-                 a rotation no longer works). {OTHER_CAUSES}"
-            ),
-            Obstacle::NoKey { seed } => write!(
-                f,
-                "the node at {seed} {HUNG_UP}: it requires a key and this node has none, or the \
-                 cluster labels differ. {STAY_APART}. Otherwise give this node the cluster's key \
-                 and label. {OTHER_CAUSES}"
-            ),
-            Obstacle::NameTaken { by: Some(by) } => {
-                write!(f, "the node at {by} {}", Mismatch::Name)
-            }
-            Obstacle::NameTaken { by: None } => write!(f, "a running member {}", Mismatch::Name),
-            Obstacle::Incompatible { seed, why } => write!(f, "the node at {seed} {why}"),
-            Obstacle::Loopback { bound } => write!(
-                f,
-                "this node is bound to the loopback address {bound} and cannot reach other \
-                 machines; set `bind` to an address of this machine's network"
-            ),
-            Obstacle::SplitByKey { peer } => write!(
-                f,
-                "the cluster is split: the node at {peer} encrypts with a key that this node does \
-                 not have, so one side has probably missed a key rotation; compare `bruit keys \
-                 ls`, and give that side the current key"
-            ),
-            Obstacle::UnknownSeed => {
-                f.write_str("the name of a seed does not exist; check the seeds and DNS")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Obstacle {}

@@ -7,11 +7,11 @@
 
 use super::link::Witness;
 use super::listening::Reason;
-use super::message::{Answer, ClusterStatus, Probe};
+use super::message::{Answer, ClusterStatus};
 use super::{CALL_INTERVAL, Cx, LISTEN_TIME, Lifecycle, Phase, Request, earliest};
 use bruit_data_structures::Backoff;
 use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time, mutant};
-use bruit_swim::{Swim, call_index};
+use bruit_swim::{LifecycleProbe, Swim, call_index};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// About this many members call a missing seed in each interval, whatever the size of the cluster.
@@ -36,7 +36,7 @@ const MAX_ASKERS: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     /// The probes and answers of the current turn.
-    received: Vec<(Origin, Probe)>,
+    received: Vec<(Origin, LifecycleProbe)>,
     answers: Vec<(PeerId, Answer)>,
     /// The live peers that have not been told that this node is a member.
     askers: BTreeSet<PeerId>,
@@ -96,7 +96,7 @@ impl Probes {
 }
 
 impl Lifecycle {
-    pub(crate) fn on_probe(&mut self, from: Origin, probe: Probe, now: Time) {
+    pub(crate) fn on_probe(&mut self, from: Origin, probe: LifecycleProbe, now: Time) {
         if probe.knows_cluster {
             self.listening.on_called(now);
         }
@@ -212,7 +212,7 @@ impl Lifecycle {
                 }
             }
         }
-        for (from, Probe { token, .. }) in std::mem::take(&mut self.probes.received) {
+        for (from, LifecycleProbe { token, .. }) in std::mem::take(&mut self.probes.received) {
             let peer = from.peer.filter(|peer| swim.contains(*peer));
             let may_answer = peer.is_none_or(|peer| self.may_answer(cx, swim, peer));
             if (!may_answer || status != ClusterStatus::Member)
@@ -286,7 +286,7 @@ impl Lifecycle {
     /// is called until it is live, even if it is reported as left.
     fn call_former_members(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         self.probes.next_recall = cx.now + CALL_INTERVAL;
-        let probe = Probe { token: 0, knows_cluster: true };
+        let probe = LifecycleProbe { token: 0, knows_cluster: true };
         for peer in std::mem::take(&mut self.probes.found).into_iter().take(MAX_CALLS) {
             send(cx, peer, probe, true);
         }
@@ -296,7 +296,7 @@ impl Lifecycle {
         }
         let mut lost = swim.missing_to_call(cx.now);
         lost.retain(|peer| calls_all || self.link.has_lost(*peer));
-        let probe = Probe { knows_cluster: self.link.knows_cluster(), ..probe };
+        let probe = LifecycleProbe { knows_cluster: self.link.knows_cluster(), ..probe };
         let first = self.probes.recalls * MAX_CALLS;
         let uses_stream = self.probes.recalls.is_multiple_of(2);
         self.probes.recalls += 1;
@@ -319,7 +319,7 @@ impl Lifecycle {
     /// may start a cluster.
     fn ask(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let probes = &mut self.probes;
-        let probe = Probe { token: 0, knows_cluster: false };
+        let probe = LifecycleProbe { token: 0, knows_cluster: false };
         let wanted = match (self.link.knows_cluster(), probes.is_clear) {
             (true, _) => 0,
             (false, false) => 1,
@@ -354,7 +354,7 @@ impl Lifecycle {
         if swim.slowdown() <= 1.0
             && let Some(seed) = self.seeds.listed().nth(turn)
         {
-            send(cx, seed.contact, Probe { token: seed.token, knows_cluster: true }, true);
+            send(cx, seed.contact, LifecycleProbe { token: seed.token, knows_cluster: true }, true);
         }
     }
 
@@ -375,7 +375,7 @@ impl Lifecycle {
             send(
                 cx,
                 seed.contact,
-                Probe { token: seed.token, knows_cluster: self.link.knows_cluster() },
+                LifecycleProbe { token: seed.token, knows_cluster: self.link.knows_cluster() },
                 uses_stream,
             );
         }
@@ -388,15 +388,15 @@ pub(super) fn examine_seed(cx: Cx<'_, '_>, swim: &Swim, to: PeerId) {
     if swim.is_partial() && swim.is_empty() {
         // A hang-up on a stream of `Class::Ask` does not count as a mismatch.
         let stream = Some(cx.open(to, Class::Bulk, STREAM_TIMEOUT));
-        let probe = Probe { token: 0, knows_cluster: false };
-        cx.notify(Request::Ping { to, seq: probe.seq(), stream });
+        let probe = LifecycleProbe { token: 0, knows_cluster: false };
+        cx.notify(Request::Probe { to, probe, stream });
     }
 }
 
-pub(super) fn send(cx: Cx<'_, '_>, to: PeerId, probe: Probe, uses_stream: bool) {
-    cx.notify(Request::Ping { to, seq: probe.seq(), stream: None });
+pub(super) fn send(cx: Cx<'_, '_>, to: PeerId, probe: LifecycleProbe, uses_stream: bool) {
+    cx.notify(Request::Probe { to, probe, stream: None });
     if uses_stream {
         let stream = Some(cx.open(to, Class::Ask, STREAM_TIMEOUT));
-        cx.notify(Request::Ping { to, seq: probe.seq(), stream });
+        cx.notify(Request::Probe { to, probe, stream });
     }
 }

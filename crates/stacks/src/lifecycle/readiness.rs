@@ -2,7 +2,7 @@
 //! feature that it runs.
 
 use super::{Phase, Wait};
-use crate::Full;
+use crate::Stack;
 use bruit_proto::{Peers, Time};
 use bruit_swim as swim;
 
@@ -26,7 +26,7 @@ pub enum Unready {
     Services,
 }
 
-impl Full {
+impl Stack {
     /// Returns the first reason why the node is not ready.
     ///
     /// # Errors
@@ -36,10 +36,6 @@ impl Full {
     }
 
     /// Returns all reasons why the node is not ready.
-    #[cfg_attr(
-        not(feature = "state"),
-        expect(unused_variables, reason = "only services depend on the time")
-    )]
     pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
         let is_store_ready = |kv: &bruit_kv::Kv| {
@@ -52,14 +48,11 @@ impl Full {
             (Unready::CutOff, phase == Phase::CutOff && self.is_fault_local()),
             (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
             (Unready::Store, self.kv().is_some_and(|kv| !is_store_ready(kv))),
-            #[cfg(feature = "state")]
             (
                 Unready::Catalog,
                 self.catalog().is_err_and(|error| error == crate::service::ServiceError::NotSynced),
             ),
-            #[cfg(feature = "state")]
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
-            #[cfg(feature = "state")]
             (Unready::Services, !self.are_services_published(now)),
         ];
         if phase != Phase::Searching
@@ -73,7 +66,6 @@ impl Full {
     /// Returns whether the node runs a feature that is unavailable until the node has found its
     /// cluster.
     pub fn has_cluster_data(&self) -> bool {
-        #[cfg(feature = "state")]
         if self.ring_control().is_some()
             || self.catalog().err() != Some(crate::service::ServiceError::Disabled)
         {
@@ -103,7 +95,7 @@ impl Full {
     pub fn has_live_peers(&self) -> bool {
         // While a cluster migrates between membership modes, neighbours may be missing from the
         // member table.
-        self.core().view().is_some_and(|view| view.neighbours().next().is_some())
+        self.view().is_some_and(|view| view.neighbours().next().is_some())
             || self.swim().members().skip(1).any(|member| member.is_live())
     }
 

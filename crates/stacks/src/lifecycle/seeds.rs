@@ -1,7 +1,7 @@
 //! Tracks which of a node's seeds are live members.
 
 use super::decision::SeedEvidence;
-use super::message::{ClusterStatus, FULL_CLEARANCE, MAX_TOKEN};
+use super::message::{ClusterStatus, FULL_CLEARANCE};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
@@ -133,7 +133,7 @@ impl Seeds {
             let tracked = match old.iter().find(|known| known.address == address) {
                 Some(known) => Tracked { contact, seed, ..*known },
                 None => {
-                    self.last_token = self.last_token % MAX_TOKEN + 1;
+                    self.last_token = self.last_token % bruit_swim::LifecycleProbe::MAX_TOKEN + 1;
                     let advertises = |member: &&Member| {
                         member.is_live() && member.record.addresses().contains(&address)
                     };

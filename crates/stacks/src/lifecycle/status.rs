@@ -54,7 +54,7 @@ impl fmt::Display for Phase {
 }
 
 /// The reason why a node is not a [member](Phase::Member) of its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[cfg_attr(
     feature = "serde",
@@ -64,17 +64,22 @@ impl fmt::Display for Phase {
 pub enum Wait {
     /// The node has just started, and gives a cluster that knows it time to call. This ends within
     /// seconds.
+    #[error("it has just started, and listens for members that know it")]
     Listening,
     /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the
     /// node without that seed.
+    #[error("a seed has not been resolved")]
     Lookup,
     /// A seed has not answered. Start it, or restart the node without that seed. If no cluster is
     /// running, a forced `init` creates one without it.
+    #[error("a seed has not answered")]
     Seeds,
     /// The seeds have answered, but have not found their cluster themselves. End their wait.
+    #[error("its seeds have not found the cluster themselves")]
     SeedsSearching,
     /// Too few nodes have met to form a new cluster. Start more, or restart the node with a lower
     /// `bootstrap_expect`.
+    #[error("{met} of the {expected} nodes that form a new cluster have met")]
     Nodes {
         /// The number of nodes that have met, including this one.
         met: u32,
@@ -83,41 +88,21 @@ pub enum Wait {
     },
     /// A member of the cluster is running, but this node's member list has not matched its own yet.
     /// If that lasts, the network blocks UDP or TCP.
+    #[error("its member list has not matched that of a member yet")]
     Confirmation,
     /// The node has lost contact with its members. Reconnect or start one, or remove them with a
     /// force-leave.
+    #[error("it has lost contact with the other members")]
     Members,
     /// A mistake in the setup keeps the node from its cluster. Only errors have this reason:
     /// [`Status::wait`] shows whom the node waits for.
+    #[error("{0}")]
     Blocked(Obstacle),
     /// With manual bootstrap, the node has found no cluster. Make its cluster reachable, or create
     /// one with `init` if this is the first start.
+    #[error("it has found no cluster, and only `init` creates one")]
     Init,
 }
-
-impl fmt::Display for Wait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Wait::Listening => {
-                f.write_str("it has just started, and listens for members that know it")
-            }
-            Wait::Lookup => f.write_str("a seed has not been resolved"),
-            Wait::Seeds => f.write_str("a seed has not answered"),
-            Wait::SeedsSearching => f.write_str("its seeds have not found the cluster themselves"),
-            Wait::Nodes { met, expected } => {
-                write!(f, "{met} of the {expected} nodes that form a new cluster have met")
-            }
-            Wait::Confirmation => {
-                f.write_str("its member list has not matched that of a member yet")
-            }
-            Wait::Members => f.write_str("it has lost contact with the other members"),
-            Wait::Init => f.write_str("it has found no cluster, and only `init` creates one"),
-            Wait::Blocked(obstacle) => obstacle.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Wait {}
 
 /// A node's report on its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

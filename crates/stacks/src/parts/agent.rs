@@ -1,14 +1,14 @@
 //! The parts of an agent with default settings.
 
 use super::{AggregatePart, KvPart, Parts, ServicesPart};
-use crate::composite::Mailbox;
 use crate::query::{Listener, Outcome, QueryId, Reply, Request};
+use crate::stack::Mailbox;
 use crate::unicast::{DirectMessage, Undelivered};
-use crate::{Full, kv, lifecycle};
+use crate::{Stack, kv, lifecycle};
 use bruit_proto::{PeerId, Restored, StreamId};
 use std::sync::Arc;
 
-impl Full {
+impl Stack {
     /// Adds the parts of an agent with default settings, after `adjust` has replaced or omitted
     /// some. The ring is off by default, and partial membership excludes all replicated data.
     #[must_use]
@@ -17,7 +17,7 @@ impl Full {
         lifecycle: lifecycle::Config,
         restored: &Restored,
         adjust: impl FnOnce(&mut Parts),
-    ) -> Full {
+    ) -> Stack {
         let record = &self.swim().me().record;
         let mut parts = Parts {
             lifecycle,
@@ -28,7 +28,7 @@ impl Full {
             ..Parts::default()
         };
         if !self.swim().is_partial() {
-            let rows = Full::take_kv(&mut restored.clone());
+            let rows = Stack::take_kv(&mut restored.clone());
             let config = kv::Config::default();
             parts.state = Some(Arc::default());
             parts.services = Some(ServicesPart::new(Vec::new()));

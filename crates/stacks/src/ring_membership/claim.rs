@@ -6,8 +6,8 @@
 //! too.
 
 use super::{Config, RingStatus};
-use crate::Full;
-use bruit_proto::{Context, PeerId, Record};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::{PeerId, Record};
 use bruit_ring::agreement::OnCrash;
 use bruit_state::Refused;
 
@@ -36,7 +36,18 @@ fn decode(claim: &str, config: &Config) -> Option<Record> {
     Record::new(name, 0, vec![address.parse().ok()?], tags).ok()
 }
 
-impl Full {
+impl Stack {
+    /// Releases the claim of `owner`, so that its slots are no longer held.
+    ///
+    /// # Errors
+    /// Returns [`Refused`] if this node has left the cluster or there is no room for another shared
+    /// key.
+    pub fn release_claim(&mut self, cx: Cx<'_, '_>, owner: PeerId) -> Result<(), Refused> {
+        self.command(cx, |protocols, cx| protocols.clear_claim(cx, owner))
+    }
+}
+
+impl Protocols {
     /// Returns the owners recorded in claims. The result is empty unless `config.on_crash` is
     /// [`OnCrash::Hold`].
     pub(super) fn claims(&self, config: &Config) -> Vec<Record> {
@@ -64,7 +75,7 @@ impl Full {
     /// its previous process.
     pub(super) fn update_claim(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         status: RingStatus,
         config: &Config,
     ) -> Result<(), Refused> {
@@ -74,51 +85,27 @@ impl Full {
             (OnCrash::Hold, RingStatus::Ready | RingStatus::Leaving) => {
                 self.set_claim(cx, me.id(), &encode(&me, config))
             }
-            (OnCrash::Hold, RingStatus::Left) | (OnCrash::Move, _) => {
-                self.release_claim(cx, me.id())
-            }
+            (OnCrash::Hold, RingStatus::Left) | (OnCrash::Move, _) => self.clear_claim(cx, me.id()),
         }
     }
 
     /// Rewrites this node's claim if it is outdated: the zone has changed, or the claim was
     /// released during a partition.
-    ///
-    /// # Errors
-    /// Returns [`Refused`] if the node has left the cluster or there is no room for another shared
-    /// key.
-    pub fn renew_claim(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        config: &Config,
-    ) -> Result<(), Refused> {
+    pub(super) fn renew_claim(&mut self, cx: Cx<'_, '_>, config: &Config) -> Result<(), Refused> {
         self.ring_member(self.swim().me().id())
             .map_or(Ok(()), |me| self.update_claim(cx, me.standing, config))
     }
 
-    /// Releases the claim of `owner`, so that its slots are no longer held.
-    ///
-    /// # Errors
-    /// Returns [`Refused`] if this node has left the cluster or there is no room for another shared
-    /// key.
-    pub fn release_claim(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        owner: PeerId,
-    ) -> Result<(), Refused> {
+    fn clear_claim(&mut self, cx: Cx<'_, '_>, owner: PeerId) -> Result<(), Refused> {
         // Without the key-value store only its writer can remove a key, but any node can set it to
         // the empty string.
         if self.kv().is_some() {
-            _ = self.in_state(cx, |state, cx| state.remove_in(cx, CLAIMS, &key(owner)));
+            _ = self.change_state(cx, |state, cx| state.remove_in(cx, CLAIMS, &key(owner)));
         }
         self.set_claim(cx, owner, "")
     }
 
-    fn set_claim(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        owner: PeerId,
-        claim: &str,
-    ) -> Result<(), Refused> {
+    fn set_claim(&mut self, cx: Cx<'_, '_>, owner: PeerId, claim: &str) -> Result<(), Refused> {
         let key = key(owner);
         if self
             .state()
@@ -128,7 +115,9 @@ impl Full {
         {
             return Ok(());
         }
-        self.in_state(cx, |state, cx| state.set_in(cx, CLAIMS, &key, claim)).transpose().map(drop)
+        self.change_state(cx, |state, cx| state.set_in(cx, CLAIMS, &key, claim))
+            .transpose()
+            .map(drop)
     }
 }
 

@@ -2,10 +2,9 @@
 //! decisions.
 
 use super::{Config, RingStatus};
-use crate::Full;
-use crate::composite::{TurnHook, at};
 use crate::lifecycle::Phase;
-use bruit_proto::{Context, Duration, PeerId, Peers, Restored, Time};
+use crate::stack::{Cx, Protocols, Stack, part};
+use bruit_proto::{Duration, PeerId, Peers, Restored, Time};
 use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
@@ -14,7 +13,7 @@ use std::sync::Arc;
 
 /// The port of direct messages that drain their receiver. The payload is the duration in
 /// milliseconds, in 64 bits.
-pub const DRAIN_PORT: u8 = bruit_proto::reserved::DRAIN_PORT;
+pub const DRAIN_PORT: u8 = bruit_unicast::DRAIN_PORT;
 
 /// A callback that receives the node's role whenever it changes. It is called during the node's
 /// turn.
@@ -25,69 +24,69 @@ pub fn drain_message(within: Duration) -> [u8; 8] {
     u64::try_from(within.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }
 
-struct RingHook {
+/// Carries out the decisions of ring control.
+pub(crate) struct RingFeature {
     config: Arc<Config>,
     reported: Role,
 }
 
-impl TurnHook<Full> for RingHook {
-    fn on_direct_message(
-        &mut self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+impl RingFeature {
+    /// Returns whether a request to drain is accepted, or `None` if the event is not one.
+    pub(crate) fn on_direct_message(
+        &self,
+        protocols: &mut Protocols,
+        cx: Cx<'_, '_>,
         event: &unicast::Event,
     ) -> Option<bool> {
-        let unicast::Event::Came(_, _, DirectMessage { port: DRAIN_PORT, payload }) = event else {
+        let unicast::Event::Received {
+            message: DirectMessage { port: DRAIN_PORT, payload }, ..
+        } = event
+        else {
             return None;
         };
         let Ok(millis) = payload[..].try_into() else { return Some(false) };
         let within = Duration::from_millis(u64::from_be_bytes(millis));
         Some(
-            full.with_ring_control(cx, |control, cx| {
-                control.command(cx, RingStatus::Leaving, Some(within))
-            })
-            .is_some(),
+            protocols
+                .call_ring_control(cx, |control, cx| {
+                    control.command(cx, RingStatus::Leaving, Some(within))
+                })
+                .is_some(),
         )
     }
 
-    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
-        self.carry_out(full, cx);
-    }
-}
-
-impl RingHook {
-    /// Carries out the decisions of ring control. Returns `false` if endpoint state refused one.
-    fn carry_out(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> bool {
-        let is_tick = full.control_mut().take_tick();
-        if full.swim().is_leaving() {
-            full.control_mut().on_departure();
+    /// Returns `false` if endpoint state has refused a decision.
+    pub(crate) fn advance(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> bool {
+        let is_tick = protocols.control_mut().take_tick();
+        if protocols.swim().is_leaving() {
+            protocols.control_mut().on_departure();
         }
-        if !full.control_mut().is_discovered() {
-            let discovery = full.discovery(&self.config);
-            full.control_mut().observe(cx.now, discovery);
+        if !protocols.control_mut().is_discovered() {
+            let discovery = protocols.discovery(&self.config);
+            protocols.control_mut().observe(cx.now, discovery);
         }
         let mut is_accepted = true;
-        if let Some(status) = full.control_mut().next_status() {
-            is_accepted = full.publish_ring_status(cx, status, &self.config).is_ok();
-            full.control_mut().on_published(is_accepted.then_some(status));
+        if let Some(status) = protocols.control_mut().next_status() {
+            is_accepted = protocols.publish_ring_status(cx, status, &self.config).is_ok();
+            protocols.control_mut().on_published(is_accepted.then_some(status));
         }
-        if is_tick && !full.control_mut().role().has_departed {
+        if is_tick && !protocols.control_mut().role().has_departed {
             // A refused claim is retried on the next tick.
-            _ = full.renew_claim(cx, &self.config);
-            full.check_ring_health(cx);
+            _ = protocols.renew_claim(cx, &self.config);
+            protocols.check_ring_health(cx.now);
         }
-        let role = full.control_mut().role();
+        let role = protocols.control_mut().role();
         if *role != self.reported {
             self.reported = role.clone();
-            full.ring_control.emit(self.reported.clone());
+            protocols.ring_control.emit(self.reported.clone());
         }
         is_accepted
     }
 }
 
-impl Full {
+impl Stack {
     /// Makes the node a member of the ring. Call this before the node starts and after
-    /// [`with_state`](Full::with_state). `restored` is all of the node's stored rows.
+    /// [`with_state`](Stack::with_state). `restored` is all of the node's stored rows.
     /// [`Control::new`] describes `configured`.
     #[must_use]
     pub fn with_ring(
@@ -96,26 +95,27 @@ impl Full {
         configured: Option<RingStatus>,
         restored: &Restored,
         mut listener: RoleListener,
-    ) -> Full {
-        let control = Control::new(configured, &restored.part::<at::RingControl<Full>>());
-        self.ring_control.install(control, Box::new(move |role| listener(&role)));
-        self.add_hook(RingHook { config, reported: Role::default() });
-        self.track_arrivals();
+    ) -> Stack {
+        let control = Control::new(configured, &restored.part::<part::RingControl<Stack>>());
+        self.protocols.ring_control.install(control, Box::new(move |role| listener(&role)));
+        self.features.ring = Some(Box::new(RingFeature { config, reported: Role::default() }));
+        self.protocols.track_arrivals();
         self
     }
 
     /// Deletes any ring command that an earlier process stored. Call this before starting a node
     /// that is not a ring member.
     #[must_use]
-    pub fn without_ring(mut self, restored: &Restored) -> Full {
-        let restored = restored.part::<at::RingControl<Full>>();
-        self.ring_control.protocol = (!restored.is_empty()).then(|| Control::new(None, &restored));
+    pub fn without_ring(mut self, restored: &Restored) -> Stack {
+        let restored = restored.part::<part::RingControl<Stack>>();
+        self.protocols.ring_control.protocol =
+            (!restored.is_empty()).then(|| Control::new(None, &restored));
         self
     }
 
     /// Returns the node's ring control, if it is a member of the ring.
     pub fn ring_control(&self) -> Option<&Control> {
-        if self.hook::<RingHook>().is_some() { self.ring_control.get() } else { None }
+        if self.features.ring.is_some() { self.ring_control.get() } else { None }
     }
 
     /// Returns whether the node has discovered the cluster, and awaits the endpoint state of no
@@ -132,33 +132,35 @@ impl Full {
     /// status is then unchanged.
     ///
     /// # Panics
-    /// Panics if the node was not built [with a ring](Full::with_ring).
+    /// Panics if the node was not built [with a ring](Stack::with_ring).
     pub fn command_ring(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         status: RingStatus,
         drain: Option<Duration>,
     ) -> Result<RingStatus, Refused> {
         if self.swim().is_leaving() {
             return Err(Refused::Stopped);
         }
-        let wanted = self
-            .with_ring_control(cx, |control, cx| control.command(cx, status, drain))
-            .expect("the node is a ring member");
-        if self.with_hook(cx, RingHook::carry_out) == Some(true) {
+        let ring = self.features.ring.as_mut().expect("the node is a ring member");
+        let wanted = self.protocols.call_ring_control(cx, |it, cx| it.command(cx, status, drain));
+        let is_accepted = ring.advance(&mut self.protocols, cx);
+        self.drain(cx);
+        if let Some(wanted) = wanted.filter(|_| is_accepted) {
             return Ok(wanted);
         }
-        self.with_ring_control(cx, Control::withdraw);
-        self.end_command(cx);
+        self.command(cx, |protocols, cx| protocols.call_ring_control(cx, Control::withdraw));
         Err(if self.state().is_some_and(|state| state.is_running()) {
             Refused::Full
         } else {
             Refused::Stopped
         })
     }
+}
 
+impl Protocols {
     fn control_mut(&mut self) -> &mut Control {
-        self.ring_control.get_mut().expect("the hook is added together with the control")
+        self.ring_control.get_mut().expect("the feature is added together with the control")
     }
 
     fn live_others(&self) -> impl Iterator<Item = PeerId> {
@@ -192,12 +194,12 @@ impl Full {
         if self.arrivals().awaits_initial() { Discovery::Partial } else { Discovery::Complete }
     }
 
-    fn check_ring_health(&mut self, cx: &Context<'_, Self>) {
+    fn check_ring_health(&mut self, now: Time) {
         let owns = |peer| self.ring_member(peer).is_some_and(|member| member.standing.owns());
         let is_sole_owner = owns(self.swim().me().id()) && !self.live_others().any(owns);
         let differing = self.agreement().and_then(|agreement| agreement.differing(FAULT_DURATION));
         let differing = differing
             .and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));
-        self.control_mut().check_health(cx.now, is_sole_owner, differing);
+        self.control_mut().check_health(now, is_sole_owner, differing);
     }
 }

@@ -3,7 +3,6 @@
 use super::{Config, RingMember, RingStatus};
 use bruit_proto::PeerId;
 use bruit_ring::{Move, Ring, TooMany, slot};
-use std::fmt;
 use std::sync::Arc;
 
 /// The maximum number of times a request is forwarded. While a change propagates, two nodes may
@@ -46,34 +45,22 @@ pub struct Hop {
 }
 
 /// The reason why no member owns any key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unowned {
     /// No member has the status `Ready`.
+    #[error(
+        "no member of the ring is ready ({joining} joining): a node owns keys once its status is \
+         ready"
+    )]
     NobodyReady {
         /// The number of members with the status `Joining`.
         joining: usize,
     },
     /// There are more members than slots.
+    #[error("{0}")]
     TooMany(TooMany),
 }
-
-impl fmt::Display for Unowned {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Unowned::NobodyReady { joining } => {
-                write!(
-                    f,
-                    "no member of the ring is ready ({joining} joining): a node owns keys once \
-                     its status is ready"
-                )
-            }
-            Unowned::TooMany(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Unowned {}
 
 impl RingSnapshot {
     /// Returns a snapshot without members, for the node `me`.

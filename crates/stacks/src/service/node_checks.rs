@@ -5,8 +5,8 @@
 
 use super::shards::Named;
 use super::{MAX_REASON_LEN, ServiceError, Status};
-use crate::Full;
-use bruit_proto::{Context, Record};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::Record;
 use bruit_state::State;
 use std::sync::Arc;
 
@@ -67,14 +67,24 @@ pub(super) fn read(state: &State, record: &Record) -> Option<Vec<NodeCheck>> {
     Some(fields.chunks_exact(3).filter_map(decode).collect())
 }
 
-impl Full {
+impl Stack {
     /// Publishes as many of this node's checks as fit in one value, the worst first.
     ///
     /// # Errors
     /// Returns [`ServiceError::Disabled`] if endpoint state is absent or refuses the value.
     pub fn publish_node_checks(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
+        checks: &[NodeCheck],
+    ) -> Result<(), ServiceError> {
+        self.command(cx, |protocols, cx| protocols.write_node_checks(cx, checks))
+    }
+}
+
+impl Protocols {
+    pub(super) fn write_node_checks(
+        &mut self,
+        cx: Cx<'_, '_>,
         checks: &[NodeCheck],
     ) -> Result<(), ServiceError> {
         let mut value = header(&self.swim().me().record);
@@ -87,7 +97,7 @@ impl Full {
                 }
             }
         }
-        let outcome = self.in_state(cx, |state, cx| state.set_internal(cx, KEY, &value));
+        let outcome = self.change_state(cx, |state, cx| state.set_internal(cx, KEY, &value));
         outcome.and_then(Result::ok).map(drop).ok_or(ServiceError::Disabled)
     }
 }

@@ -6,12 +6,10 @@
 //! state until it reports the version of the last instance.
 
 use super::encoding;
-use crate::Full;
 use crate::arrival::Arrival;
-use crate::composite::TurnHook;
-use crate::core::CoreWiring;
 use crate::lifecycle;
-use bruit_proto::{Context, Duration, PeerId, Peers, Time, mutant};
+use crate::stack::{Cx, Protocols, Stack};
+use bruit_proto::{Duration, PeerId, Peers, Time, mutant};
 use std::collections::BTreeMap;
 
 /// The largest number of other members that are all asked.
@@ -70,50 +68,47 @@ impl Publication {
             Phase::Published => true,
         }
     }
-}
 
-/// This hook runs after the one that writes the initial services.
-impl TurnHook<Full> for Publication {
-    fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) {
+    /// Call this after the initial services have been written.
+    pub(super) fn advance(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) {
         if matches!(self.phase, Phase::Pending) {
-            self.version = full.last_instance_version();
+            self.version = protocols.last_instance_version();
             self.phase =
-                if self.version == 0 { Phase::Published } else { full.begin_round(cx.now) };
+                if self.version == 0 { Phase::Published } else { protocols.begin_round(cx.now) };
         }
         let was_complete = self.is_complete(cx.now);
         let Phase::Asking(round) = &mut self.phase else { return };
         if !was_complete {
-            full.ask_members(cx, round, self.version);
+            protocols.ask_members(cx, round, self.version);
         }
         if round.awaited.is_empty() && !round.may_give_up {
             // All members have failed without a response, so this node may be cut off.
             self.phase = Phase::Pending;
-            full.clear_checks(cx);
+            protocols.clear_checks(cx);
         } else if self.is_complete(cx.now) {
             self.phase = Phase::Published;
-            full.clear_checks(cx);
+            protocols.clear_checks(cx);
         }
     }
 }
 
-impl Full {
+impl Stack {
     /// Returns whether the live members have shown that they hold the services with which this
     /// process started.
     ///
     /// All members are asked in a cluster of up to 65, and 16 in a larger one. Those that stay
     /// silent for three seconds are not awaited any longer. Once this is `true`, only
-    /// [`confirm_services`](Full::confirm_services) makes it `false` again.
+    /// [`confirm_services`](Stack::confirm_services) makes it `false` again.
     pub fn are_services_published(&self, now: Time) -> bool {
-        self.hook::<Publication>().is_none_or(|publication| publication.is_complete(now))
+        self.publication().is_none_or(|publication| publication.is_complete(now))
             || mutant("ready before peers have its services")
     }
 
     /// Returns the names of the members for which
-    /// [`are_services_published`](Full::are_services_published) is waiting. There are none before
+    /// [`are_services_published`](Stack::are_services_published) is waiting. There are none before
     /// the node has found its cluster.
     pub fn members_awaiting_services(&self, now: Time) -> Vec<String> {
-        let waiting =
-            self.hook::<Publication>().filter(|publication| !publication.is_complete(now));
+        let waiting = self.publication().filter(|publication| !publication.is_complete(now));
         let Some(Publication { phase: Phase::Asking(round), .. }) = waiting else {
             return Vec::new();
         };
@@ -124,17 +119,25 @@ impl Full {
         names
     }
 
-    /// Makes [`are_services_published`](Full::are_services_published) wait for the services as they
+    /// Makes [`are_services_published`](Stack::are_services_published) wait for the services as they
     /// are now, if they have changed since the start. An agent calls this once, when its first
     /// health checks have ended.
-    pub fn confirm_services(&mut self, cx: &mut Context<'_, Self>) {
-        self.with_hook(cx, |publication: &mut Publication, full, _| {
-            if full.last_instance_version() > publication.version {
-                publication.phase = Phase::Pending;
-            }
-        });
+    pub fn confirm_services(&mut self, cx: Cx<'_, '_>) {
+        let version = self.last_instance_version();
+        if let Some(services) = &mut self.features.services
+            && version > services.publication.version
+        {
+            services.publication.phase = Phase::Pending;
+        }
+        self.drain(cx);
     }
 
+    fn publication(&self) -> Option<&Publication> {
+        self.features.services.as_ref().map(|services| &services.publication)
+    }
+}
+
+impl Protocols {
     /// Selects the members to ask, if the node knows its cluster.
     fn begin_round(&self, now: Time) -> Phase {
         let swim = self.swim();
@@ -157,7 +160,7 @@ impl Full {
         })
     }
 
-    fn ask_members(&mut self, cx: &mut Context<'_, Self>, round: &mut Round, initial_version: u64) {
+    fn ask_members(&mut self, cx: Cx<'_, '_>, round: &mut Round, initial_version: u64) {
         // An instance that has changed since the round began is sent only in its new version.
         let required = self.last_instance_version();
         round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().slowdown());
@@ -190,17 +193,17 @@ impl Full {
                     cx.now + interval + cx.now.since(*last_progress).min(SILENCE_TIMEOUT) / 3;
                 // A member rejects endpoint state from a node that it does not know.
                 match copy {
-                    None => self.with_swim(cx, |swim, cx| swim.check_own_record(cx, *peer)),
-                    Some(_) => _ = self.in_state(cx, |state, cx| state.check_copy(cx, *peer)),
+                    None => self.call_swim(cx, |swim, cx| swim.check_own_record(cx, *peer)),
+                    Some(_) => _ = self.change_state(cx, |state, cx| state.check_copy(cx, *peer)),
                 }
             }
             true
         });
     }
 
-    fn clear_checks(&mut self, cx: &mut Context<'_, Self>) {
-        self.core.swim.clear_record_checks();
-        self.in_state(cx, |state, _| state.clear_copy_checks());
+    fn clear_checks(&mut self, cx: Cx<'_, '_>) {
+        self.swim.clear_record_checks();
+        self.change_state(cx, |state, _| state.clear_copy_checks());
     }
 
     /// Returns the highest version among this node's instances, or zero if it has none.

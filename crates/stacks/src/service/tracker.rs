@@ -8,10 +8,10 @@
 use super::availability::{Availability, Phase};
 use super::encoding::{self, Content, Header};
 use super::{Catalog, Instance, Service, is_from_other_process, node_checks};
+use crate::Event;
 use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
-use crate::{Event, FullEvent};
 use bruit_proto::{Duration, PeerId, Record, Time, mutant};
 use bruit_state::{self as state, HeartBeat, State};
 use bruit_swim::{Member, Status, Swim};
@@ -130,10 +130,10 @@ impl Tracker {
     }
 
     /// Notes what an event has changed, for the next call of [`advance`](Tracker::advance).
-    pub(super) fn observe(&mut self, event: &FullEvent) {
+    pub(super) fn observe(&mut self, event: &Event) {
         match event {
-            FullEvent::Core(Event::Member { peer, .. }) => self.changed_members.push(*peer),
-            FullEvent::Also(state::Event::Changed { node, key, .. })
+            Event::Member { peer, .. } => self.changed_members.push(*peer),
+            Event::State(state::Event::Changed { node, key, .. })
                 if !key.is_shared() && encoding::is_instance_key(&key.name) =>
             {
                 self.changed_keys.insert((*node, encoding::head_key(&key.name).into()));

@@ -1,6 +1,5 @@
 //! A member without endpoint state does not delay the features that wait for the state of all
 //! members.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, SECOND};
@@ -8,10 +7,9 @@ use crate::effort;
 use crate::service_world::{lists, settled, start, web};
 use bruit_proto::{Duration, Wire};
 use bruit_sim::{Direction, World, id};
-use bruit_stacks::extension::Extension;
 use bruit_stacks::ring_membership::RingStatus;
 use bruit_stacks::service::DEFAULT_STALE_FOR;
-use bruit_stacks::{Full, kv, lifecycle};
+use bruit_stacks::{Stack, kv, lifecycle};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,15 +24,16 @@ enum Others {
     OnlyStore,
 }
 
-fn cluster(n: u32, seed: u64, others: Others) -> World<Full> {
+fn cluster(n: u32, seed: u64, others: Others) -> World<Stack> {
     settled(Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
-        let full = process.full().with_lifecycle(config, Box::new(drop));
-        let add_kv = |full: Full| full.with_kv(process.kv(kv::Config::default()), Box::new(drop));
+        let stack = process.full().with_lifecycle(config, Box::new(drop));
+        let add_kv =
+            |stack: Stack| stack.with_kv(process.kv(kv::Config::default()), Box::new(drop));
         match others {
             _ if process.index < AGENTS => {
-                add_kv(full.with_state(Arc::default(), &process.restored))
+                add_kv(stack.with_state(Arc::default(), &process.restored))
                     .with_services(vec![web()], DEFAULT_STALE_FOR, Box::new(drop))
                     .with_ring(
                         Arc::default(),
@@ -43,32 +42,34 @@ fn cluster(n: u32, seed: u64, others: Others) -> World<Full> {
                         Box::new(|_| {}),
                     )
             }
-            Others::NoState => full,
-            Others::OnlyStore => add_kv(full),
+            Others::NoState => stack,
+            Others::OnlyStore => add_kv(stack),
         }
     }))
 }
 
 /// Restarts an agent. Returns the time until none of its features waits for a member.
-fn restart(world: &mut World<Full>) -> Duration {
+fn restart(world: &mut World<Stack>) -> Duration {
     world.kill(1);
     start(world, 1);
-    let is_served = |world: &mut World<Full>| {
+    let is_served = |world: &mut World<Stack>| {
         let now = world.monotonic(1);
-        let full = world.protocol(1);
-        assert!(full.catalog().is_err() || lists(world, 1, 0), "the first list is complete");
-        full.readiness(now).is_ok()
-            && full.is_ring_synced(now)
-            && full.members_awaited_by_kv(now).is_empty()
+        let stack = world.protocol(1);
+        assert!(stack.catalog().is_err() || lists(world, 1, 0), "the first list is complete");
+        stack.readiness(now).is_ok()
+            && stack.is_ring_synced(now)
+            && stack.members_awaited_by_kv(now).is_empty()
     };
     until(world, 10 * MS, 30 * SECOND, is_served).expect("the agent serves")
 }
 
 /// Returns whether node 2 is asked for its state during `span`.
-fn is_asked(world: &mut World<Full>, span: Duration) -> bool {
+fn is_asked(world: &mut World<Stack>, span: Duration) -> bool {
     let mut query = Vec::new();
-    Extension::StateQuery { session: world.protocol(2).swim().me().record.session() }
-        .encode(&mut query);
+    bruit_stacks::lifecycle::Message::StateQuery {
+        session: world.protocol(2).swim().me().record.session(),
+    }
+    .encode(&mut query);
     let is_asked = Rc::new(Cell::new(false));
     let flag = Rc::clone(&is_asked);
     world.tap(move |_, _, _, packet| {

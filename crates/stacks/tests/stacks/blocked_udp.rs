@@ -1,5 +1,4 @@
 //! A node whose UDP is blocked catches up over TCP, and its peers name it.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, SECOND};
@@ -11,12 +10,12 @@ use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
 use bruit_stacks::lifecycle::{self, Bootstrap, Phase};
 use bruit_stacks::service::Status;
-use bruit_stacks::{Event, Full, FullEvent};
+use bruit_stacks::{Event, Stack};
 
 const BLOCKED: u32 = 3;
 const DIRECTIONS: [Direction; 2] = [Direction::Inbound, Direction::Both];
 
-fn blocked(n: u32, seed: u64, direction: Direction) -> World<Full> {
+fn blocked(n: u32, seed: u64, direction: Direction) -> World<Stack> {
     let mut world = settled(hosts(n, seed, |_| Some(services(1))));
     world.block_udp(BLOCKED, direction);
     world
@@ -24,11 +23,13 @@ fn blocked(n: u32, seed: u64, direction: Direction) -> World<Full> {
 
 /// Drains an instance on each side of the firewall. Returns whether all nodes list exactly the
 /// others within four seconds.
-fn drains_get_through(world: &mut World<Full>) -> bool {
+fn drains_get_through(world: &mut World<Stack>) -> bool {
     let drained = [1, BLOCKED];
     for i in drained {
         world
-            .command(i, |full, cx| full.register_service(cx, &web().with_status(Status::Draining)))
+            .command(i, |stack, cx| {
+                stack.register_service(cx, &web().with_status(Status::Draining))
+            })
             .unwrap();
     }
     let n = world.len();
@@ -65,7 +66,7 @@ fn node_that_starts_behind_the_firewall_exchanges_a_large_state() {
             let joiner = world.add();
             world.block_udp(joiner, direction);
             start(&mut world, joiner);
-            let is_complete = |world: &World<Full>, i| {
+            let is_complete = |world: &World<Stack>, i| {
                 world.protocol(i).catalog().is_ok_and(|catalog| catalog.len() == 7 * 64)
             };
             let elapsed =
@@ -84,7 +85,7 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
             let mut world = blocked(6, seed, direction);
             let joiner = world.add();
             start(&mut world, joiner);
-            world.command(1, |full, cx| full.leave(cx));
+            world.command(1, |stack, cx| stack.leave(cx));
             world.run(SECOND);
             world.kill(1);
             world.run(4 * SECOND);
@@ -94,7 +95,7 @@ fn blocked_node_follows_joins_leaves_and_crashes() {
             );
             world.kill(2);
             let is_current =
-                |world: &mut World<Full>| lists(world, BLOCKED, 0) && !lists(world, BLOCKED, 2);
+                |world: &mut World<Stack>| lists(world, BLOCKED, 0) && !lists(world, BLOCKED, 2);
             assert!(
                 world.run_until(12 * SECOND, is_current).is_some(),
                 "seed {seed}, {direction:?}"
@@ -114,9 +115,8 @@ fn suspicions_are_refuted_across_the_firewall() {
             world.take_events();
             world.pause(paused, SECOND);
             world.run(15 * SECOND);
-            let is_death = |event: &FullEvent| {
-                matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
-            };
+            let is_death =
+                |event: &Event| matches!(event, Event::Member { change: Change::Down, .. });
             assert!(
                 !world.take_events().iter().any(|emitted| is_death(&emitted.event)),
                 "seed {seed}, {direction:?}, {paused}"
@@ -137,13 +137,15 @@ fn events_and_the_history_cross_the_firewall() {
         let mut world = blocked(5, 1, direction);
         world.run(20 * SECOND);
         for i in [1, BLOCKED] {
-            world.command(i, |full, cx| full.event(cx, "deploy", b"", Filter::default())).unwrap();
             world
-                .command(i, |full, cx| full.append(cx, Operation::Join, "other", "operator"))
+                .command(i, |stack, cx| stack.event(cx, "deploy", b"", Filter::default()))
+                .unwrap();
+            world
+                .command(i, |stack, cx| stack.append(cx, Operation::Join, "other", "operator"))
                 .unwrap();
         }
         world.run(4 * SECOND);
-        let is_delivery = |event: &FullEvent| matches!(event, FullEvent::Core(Event::Delivered(_)));
+        let is_delivery = |event: &Event| matches!(event, Event::Delivered(_));
         assert_eq!(
             world.take_events().iter().filter(|emitted| is_delivery(&emitted.event)).count(),
             2 * 5,
@@ -189,7 +191,7 @@ fn packet_loss_names_no_member_and_costs_little() {
         let mut world = settled(hosts(n, 1, |_| Some(services(1))));
         world.set_links(lossy_udp(30));
         let before = world.total_traffic();
-        let names_one = |world: &mut World<Full>| {
+        let names_one = |world: &mut World<Stack>| {
             (0..n).any(|i| !world.protocol(i).swim().tcp_only_members().is_empty())
         };
         assert_eq!(world.run_until(600 * SECOND, names_one), None);
@@ -200,7 +202,7 @@ fn packet_loss_names_no_member_and_costs_little() {
 
 /// Leaves node 1 as the only survivor of three, without UDP. Its seed returns at once with an empty
 /// disk, together with a joiner.
-fn with_rebuilt_seed(seed: u64, bootstrap: Bootstrap) -> World<Full> {
+fn with_rebuilt_seed(seed: u64, bootstrap: Bootstrap) -> World<Stack> {
     let mut world = Hosts::encrypted(4, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -212,10 +214,10 @@ fn with_rebuilt_seed(seed: u64, bootstrap: Bootstrap) -> World<Full> {
         start(&mut world, i);
     }
     if bootstrap == Bootstrap::Manual {
-        world.command(0, |full, cx| full.init(cx, false, Box::new(Result::unwrap)));
+        world.command(0, |stack, cx| stack.init(cx, false, Box::new(Result::unwrap)));
     }
     let is_ready =
-        |world: &mut World<Full>| world.protocol(1).readiness(world.monotonic(1)).is_ok();
+        |world: &mut World<Stack>| world.protocol(1).readiness(world.monotonic(1)).is_ok();
     until(&mut world, 100 * MS, 10 * SECOND, is_ready).unwrap();
     world.block_udp(1, Direction::Both);
     world.kill(0);
@@ -226,7 +228,7 @@ fn with_rebuilt_seed(seed: u64, bootstrap: Bootstrap) -> World<Full> {
     world
 }
 
-fn is_member(world: &World<Full>, i: u32) -> bool {
+fn is_member(world: &World<Stack>, i: u32) -> bool {
     world.protocol(i).lifecycle().status().phase == Phase::Member
 }
 

@@ -3,13 +3,13 @@
 use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
 use crate::effort;
 use bruit_data_structures::Invalid;
-use bruit_proto::{Duration, Reader, Wire};
+use bruit_proto::{Duration, Wire};
 use bruit_stacks::events::{
     CarriedEvent, Filter, Infection, InfectionState, Stamp, UserEvent, Wait,
 };
 use bruit_stacks::multicast::tree::Key;
 use bruit_stacks::multicast::{mail, tree};
-use bruit_stacks::{Core, Event, Message, Never, Spread, carrier, composite, rumor};
+use bruit_stacks::{Event, Message, Spread, Stack, carrier, rumor};
 use std::sync::Arc;
 
 const N: u32 = 24;
@@ -19,14 +19,14 @@ fn protocols() -> [Spread; 3] {
     [Spread::rumor(EVERY), Spread::mail(EVERY), Spread::tree(EVERY)]
 }
 
-fn core(mut process: Process, spread: Spread) -> Core {
+fn core(mut process: Process, spread: Spread) -> Stack {
     process.config.spread = spread;
-    process.core()
+    process.full()
 }
 
 /// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is
 /// the packet loss in percent.
-fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster<Core> {
+fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster {
     Cluster::converged(N, lossy(loss), |process| {
         let spread = spread(process.index);
         core(process, spread)
@@ -34,7 +34,7 @@ fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster<Core> {
 }
 
 /// Returns the dissemination state of the newest event at node `i`.
-fn newest(net: &Cluster<Core>, i: u32) -> Infection {
+fn newest(net: &Cluster, i: u32) -> Infection {
     let core = net.site(i);
     core.events()
         .infections(net.now(), core.swim().members().count() as u32)
@@ -178,9 +178,6 @@ fn messages_are_decoded_by_tag() {
         let mut out = Vec::new();
         message.encode(&mut out);
         assert!([64, 80, 81].contains(&out[0]), "{message:?}");
-        let Message::Carrier(message) = message else { panic!("{message:?}") };
-        let composite = composite::Message::<Never, Never>::decode(&mut Reader::new(&out));
-        assert_eq!(composite, Ok(composite::Message::Carrier(message)));
     }
 }
 

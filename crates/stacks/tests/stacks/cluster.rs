@@ -3,17 +3,16 @@
 //! A test supplies a function that turns a [`Process`] into a stack with the features it needs.
 //! [`Cluster`] runs these stacks without encoding their messages. [`world`] runs them as complete
 //! nodes, with packets, encryption and disks.
-#![cfg_attr(not(feature = "state"), allow(dead_code))]
 
 pub(crate) mod world;
 
 use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::{Harness, Links};
-use bruit_proto::{Composition, Context, Duration, PeerId, Protocol, Record, Restored, Tags, Wire};
+use bruit_proto::{Context, Duration, PeerId, Record, Restored, Tags};
 use bruit_stacks::aggregate::{self, Aggregate};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{self, Kv};
-use bruit_stacks::{Composite, Core, CoreConfig, Event, Full};
+use bruit_stacks::{CoreConfig, Event, Message, Stack};
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
@@ -71,14 +70,9 @@ impl Process {
         )
     }
 
-    /// Builds membership and events, without persistence.
-    pub(crate) fn core(&self) -> Core {
-        Core::new(self.seed, self.config.clone(), self.record())
-    }
-
     /// Builds the full stack without optional protocols.
-    pub(crate) fn full(&self) -> Full {
-        Full::full(
+    pub(crate) fn full(&self) -> Stack {
+        Stack::new(
             self.seed,
             self.config.clone(),
             self.config.history(),
@@ -88,52 +82,26 @@ impl Process {
     }
 
     /// Builds the full stack with endpoint state.
-    #[cfg(feature = "state")]
-    pub(crate) fn stateful(&self) -> Full {
+    pub(crate) fn stateful(&self) -> Stack {
         self.full().with_state(Arc::default(), &self.restored)
     }
 
     /// Builds the stack of an agent. `adjust` may replace or omit parts.
-    #[cfg(feature = "state")]
     pub(crate) fn agent(
         &self,
         lifecycle: bruit_stacks::lifecycle::Config,
         adjust: impl FnOnce(&mut bruit_stacks::parts::Parts),
-    ) -> Full {
+    ) -> Stack {
         self.full().into_agent(lifecycle, &self.restored, adjust)
     }
 
     pub(crate) fn kv(&self, config: kv::Config) -> Kv {
-        Kv::new(self.record().id(), Arc::new(config), Full::take_kv(&mut self.restored.clone()))
+        Kv::new(self.record().id(), Arc::new(config), Stack::take_kv(&mut self.restored.clone()))
             .unwrap()
     }
 
     pub(crate) fn aggregate(&self, config: Arc<aggregate::Config>) -> Aggregate {
         Aggregate::new(self.record(), config).unwrap()
-    }
-}
-
-/// A stack that contains [`Core`].
-pub(crate) trait Stack: Protocol<Message: Wire> {
-    fn as_core(&self) -> &Core;
-    fn join_through(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]);
-}
-
-impl Stack for Core {
-    fn as_core(&self) -> &Core {
-        self
-    }
-    fn join_through(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.join(cx, contacts);
-    }
-}
-
-impl<Q: Protocol<Message: Wire>, R: Protocol<Message: Wire>> Stack for Composite<Q, R> {
-    fn as_core(&self) -> &Core {
-        self.core()
-    }
-    fn join_through(&mut self, cx: &mut Context<'_, Self>, contacts: &[PeerId]) {
-        self.in_core(cx, |core, cx| core.join(cx, contacts));
     }
 }
 
@@ -143,14 +111,14 @@ pub(crate) fn lossy(percent: u32) -> Links {
 }
 
 /// Stacks at the sites `1..=n` of a [`Harness`].
-pub(crate) struct Cluster<P: Protocol> {
-    harness: Harness<P>,
+pub(crate) struct Cluster {
+    harness: Harness<Stack>,
     n: u32,
 }
 
-impl<P: Stack> Cluster<P> {
+impl Cluster {
     /// Starts `n` nodes that do not know each other.
-    pub(crate) fn new(n: u32, seed: u64, links: Links, make: impl Fn(Process) -> P) -> Self {
+    pub(crate) fn new(n: u32, seed: u64, links: Links, make: impl Fn(Process) -> Stack) -> Self {
         let mut stacks = (1..=n).map(|site| make(Process::at(site)));
         Cluster {
             harness: Harness::with_ids((1..=n).map(id).collect(), seed, links, |_| {
@@ -162,7 +130,7 @@ impl<P: Stack> Cluster<P> {
     }
 
     /// Starts `n` nodes, joins them through site 1, and runs for `span`.
-    pub(crate) fn joined(n: u32, span: Duration, make: impl Fn(Process) -> P) -> Self {
+    pub(crate) fn joined(n: u32, span: Duration, make: impl Fn(Process) -> Stack) -> Self {
         let mut cluster = Cluster::new(n, 1, Links::default(), make);
         cluster.join_all();
         cluster.run(span);
@@ -171,7 +139,7 @@ impl<P: Stack> Cluster<P> {
 
     /// Returns an idle cluster in which all `n` nodes know each other, without the events of
     /// joining.
-    pub(crate) fn converged(n: u32, links: Links, make: impl Fn(Process) -> P) -> Self {
+    pub(crate) fn converged(n: u32, links: Links, make: impl Fn(Process) -> Stack) -> Self {
         let mut cluster = Cluster::new(n, 1, links, make);
         cluster.join_all();
         cluster
@@ -185,7 +153,7 @@ impl<P: Stack> Cluster<P> {
     pub(crate) fn join(&mut self, i: u32, seeds: &[u32]) {
         let contacts: Vec<PeerId> =
             seeds.iter().map(|seed| PeerId::contact((*seed).into())).collect();
-        self.turn(i, |stack, cx| stack.join_through(cx, &contacts));
+        self.turn(i, |stack, cx| stack.join(cx, &contacts));
     }
 
     fn join_all(&mut self) {
@@ -205,7 +173,7 @@ impl<P: Stack> Cluster<P> {
     }
 
     /// Replaces the process at site `i` with one that restores its disk.
-    pub(crate) fn restore(&mut self, i: u32, session: u64, make: impl Fn(Process) -> P) {
+    pub(crate) fn restore(&mut self, i: u32, session: u64, make: impl Fn(Process) -> Stack) {
         let restored = Restored::new(self.disk(i).clone());
         self.restart(i, make(Process { restored, ..Process::at(i).session(session) }));
     }
@@ -221,11 +189,9 @@ impl<P: Stack> Cluster<P> {
             self.events(i);
         }
     }
-}
 
-impl Cluster<Core> {
     pub(crate) fn broadcast(&mut self, i: u32, name: &str) {
-        self.turn(i, |core, cx| core.event(cx, name, b"", Filter::all())).unwrap();
+        self.turn(i, |stack, cx| stack.event(cx, name, b"", Filter::all())).unwrap();
     }
 
     /// Returns the names of the events that node `i` has delivered since the last call.
@@ -234,15 +200,15 @@ impl Cluster<Core> {
     }
 }
 
-impl<P: Protocol> Deref for Cluster<P> {
-    type Target = Harness<P>;
-    fn deref(&self) -> &Harness<P> {
+impl Deref for Cluster {
+    type Target = Harness<Stack>;
+    fn deref(&self) -> &Harness<Stack> {
         &self.harness
     }
 }
 
-impl<P: Protocol> DerefMut for Cluster<P> {
-    fn deref_mut(&mut self) -> &mut Harness<P> {
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut Harness<Stack> {
         &mut self.harness
     }
 }
@@ -257,39 +223,40 @@ pub(crate) fn delivered_names(events: &[Event]) -> Vec<String> {
 }
 
 /// Returns the number of live members that a node knows, including itself.
-pub(crate) fn live_members(stack: &impl Stack) -> u32 {
-    stack.as_core().swim().members().filter(|member| member.is_live()).count() as u32
+pub(crate) fn live_members(stack: &Stack) -> u32 {
+    stack.swim().members().filter(|member| member.is_live()).count() as u32
 }
 
 /// The conformance tests of a stack, on five nodes that join through site 1.
-pub(crate) struct Conformance<P: Protocol> {
+pub(crate) struct Conformance {
     pub(crate) max_timers: usize,
     /// The limit for the sum of a node's members, its events and `other_size`.
     pub(crate) max_size: usize,
-    pub(crate) other_size: fn(&P) -> usize,
-    pub(crate) before_join: fn(u32, &mut P, &mut Context<'_, P>),
+    pub(crate) other_size: fn(&Stack) -> usize,
+    pub(crate) before_join: fn(u32, &mut Stack, &mut Context<'_, Stack>),
 }
 
-impl<P: Stack + Composition> Conformance<P> {
+impl Conformance {
     pub(crate) fn new(max_timers: usize, max_size: usize) -> Self {
         Conformance { max_timers, max_size, other_size: |_| 0, before_join: |_, _, _| {} }
     }
 
     /// Runs the tests with corrupted variants of `samples`.
-    pub(crate) fn check(&self, make: impl Fn(Process) -> P, samples: &[P::Message]) {
-        let core_size = |core: &Core| core.swim().members().count() + core.events().store().len();
+    pub(crate) fn check(&self, make: impl Fn(Process) -> Stack, samples: &[Message]) {
+        let common_size =
+            |stack: &Stack| stack.swim().members().count() + stack.events().store().len();
         let test = ConformanceTest {
             ids: (1..=5).map(id).collect(),
             make: &|site| make(Process::at(site)),
-            greet: &|site, stack: &mut P, cx| {
+            greet: &|site, stack: &mut Stack, cx| {
                 (self.before_join)(site, stack, cx);
                 if site > 1 {
-                    stack.join_through(cx, &[PeerId::contact(1)]);
+                    stack.join(cx, &[PeerId::contact(1)]);
                 }
             },
             arbitrary: &|rng| corrupted(samples, rng),
             timers: self.max_timers,
-            holds: &|stack| core_size(stack.as_core()) + (self.other_size)(stack),
+            holds: &|stack| common_size(stack) + (self.other_size)(stack),
             most: self.max_size,
         };
         test.check();

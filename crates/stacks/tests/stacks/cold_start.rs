@@ -1,5 +1,4 @@
 //! The packets of a cold start in which the agents come up one after another, as real processes do.
-#![cfg(feature = "state")]
 
 use crate::agent_world::hosts;
 use crate::cluster::SECOND;
@@ -16,7 +15,7 @@ fn staggered_start_takes_few_packets() {
     for i in 1..AGENTS {
         world.run(Duration::from_millis(12));
         start(&mut world, i);
-        world.command(i, |full, cx| full.record_join(cx, name(i).into()));
+        world.command(i, |stack, cx| stack.record_join(cx, name(i).into()));
     }
     world.run(Duration::from_millis(60));
     assert!((0..AGENTS).all(|i| world.protocol(i).swim().len() == AGENTS - 1));

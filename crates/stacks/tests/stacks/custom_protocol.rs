@@ -3,8 +3,8 @@
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
 use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
-use bruit_stacks::composite::Message;
-use bruit_stacks::{Full, history, swim};
+use bruit_stacks::Message;
+use bruit_stacks::{Stack, history, swim};
 use std::sync::mpsc::{Sender, channel};
 
 /// A protocol that converges on the oldest version in the cluster, by sending its own to each peer
@@ -75,25 +75,18 @@ impl Protocol for Oldest {
 
 const N: u32 = 5;
 
-fn plain_node(process: &Process) -> Full {
-    #[cfg(feature = "state")]
-    return process.stateful();
-    #[cfg(not(feature = "state"))]
-    process.full()
-}
-
-fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Full {
+fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Stack {
     let oldest =
         Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
-    plain_node(process).with_custom(AnyProtocol::new("oldest", oldest, listener))
+    process.stateful().with_custom(AnyProtocol::new("oldest", oldest, listener))
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
-fn cluster(sender: &Sender<u8>) -> Cluster<Full> {
+fn cluster(sender: &Sender<u8>) -> Cluster {
     Cluster::joined(N, 20 * SECOND, |process| {
         let sender = sender.clone();
         if process.index == 1 {
-            plain_node(&process)
+            process.stateful()
         } else {
             node(&process, move |version| _ = sender.send(version))
         }
@@ -125,12 +118,11 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
 }
 
 /// Nodes announce their custom protocol in endpoint state.
-#[cfg(feature = "state")]
 #[test]
 fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
     let without = id(1);
-    let changes = |net: &Cluster<Full>, i: u32| {
+    let changes = |net: &Cluster, i: u32| {
         net.site(i).custom::<Oldest>().expect("the node runs the protocol").peers.clone()
     };
     for i in 2..=N {
@@ -140,7 +132,7 @@ fn custom_protocol_sees_only_peers_that_run_it() {
     }
     // Node 5 restarts with an older version that lacks the protocol.
     net.kill(5);
-    net.restart(5, plain_node(&Process::at(5)));
+    net.restart(5, Process::at(5).stateful());
     net.join(5, &[1]);
     net.run(30 * SECOND);
     let gone = id(5);
@@ -158,8 +150,8 @@ fn passes_conformance_tests() {
     Version(3).encode(&mut bytes);
     let custom = Message::decode(&mut Reader::new(&bytes))
         .expect("the tag is in the range for custom protocols");
-    assert!(matches!(custom, Message::Guest(_)) && custom.size() == 2);
-    let samples: Vec<<Full as Protocol>::Message> =
-        vec![Message::Swim(ping), custom, Message::Own(history::Message::Digest { digest: 7 })];
+    assert!(matches!(custom, Message::Custom(_)) && custom.size() == 2);
+    let samples: Vec<<Stack as Protocol>::Message> =
+        vec![Message::Swim(ping), custom, Message::History(history::Message::Digest { digest: 7 })];
     Conformance::new(24, 6_000).check(|process| node(&process, drop), &samples);
 }

@@ -6,7 +6,7 @@ use crate::effort;
 use bruit_proto::Duration;
 use bruit_sim::{Links, World};
 use bruit_stacks::events::{Counters, Filter, MaxRate, Refused, UserEvent};
-use bruit_stacks::{Core, CoreConfig, Event, Spread};
+use bruit_stacks::{CoreConfig, Event, Spread, Stack};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ fn rate(per_second: u32) -> MaxRate {
 }
 
 struct Cluster {
-    world: World<Core>,
+    world: World<Stack>,
     /// When each event was published. Its payload starts with its index in this list.
     published: Vec<Duration>,
     /// Which events each node has delivered.
@@ -23,9 +23,9 @@ struct Cluster {
     latencies: Vec<Duration>,
 }
 
-fn core(mut process: Process, rate: MaxRate) -> Core {
+fn core(mut process: Process, rate: MaxRate) -> Stack {
     process.config.events.max_rate = Some(rate);
-    process.core()
+    process.full()
 }
 
 impl Cluster {
@@ -34,7 +34,7 @@ impl Cluster {
         Cluster::of(Hosts::plaintext(n, 1).build(move |process| core(process, rate)))
     }
 
-    fn of(mut world: World<Core>) -> Cluster {
+    fn of(mut world: World<Stack>) -> Cluster {
         let n = world.len();
         world::start_all(&mut world, 0..n, 0);
         world.run(10 * SECOND);
@@ -246,8 +246,7 @@ fn restart_with_any_rate_repeats_no_event_and_catches_up() {
     let shared = Rc::clone(&own_rate);
     let mut cluster = Cluster::of(Hosts::plaintext(3, 1).build(move |process| {
         let rate = if process.index == 2 { shared.get() } else { rate(20_000) };
-        let restored = process.restored.clone();
-        core(process, rate).with_persistence(&restored)
+        core(process, rate)
     }));
     for per_second in effort::sample([20_000, 20_000, 2_000, 20_000]) {
         cluster.load(2, 4, 3_000);
@@ -267,7 +266,7 @@ fn largest_event_fits_an_encrypted_datagram_with_every_protocol() {
     {
         let mut config = CoreConfig { spread, ..CoreConfig::default() };
         config.events.payload = UserEvent::MAX_PAYLOAD;
-        let core = move |process| Process { config: config.clone(), ..process }.core();
+        let core = move |process| Process { config: config.clone(), ..process }.full();
         let mut cluster = Cluster::of(Hosts::encrypted(8, 1).build(core));
         let name = "n".repeat(UserEvent::MAX_NAME);
         let mut publish = |payload: usize, glob: usize| {

@@ -1,5 +1,4 @@
 //! The events of a node that is searching, cut off or leaving.
-#![cfg(feature = "state")]
 
 use crate::agent_world::{WINDOW, cluster, put, receivers, send};
 use crate::cluster::world::{join, lossy_udp};
@@ -8,28 +7,28 @@ use crate::effort;
 use crate::service_world::start;
 use bruit_proto::plant;
 use bruit_sim::{Direction, World, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::events::{Filter, Refused};
 use bruit_stacks::lifecycle::{DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Status};
 
 const JOB: u32 = 3;
 
-fn status(world: &World<Full>, i: u32) -> Status {
+fn status(world: &World<Stack>, i: u32) -> Status {
     world.protocol(i).lifecycle().status()
 }
 
-fn begin_leave(world: &mut World<Full>, i: u32) {
+fn begin_leave(world: &mut World<Stack>, i: u32) {
     let request = Departure {
         handover: Some(DEFAULT_HANDOVER_TIMEOUT),
         stays_on_failure: true,
         requester: "test".into(),
     };
-    world.command(i, |full, cx| full.depart(cx, request));
+    world.command(i, |stack, cx| stack.depart(cx, request));
 }
 
 /// Returns whether the node has left. Only its events may prevent that.
 #[track_caller]
-fn leaves(world: &mut World<Full>, i: u32) -> bool {
+fn leaves(world: &mut World<Stack>, i: u32) -> bool {
     begin_leave(world, i);
     world
         .run_until(30 * SECOND, |world| {
@@ -50,7 +49,7 @@ fn leaves(world: &mut World<Full>, i: u32) -> bool {
 
 /// Returns three members that discard an event with a low Lamport time, because their windows have
 /// overflowed.
-fn old_cluster(seed: u64) -> World<Full> {
+fn old_cluster(seed: u64) -> World<Stack> {
     let mut world = cluster(3, seed);
     for _ in 0..2 * WINDOW {
         send(&mut world, 0, "old");
@@ -61,7 +60,7 @@ fn old_cluster(seed: u64) -> World<Full> {
 }
 
 /// Adds a node that cannot reach its seed, and has accepted the event `deploy`.
-fn with_unjoined_job(mut world: World<Full>) -> World<Full> {
+fn with_unjoined_job(mut world: World<Stack>) -> World<Stack> {
     world.partition(&[JOB, JOB + 1]);
     start(&mut world, JOB);
     world.run(3 * SECOND);
@@ -124,7 +123,7 @@ fn held_events_are_bounded_and_all_sent() {
         send(&mut world, JOB, "deploy");
     }
     assert_eq!(
-        world.command(JOB, |full, cx| full.event(cx, "deploy", b"", Filter::all())),
+        world.command(JOB, |stack, cx| stack.event(cx, "deploy", b"", Filter::all())),
         Err(Refused::Joining)
     );
     world.run(60 * SECOND);
@@ -189,14 +188,14 @@ fn force_leave_of_the_dead_lets_the_survivor_leave() {
     send(&mut world, 2, "deploy");
     assert!(!leaves(&mut world, 2));
     for dead in [0, 1] {
-        world.command(2, |full, cx| full.force_leave(cx, &name(dead), false)).unwrap();
+        world.command(2, |stack, cx| stack.force_leave(cx, &name(dead), false)).unwrap();
     }
     assert!(leaves(&mut world, 2));
 }
 
 #[test]
 fn either_transport_confirms_an_event() {
-    let faults: [fn(&mut World<Full>, u32); 2] =
+    let faults: [fn(&mut World<Stack>, u32); 2] =
         [World::block_tcp, |world, i| world.block_udp(i, Direction::Both)];
     for block in faults {
         let mut world = cluster(3, 8);

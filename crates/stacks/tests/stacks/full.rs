@@ -1,29 +1,29 @@
-//! Tests of `Full`: membership, events and history share one disk and survive a restart.
+//! Tests of `Stack`: membership, events and history share one disk and survive a restart.
 
 use crate::cluster::{Cluster, Conformance, SECOND, live_members};
 use bruit_proto::Protocol;
 use bruit_proto::conformance::round_trips;
-use bruit_stacks::composite::{Event, Message};
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::{Full, FullEvent, swim};
+use bruit_stacks::{Event, Message};
+use bruit_stacks::{Stack, swim};
 
 const N: u32 = 5;
 
-fn joined() -> Cluster<Full> {
+fn joined() -> Cluster {
     Cluster::joined(N, 8 * SECOND, |process| process.full())
 }
 
-fn entries(net: &Cluster<Full>, i: u32) -> Vec<String> {
+fn entries(net: &Cluster, i: u32) -> Vec<String> {
     net.site(i).history().log().iter().map(|entry| format!("{entry:?}")).collect()
 }
 
 #[test]
 fn cluster_recovers_from_full_restart_without_seeds() {
     let mut net = joined();
-    net.turn(2, |full, cx| full.append(cx, Operation::Join, "n2", "ops"))
+    net.turn(2, |stack, cx| stack.append(cx, Operation::Join, "n2", "ops"))
         .expect("the entry is accepted");
-    net.turn(3, |full, cx| full.event(cx, "deploy", b"v1", Filter::all()))
+    net.turn(3, |stack, cx| stack.event(cx, "deploy", b"v1", Filter::all()))
         .expect("the event is accepted");
     net.run(8 * SECOND);
     let before = entries(&net, 1);
@@ -37,10 +37,7 @@ fn cluster_recovers_from_full_restart_without_seeds() {
     for i in 1..=N {
         assert_eq!(live_members(net.site(i)), N, "node {i}");
         assert_eq!(entries(&net, i), before, "node {i}");
-        let redelivered = net
-            .events(i)
-            .iter()
-            .any(|e| matches!(e, Event::Core(bruit_stacks::Event::Delivered(_))));
+        let redelivered = net.events(i).iter().any(|e| matches!(e, Event::Delivered(_)));
         assert!(!redelivered, "node {i} delivered the event again");
     }
 }
@@ -48,9 +45,9 @@ fn cluster_recovers_from_full_restart_without_seeds() {
 #[test]
 fn each_protocol_persists_under_its_own_prefix() {
     let mut net = joined();
-    net.turn(1, |full, cx| full.append(cx, Operation::ForceLeave, "n9", "ops"))
+    net.turn(1, |stack, cx| stack.append(cx, Operation::ForceLeave, "n9", "ops"))
         .expect("the entry is accepted");
-    net.turn(1, |full, cx| full.event(cx, "deploy", b"", Filter::all()))
+    net.turn(1, |stack, cx| stack.event(cx, "deploy", b"", Filter::all()))
         .expect("the event is accepted");
     net.run(5 * SECOND);
     let prefixes: Vec<&[u8]> = net.disk(1).keys().map(|key| &key[..2]).collect();
@@ -61,16 +58,16 @@ fn each_protocol_persists_under_its_own_prefix() {
         "swim: the node and four members; events: one event and the time of joining; history: one \
          entry"
     );
-    assert!(net.events(1).iter().any(|e| matches!(e, FullEvent::Own(history::Event::Stored(_)))));
+    assert!(net.events(1).iter().any(|e| matches!(e, Event::History(history::Event::Stored(_)))));
 }
 
-fn samples() -> Vec<<Full as Protocol>::Message> {
+fn samples() -> Vec<<Stack as Protocol>::Message> {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
     let core = Message::Swim(ping);
     vec![
         core,
-        Message::Own(history::Message::Digest { digest: 7 }),
-        Message::Own(history::Message::Busy),
+        Message::History(history::Message::Digest { digest: 7 }),
+        Message::History(history::Message::Busy),
     ]
 }
 
@@ -81,11 +78,13 @@ fn messages_are_decoded_by_tag() {
 
 #[test]
 fn passes_conformance_tests() {
-    let mut test = Conformance::<Full>::new(19, 6_000);
-    test.before_join = |_, full, cx| {
-        full.append(cx, Operation::Join, "n", "ops").expect("a node without peers accepts entries");
+    let mut test = Conformance::new(19, 6_000);
+    test.before_join = |_, stack, cx| {
+        stack
+            .append(cx, Operation::Join, "n", "ops")
+            .expect("a node without peers accepts entries");
     };
-    test.other_size = |full| full.history().log().len();
+    test.other_size = |stack| stack.history().log().len();
     test.check(|process| process.full(), &samples());
 }
 

@@ -1,15 +1,14 @@
 //! The traffic that endpoint state and the history cause when nodes join, measured on encrypted
 //! nodes in the simulator.
-#![cfg(feature = "state")]
 
 use crate::cluster::Process;
 use crate::cluster::world::{self, Hosts, lossy_udp};
 use crate::{effort, service_world};
 use bruit_proto::{Duration, Peers, Tags};
 use bruit_sim::{Links, World, id, name};
-use bruit_stacks::composite::Event;
+use bruit_stacks::Event;
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::{Full, lifecycle};
+use bruit_stacks::{Stack, lifecycle};
 use std::sync::Arc;
 
 const STEP: Duration = Duration::from_millis(10);
@@ -28,7 +27,7 @@ enum Level {
     Agent,
 }
 
-fn node(process: &Process, level: Level) -> Full {
+fn node(process: &Process, level: Level) -> Stack {
     match level {
         Level::Membership => process.full(),
         Level::Agent => {
@@ -56,7 +55,7 @@ struct Cost {
 }
 
 struct Cluster {
-    world: World<Full>,
+    world: World<Stack>,
     levels: Vec<Level>,
     /// The nodes that record their join.
     recording: Vec<u32>,
@@ -80,7 +79,7 @@ impl Cluster {
             service_world::start(&mut self.world, i);
             self.recording.extend((i != 0).then_some(i));
         } else if world::start(&mut self.world, i) && self.levels[i as usize] >= Level::History {
-            self.world.command(i, |full, cx| full.record_join(cx, name(i).into()));
+            self.world.command(i, |stack, cx| stack.record_join(cx, name(i).into()));
             self.recording.push(i);
         }
     }
@@ -202,7 +201,7 @@ fn burst_of_joins_is_batched_in_a_large_cluster() {
     }
     // A changed record travels like a refutation, which must not wait for the joins.
     let tags = Tags::from_iter([("role", "web")]);
-    cluster.world.command(7, |full, cx| full.set_tags(cx, tags)).unwrap();
+    cluster.world.command(7, |stack, cx| stack.set_tags(cx, tags)).unwrap();
     cluster.world.run(20 * STEP);
     for i in 0..members {
         assert_eq!(cluster.world.protocol(i).swim().member(id(7)).unwrap().incarnation, 1, "{i}");
@@ -298,8 +297,10 @@ fn pushed_entry_is_confirmed_as_replicated() {
     for (i, operation) in
         (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3]))
     {
-        let entry =
-            cluster.world.command(i, |full, cx| full.append(cx, operation, "node", "ops")).unwrap();
+        let entry = cluster
+            .world
+            .command(i, |stack, cx| stack.append(cx, operation, "node", "ops"))
+            .unwrap();
         cluster.world.run(Duration::from_millis(if operation == Operation::Join {
             450
         } else {
@@ -307,7 +308,7 @@ fn pushed_entry_is_confirmed_as_replicated() {
         }));
         let events = cluster.world.take_events();
         assert!(
-            events.iter().any(|it| it.event == Event::Own(history::Event::Shared(entry))),
+            events.iter().any(|it| it.event == Event::History(history::Event::Shared(entry))),
             "{operation} on node {i}"
         );
         cluster.world.run(Duration::from_secs(1));
@@ -321,8 +322,8 @@ fn joiner_receives_states_that_exceed_a_packet() {
     cluster.join(0..24);
     for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
         let value = "x".repeat(500);
-        cluster.world.command(i, |full, cx| {
-            full.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap())
+        cluster.world.command(i, |stack, cx| {
+            stack.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap())
         });
         cluster.step();
     }

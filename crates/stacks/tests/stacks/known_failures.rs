@@ -2,7 +2,6 @@
 //!
 //! Each test asserts that its fault still occurs. When the fault is fixed, invert the assertion,
 //! move the test to its feature, and remove the exception.
-#![cfg(feature = "state")]
 
 mod missed_events;
 mod reads;

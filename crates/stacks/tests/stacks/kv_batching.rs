@@ -1,16 +1,15 @@
 //! Updates of the key-value store wait only behind those that are in flight.
-#![cfg(feature = "state")]
 
 use crate::cluster::SECOND;
 use crate::cluster::world::{self, Hosts, until};
 use bruit_proto::Duration;
 use bruit_sim::{Links, World};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{Config, Mutation};
 
 const LATENCY: Duration = Duration::from_micros(100);
 
-fn cluster() -> World<Full> {
+fn cluster() -> World<Stack> {
     let links = Links { floor_us: LATENCY.as_micros() as u32, spread_us: 0, ..Links::default() };
     let mut world = Hosts::encrypted(3, 1)
         .links(links)
@@ -20,9 +19,9 @@ fn cluster() -> World<Full> {
     world
 }
 
-fn put(world: &mut World<Full>, key: &str) {
+fn put(world: &mut World<Stack>, key: &str) {
     let put = Mutation { key: key.into(), value: Some(vec![7]), ttl: None, only_if: None };
-    world.command(0, |full, cx| full.write(cx, &[put], None)).unwrap().unwrap();
+    world.command(0, |stack, cx| stack.write(cx, &[put], None)).unwrap().unwrap();
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Acknowledgements and leaves in clusters where only some agents have a disk.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts, until};
 use crate::cluster::{MS, SECOND};
 use bruit_proto::Duration;
 use bruit_sim::{PathFault, World};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{self, Ack, Mutation, SyncState};
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use bruit_stacks::parts::KvPart;
@@ -13,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 struct Cluster {
-    world: World<Full>,
+    world: World<Stack>,
     /// The copies of the last write on disk and in memory, and 1 if it has failed or 2 if not.
     outcome: Arc<[AtomicU32; 3]>,
 }
@@ -41,7 +40,7 @@ impl Cluster {
             })
         });
         world::start_all(&mut world, 0..size, 0);
-        let is_synced = |world: &mut World<Full>| {
+        let is_synced = |world: &mut World<Stack>| {
             let mut stores = (0..size).map(|i| world.protocol(i).kv().unwrap());
             stores.all(|kv| {
                 kv.state() == SyncState::Synced && kv.replicas().len() + 1 == size as usize
@@ -55,8 +54,8 @@ impl Cluster {
     fn put(&mut self, i: u32, nodes: u32) -> ((u32, u32, bool), Duration) {
         let put = Mutation { key: "key".into(), value: Some(vec![7]), ttl: None, only_if: None };
         let ack = Some(Ack { nodes, within: 5 * SECOND });
-        self.world.command(i, |full, cx| full.write(cx, &[put], ack)).unwrap().unwrap();
-        let has_ended = |_: &mut World<Full>| self.outcome[2].load(Relaxed) != 0;
+        self.world.command(i, |stack, cx| stack.write(cx, &[put], ack)).unwrap().unwrap();
+        let has_ended = |_: &mut World<Stack>| self.outcome[2].load(Relaxed) != 0;
         let took = until(&mut self.world, MS, 6 * SECOND, has_ended).unwrap();
         let [disks, memories, end] = self.outcome.each_ref().map(|field| field.swap(0, Relaxed));
         ((disks, memories, end == 2), took)
@@ -69,9 +68,9 @@ impl Cluster {
             stays_on_failure: by_command,
             requester: "test".into(),
         };
-        self.world.command(i, |full, cx| full.depart(cx, request));
-        let status = |world: &World<Full>| world.protocol(i).lifecycle().status();
-        let has_ended = |world: &mut World<Full>| status(world).phase != Phase::HandingOver;
+        self.world.command(i, |stack, cx| stack.depart(cx, request));
+        let status = |world: &World<Stack>| world.protocol(i).lifecycle().status();
+        let has_ended = |world: &mut World<Stack>| status(world).phase != Phase::HandingOver;
         let took = until(&mut self.world, 10 * MS, 10 * SECOND, has_ended).unwrap();
         (!status(&self.world).handover_failed, took)
     }

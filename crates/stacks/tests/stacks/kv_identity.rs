@@ -1,12 +1,11 @@
 //! The database outlives the machines of its cluster: joiners that bring a database along, and the
 //! leave of the last copy.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{MS, SECOND};
 use bruit_proto::{Duration, Reader, Restored, Wire};
 use bruit_sim::{World, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{self, Ack, Awaiting, Kv, Mutation, Refused, SyncState};
 use bruit_stacks::lifecycle::{
     self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed, SeedAddress,
@@ -32,7 +31,7 @@ enum Image {
 }
 
 struct Fleet {
-    world: World<Full>,
+    world: World<Stack>,
     has_seeds: Rc<Cell<bool>>,
     /// Whether the next processes find their log as an earlier release has written it.
     has_old_log: Rc<Cell<bool>>,
@@ -60,7 +59,7 @@ impl Fleet {
             let mut config = lifecycle::Config::default();
             config.has_seeds = next_has_seeds.get();
             config.may_be_seed = true;
-            let log = Full::take_kv(&mut process.restored);
+            let log = Stack::take_kv(&mut process.restored);
             let log = if next_has_old_log.get() { as_old_log(log) } else { log };
             let me = bruit_sim::id(process.index);
             let kv = KvPart::restore(me, Default::default(), config.has_seeds, log);
@@ -98,7 +97,7 @@ impl Fleet {
             });
         }
         if !seed.others.is_empty() {
-            self.world.command(node, |full, cx| full.report_seeds(cx, &[seed]));
+            self.world.command(node, |stack, cx| stack.report_seeds(cx, &[seed]));
         }
     }
 
@@ -132,8 +131,8 @@ impl Fleet {
         let mutation =
             Mutation { key: key.into(), value: value.map(Into::into), ttl: None, only_if: None };
         self.world
-            .command(node, |full, cx| {
-                full.write(cx, &[mutation], Some(Ack { nodes: 2, within: SECOND }))
+            .command(node, |stack, cx| {
+                stack.write(cx, &[mutation], Some(Ack { nodes: 2, within: SECOND }))
             })
             .unwrap()
             .unwrap();
@@ -188,9 +187,9 @@ impl Fleet {
                 stays_on_failure: true,
                 requester: "test".into(),
             };
-            self.world.command(node, |full, cx| full.depart(cx, request));
+            self.world.command(node, |stack, cx| stack.depart(cx, request));
         }
-        let has_ended = |world: &mut World<Full>| {
+        let has_ended = |world: &mut World<Stack>| {
             for node in nodes.clone() {
                 if world.is_up(node)
                     && world.protocol(node).lifecycle().status().phase == Phase::Left
@@ -210,13 +209,13 @@ impl Fleet {
     fn force_leave(&mut self, node: u32, members: Range<u32>) {
         for member in members {
             self.world
-                .command(node, |full, cx| full.force_leave(cx, &name(member), false))
+                .command(node, |stack, cx| stack.force_leave(cx, &name(member), false))
                 .unwrap();
         }
     }
 
     fn merge(&mut self, node: u32) {
-        self.world.command(node, |full, cx| full.merge_kv(cx));
+        self.world.command(node, |stack, cx| stack.merge_kv(cx));
         self.world.run(20 * SECOND);
     }
 }

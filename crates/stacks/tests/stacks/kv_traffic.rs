@@ -1,6 +1,5 @@
 //! The latency and traffic of the key-value store in clusters of encrypted agents, and its
 //! guarantees in clusters that are too large for a handshake between every pair.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{MS, Process, SECOND};
@@ -8,8 +7,8 @@ use crate::effort;
 use bruit_node::KeyRing;
 use bruit_proto::{Duration, Protocol, Reader, Wire};
 use bruit_sim::{Direction, Traffic, World};
-use bruit_stacks::Full;
-use bruit_stacks::composite::Message;
+use bruit_stacks::Message;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{self, Ack, HandoverState, Kv, MAX_VALUE, Mutation, SyncState};
 use bruit_wire::{Unsealed, length_size, take_message, unseal};
 use std::cell::{Cell, RefCell};
@@ -27,7 +26,7 @@ enum Kind {
 }
 
 struct Cluster {
-    world: World<Full>,
+    world: World<Stack>,
     /// The number of writes that have been acknowledged as requested.
     acknowledged: Arc<AtomicU64>,
     /// The encryption session of each host.
@@ -42,7 +41,7 @@ fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
     while !input.is_empty() {
         let envelope = std::mem::take(&mut envelope);
         if let Some(Message::Kv(message)) =
-            take_message::<<Full as Protocol>::Message>(&mut input).unwrap()
+            take_message::<<Stack as Protocol>::Message>(&mut input).unwrap()
         {
             bytes += envelope + length_size(message.size()) + message.size();
         }
@@ -50,8 +49,8 @@ fn store_bytes(keys: &KeyRing, session: u64, datagram: &[u8]) -> usize {
     bytes
 }
 
-fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Full {
-    let full = process.stateful();
+fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Stack {
+    let stack = process.stateful();
     let alone = if kind == Kind::Seedless { Duration::ZERO } else { kv::Config::default().alone };
     let watcher = move |event| {
         acknowledged.fetch_add(
@@ -59,7 +58,7 @@ fn node(process: &Process, kind: Kind, acknowledged: Arc<AtomicU64>) -> Full {
             Ordering::Relaxed,
         );
     };
-    full.with_kv(process.kv(kv::Config { alone, ..kv::Config::default() }), Box::new(watcher))
+    stack.with_kv(process.kv(kv::Config { alone, ..kv::Config::default() }), Box::new(watcher))
 }
 
 impl Cluster {
@@ -91,7 +90,7 @@ impl Cluster {
         let mutation =
             Mutation { key: key.into(), value: Some(vec![7; size]), ttl: None, only_if: None };
         let ack = Some(Ack { nodes, within: 5 * SECOND });
-        self.world.command(i, |full, cx| full.write(cx, &[mutation], ack)).unwrap().unwrap();
+        self.world.command(i, |stack, cx| stack.write(cx, &[mutation], ack)).unwrap().unwrap();
     }
 
     /// Returns the time until `test` holds on all of `nodes`.
@@ -103,7 +102,7 @@ impl Cluster {
         test: impl Fn(&Kv) -> bool,
     ) -> Duration {
         let failing =
-            |world: &World<Full>| nodes.clone().find(|i| !test(world.protocol(*i).kv().unwrap()));
+            |world: &World<Stack>| nodes.clone().find(|i| !test(world.protocol(*i).kv().unwrap()));
         let step = (timeout / 200).max(Duration::from_micros(500));
         let Some(took) =
             world::until(&mut self.world, step, timeout, |world| failing(world).is_none())
@@ -280,7 +279,7 @@ fn independent_databases_stay_separate_until_they_are_merged() {
     cluster.until(28..32, 20 * SECOND, |kv| kv.conflicting_peers().count() == 28);
     cluster.world.run(10 * SECOND);
     assert!((0..32).all(|i| cluster.kv(i).table().len() == 3));
-    cluster.world.command(5, |full, cx| full.in_kv(cx, |kv, cx| kv.merge(cx)));
+    cluster.world.command(5, |stack, cx| stack.in_kv(cx, |kv, cx| kv.merge(cx)));
     cluster.until(0..32, 20 * SECOND, |kv| kv.table().len() == 6);
     cluster.until_synced(0..32, 20 * SECOND);
 }
@@ -292,7 +291,7 @@ fn a_handover_finds_the_only_node_that_stays() {
     cluster.put(1, "key", 10, 1);
     cluster.world.run(100 * MS);
     cluster.world.heal();
-    (1..24).for_each(|i| cluster.world.command(i, |full, cx| full.hand_over_kv(cx, 20 * SECOND)));
+    (1..24).for_each(|i| cluster.world.command(i, |stack, cx| stack.hand_over_kv(cx, 20 * SECOND)));
     cluster.until(1..24, 20 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
     assert!(has("key")(cluster.kv(0)));
 }
@@ -335,7 +334,7 @@ fn a_replica_whose_udp_is_blocked_later_keeps_up_and_hands_over() {
         cluster.put(1, "outward", 10, 1);
         cluster.until(0..n, 20 * SECOND, |kv| has("outward")(kv) && has("inward")(kv));
         cluster.put(1, "last", 10, 1);
-        cluster.world.command(1, |full, cx| full.hand_over_kv(cx, 8 * SECOND));
+        cluster.world.command(1, |stack, cx| stack.hand_over_kv(cx, 8 * SECOND));
         cluster.until(1..2, 8 * SECOND, |kv| kv.handover() == Some(HandoverState::Complete));
         cluster.until(0..n, 10 * SECOND, has("last"));
     }
@@ -416,13 +415,14 @@ fn lost_pushes_of_endpoint_state_are_repeated() {
         let value = round.to_string();
         cluster
             .world
-            .command(writer, |full, cx| {
-                full.in_state(cx, |state, cx| state.set(cx, "round", &value))
+            .command(writer, |stack, cx| {
+                stack.in_state(cx, |state, cx| state.set(cx, "round", &value))
             })
             .unwrap()
             .unwrap();
-        let has_value = |full: &Full| {
-            full.state()
+        let has_value = |stack: &Stack| {
+            stack
+                .state()
                 .unwrap()
                 .get(bruit_sim::id(writer), "round")
                 .is_some_and(|it| *it.value == *value)

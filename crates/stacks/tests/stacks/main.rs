@@ -6,8 +6,6 @@ mod blocked_udp;
 mod carrier;
 mod cluster;
 mod cold_start;
-mod composite;
-mod core;
 mod custom_protocol;
 #[path = "../../../bruit/tests/bruit/effort.rs"]
 mod effort;
@@ -39,5 +37,6 @@ mod state_churn;
 mod state_cost;
 mod state_world;
 mod suspend;
+mod user_events;
 mod wide_area;
 mod wire_samples;

@@ -1,23 +1,22 @@
 //! The work of a node when many members of a large cluster fail at once.
-#![cfg(feature = "state")]
 
 use crate::cluster::MS;
 use crate::service_world::{hosts, settled, web};
 use bruit_proto::{Origin, Path, PeerId, Protocol};
 use bruit_sim::{World, id};
-use bruit_stacks::Full;
-use bruit_stacks::composite::Message;
+use bruit_stacks::Message;
+use bruit_stacks::Stack;
 use bruit_stacks::swim::{self, Update};
 use std::ops::Range;
 
 const LOST: Range<u32> = 70..100;
 
 /// Passes node 0 an update about each lost member, as in one packet of node 1.
-fn receive(world: &mut World<Full>, update: fn(PeerId) -> Update) {
+fn receive(world: &mut World<Stack>, update: fn(PeerId) -> Update) {
     let from = Origin { peer: Some(id(1)), path: Path::new(0, None) };
-    world.command(0, |full, cx| {
+    world.command(0, |stack, cx| {
         for i in LOST {
-            full.on_message(cx, from, Message::Swim(swim::Message::Update(update(id(i)))));
+            stack.on_message(cx, from, Message::Swim(swim::Message::Update(update(id(i)))));
         }
     });
 }

@@ -1,5 +1,4 @@
 //! The checks of a restarting node stay listed for as long as its instances.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{Hosts, lossy_udp, until};
 use crate::cluster::{MS, SECOND};
@@ -8,14 +7,14 @@ use crate::service_world::{lists, services, settled, start};
 use bruit_sim::{World, name};
 use bruit_stacks::parts::{Parts, ServicesPart};
 use bruit_stacks::service::{NodeCheck, Status};
-use bruit_stacks::{Full, lifecycle};
+use bruit_stacks::{Stack, lifecycle};
 use std::cell::Cell;
 
 const RESTARTED: u32 = 1;
 const PEERS: [u32; 3] = [0, 2, 3];
 
 /// Crashes and starts a node with `count` instances and a check. `adjust` changes its new process.
-fn restarted(seed: u64, count: usize, adjust: fn(&mut Parts)) -> World<Full> {
+fn restarted(seed: u64, count: usize, adjust: fn(&mut Parts)) -> World<Stack> {
     let has_run = Cell::new(false);
     let mut world = settled(Hosts::plaintext(4, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
@@ -37,7 +36,7 @@ fn restarted(seed: u64, count: usize, adjust: fn(&mut Parts)) -> World<Full> {
     world
 }
 
-fn checks(world: &World<Full>, i: u32) -> Vec<Status> {
+fn checks(world: &World<Stack>, i: u32) -> Vec<Status> {
     let catalog = world.protocol(i).catalog().unwrap();
     catalog.node_checks(&name(RESTARTED)).iter().map(|check| check.status).collect()
 }

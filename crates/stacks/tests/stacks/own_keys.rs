@@ -6,30 +6,30 @@ use crate::cluster::{MS, SECOND};
 use crate::service_world::start;
 use crate::state_world::{remove, set, state};
 use bruit_sim::{World, id};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-fn publish(world: &mut World<Full>, key: &str, value: &str) {
-    world.command(2, |full, cx| full.set_own_key(cx, key, value).unwrap().unwrap());
+fn publish(world: &mut World<Stack>, key: &str, value: &str) {
+    world.command(2, |stack, cx| stack.set_own_key(cx, key, value).unwrap().unwrap());
 }
 
 /// Returns the value that node 0 reads, and checks that all reads agree.
-fn read(world: &World<Full>, key: &str) -> Option<String> {
-    let full = world.protocol(0);
-    let value = full.own_key(id(2), key);
-    let endpoint = full.endpoint_snapshot(id(2)).unwrap();
+fn read(world: &World<Stack>, key: &str) -> Option<String> {
+    let stack = world.protocol(0);
+    let value = stack.own_key(id(2), key);
+    let endpoint = stack.endpoint_snapshot(id(2)).unwrap();
     assert_eq!(endpoint.get(&bruit_stacks::state::Key::own(key)), value);
-    assert_eq!(full.endpoint_snapshots()[&id(2)], endpoint);
-    assert_eq!(full.own_keys(id(2), key).next().map(|(_, value)| value), value);
+    assert_eq!(stack.endpoint_snapshots()[&id(2)], endpoint);
+    assert_eq!(stack.own_keys(id(2), key).next().map(|(_, value)| value), value);
     value.map(|value| value.value.to_string())
 }
 
-fn session(world: &World<Full>, observer: u32) -> u64 {
+fn session(world: &World<Stack>, observer: u32) -> u64 {
     world.protocol(observer).swim().member(id(2)).unwrap().record.session()
 }
 
-fn is_live(world: &World<Full>) -> bool {
+fn is_live(world: &World<Stack>) -> bool {
     world.protocol(0).swim().member(id(2)).unwrap().is_live()
 }
 
@@ -51,7 +51,7 @@ fn the_record_and_the_state_of_a_restarted_member_may_arrive_in_either_order() {
             publish(&mut world, "padding", "");
         }
         publish(&mut world, &format!("only-{current}."), "yes");
-        let has_arrived = |world: &mut World<Full>| {
+        let has_arrived = |world: &mut World<Stack>| {
             let has_record = session(world, 0) == session(world, 2);
             let held = state(world, 0).get(id(2), "run");
             let has_state = held.is_some_and(|held| *held.value == current);

@@ -7,13 +7,13 @@ use bruit_proto::{Duration, Time};
 use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Query, Totals};
 use bruit_stacks::events::Filter;
 use bruit_stacks::swim::Profile;
-use bruit_stacks::{CoreConfig, Full, Membership};
+use bruit_stacks::{CoreConfig, Membership};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 struct Aggregation {
-    net: Cluster<Full>,
+    net: Cluster,
     receiver: Receiver<(u32, Event)>,
     events: BTreeMap<u32, Vec<Event>>,
 }
@@ -55,8 +55,8 @@ impl Aggregation {
     fn subscribe(&mut self, n: u32) {
         for i in 1..=n {
             self.net
-                .turn(i, |full, cx| {
-                    full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load()))
+                .turn(i, |stack, cx| {
+                    stack.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, load()))
                 })
                 .unwrap()
                 .unwrap();
@@ -66,8 +66,8 @@ impl Aggregation {
     fn start_query(&mut self, site: u32, query: Query) {
         let wait = 2 * SECOND;
         self.net
-            .turn(site, |full, cx| {
-                full.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, query, wait))
+            .turn(site, |stack, cx| {
+                stack.in_aggregate(cx, |aggregate, cx| aggregate.query(cx, query, wait))
             })
             .unwrap()
             .unwrap();

@@ -3,16 +3,16 @@
 use crate::cluster::{Cluster, Process, SECOND, live_members, lossy};
 use bruit_proto::{Duration, Peers};
 use bruit_stacks::events::Filter;
-use bruit_stacks::{Core, Event, Membership};
+use bruit_stacks::{Event, Membership, Stack};
 use std::sync::Arc;
 
-fn core(process: Process, membership: Membership) -> Core {
+fn core(process: Process, membership: Membership) -> Stack {
     let process = process.web_every(3);
-    process.core().with_persistence(&process.restored).with(membership, Arc::default())
+    process.full().with_membership(membership, Arc::default())
 }
 
 /// Returns a settled cluster. `loss` is the packet loss in percent.
-fn joined(n: u32, seed: u64, loss: u32, membership: Membership) -> Cluster<Core> {
+fn joined(n: u32, seed: u64, loss: u32, membership: Membership) -> Cluster {
     let mut net = Cluster::new(n, seed, lossy(loss), |process| core(process, membership));
     net.join_in_turn(seeds);
     net.discard_events();
@@ -61,7 +61,7 @@ fn neighbour_that_never_connects_is_no_sign_of_nat() {
 fn departed_neighbours_are_replaced() {
     let n = 30;
     let mut net = joined(n, 5, 0, Membership::Partial);
-    (11..=15).for_each(|i| net.turn(i, Core::leave));
+    (11..=15).for_each(|i| net.turn(i, Stack::leave));
     net.run(Duration::from_millis(200));
     assert!((11..=15).all(|i| net.events(i).contains(&Event::Gone)));
     (11..=20).for_each(|i| net.kill(i));
@@ -87,7 +87,7 @@ fn a_running_cluster_changes_its_membership_and_misses_no_event() {
             let last = format!("{mode:?}-{i}-last");
             net.broadcast(i, &last);
             sent.push(last);
-            net.turn(i, Core::leave);
+            net.turn(i, Stack::leave);
             net.run(Duration::from_millis(500));
             received[i as usize].extend(net.delivered(i));
             net.kill(i);

@@ -6,11 +6,15 @@ use crate::effort;
 use bruit_proto::{Change, Duration, Peers};
 use bruit_sim::{Links, World, id};
 use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Status};
-use bruit_stacks::{Event, Full, FullEvent};
+use bruit_stacks::{Event, Stack};
 
-fn cluster(n: u32, seed: u64, tolerance: Duration) -> World<Full> {
-    let mut world = Hosts::encrypted(n, seed)
-        .build(move |process| process.full().with_pause_tolerance(tolerance));
+fn cluster(n: u32, seed: u64, tolerance: Duration) -> World<Stack> {
+    let mut world = Hosts::encrypted(n, seed).build(move |process| {
+        let mut parts = bruit_stacks::parts::Parts::default();
+        parts.pause_tolerance = Some(tolerance);
+        parts.outage_tolerance = Some(Duration::ZERO);
+        process.full().with_parts(parts, &process.restored)
+    });
     world::start_all(&mut world, 0..n, 0);
     world.run(15 * SECOND);
     assert!((0..n).all(|i| world.protocol(i).swim().len() == n - 1));
@@ -19,16 +23,14 @@ fn cluster(n: u32, seed: u64, tolerance: Duration) -> World<Full> {
 }
 
 /// Returns the number of times that a node has declared another dead since the last call.
-fn deaths(world: &mut World<Full>) -> usize {
-    let is_death = |event: &FullEvent| {
-        matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
-    };
+fn deaths(world: &mut World<Stack>) -> usize {
+    let is_death = |event: &Event| matches!(event, Event::Member { change: Change::Down, .. });
     world.take_events().iter().filter(|emitted| is_death(&emitted.event)).count()
 }
 
 /// Returns the time until all other nodes have declared node 0 dead.
-fn time_to_death(world: &mut World<Full>) -> Duration {
-    let is_dead = |world: &mut World<Full>| {
+fn time_to_death(world: &mut World<Stack>) -> Duration {
+    let is_dead = |world: &mut World<Stack>| {
         (1..world.len()).all(|i| !world.protocol(i).swim().contains(id(0)))
     };
     world::until(world, 10 * MS, 60 * SECOND, is_dead).expect("the node is declared dead")

@@ -1,5 +1,4 @@
 //! A difference that repair fails to close is reported with its cause, and nothing else is.
-#![cfg(feature = "state")]
 
 use crate::agent_world::send;
 use crate::cluster::SECOND;
@@ -13,7 +12,7 @@ use bruit_stacks::kv::{self, Mutation};
 use bruit_stacks::progress::{DataSet, StallCause, StalledRepair};
 use bruit_stacks::service::DEFAULT_STALE_FOR;
 use bruit_stacks::state::{self, Detector};
-use bruit_stacks::{Full, Membership, lifecycle};
+use bruit_stacks::{Membership, Stack, lifecycle};
 use std::sync::Arc;
 
 const VICTIM: u32 = 2;
@@ -29,52 +28,53 @@ enum Setup {
     SmallVictim,
 }
 
-fn cluster(n: u32, seed: u64, setup: Setup) -> World<Full> {
+fn cluster(n: u32, seed: u64, setup: Setup) -> World<Stack> {
     settled(Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
         let membership =
             if setup == Setup::Partial { Membership::Partial } else { Membership::Full };
-        let full = process
+        let stack = process
             .full()
             .with_membership(membership, Arc::default())
             .with_lifecycle(config, Box::new(drop));
         let mut state = state::Config::default();
         let mut store = kv::Config::default();
         match (setup, process.index) {
-            (Setup::Partial, _) | (Setup::BareVictim, VICTIM) => return full,
+            (Setup::Partial, _) | (Setup::BareVictim, VICTIM) => return stack,
             (Setup::SmallVictim, VICTIM) => store.max = 1 << 20,
             (Setup::Phi, _) => state.detector = Detector::Phi,
             _ => {}
         }
-        full.with_state(Arc::new(state), &process.restored)
+        stack
+            .with_state(Arc::new(state), &process.restored)
             .with_services(services(1), DEFAULT_STALE_FOR, Box::new(|_| {}))
             .with_kv(process.kv(store), Box::new(drop))
     }))
 }
 
-fn put(world: &mut World<Full>, i: u32, key: &str, size: usize) {
+fn put(world: &mut World<Stack>, i: u32, key: &str, size: usize) {
     let write = Mutation { key: key.into(), value: Some(vec![7; size]), ttl: None, only_if: None };
-    world.command(i, |full, cx| full.write(cx, &[write], None)).unwrap().unwrap();
+    world.command(i, |stack, cx| stack.write(cx, &[write], None)).unwrap().unwrap();
 }
 
 /// Changes data on node 1 in a way that does not pass an MTU of 576.
-fn write_large(world: &mut World<Full>, data: DataSet) {
+fn write_large(world: &mut World<Stack>, data: DataSet) {
     match data {
         DataSet::Keys => put(world, 1, "large", LARGE),
         DataSet::Services => {
             let service = web().with_tag("padding", "x".repeat(700)).unwrap();
-            world.command(1, |full, cx| full.register_service(cx, &service)).unwrap();
+            world.command(1, |stack, cx| stack.register_service(cx, &service)).unwrap();
         }
         _ => {
             let name = "large".repeat(8);
-            world.command(1, |full, cx| full.event(cx, &name, &[7; 512], Filter::all())).unwrap();
+            world.command(1, |stack, cx| stack.event(cx, &name, &[7; 512], Filter::all())).unwrap();
         }
     }
 }
 
 /// Runs for a second, in which node 0 makes six small changes to each kind of data.
-fn busy_second(world: &mut World<Full>) {
+fn busy_second(world: &mut World<Stack>) {
     for _ in 0..6 {
         send(world, 0, "small");
         if world.protocol(0).kv().is_some() {
@@ -82,26 +82,26 @@ fn busy_second(world: &mut World<Full>) {
             put(world, 0, "hot", 8);
             put(world, 0, &text, 8);
             let service = web().with_tag("at", text).unwrap();
-            world.command(0, |full, cx| full.register_service(cx, &service)).unwrap();
+            world.command(0, |stack, cx| stack.register_service(cx, &service)).unwrap();
         }
         world.run(SECOND / 6);
     }
 }
 
-fn idle_second(world: &mut World<Full>) {
+fn idle_second(world: &mut World<Stack>) {
     world.run(SECOND);
 }
 
-fn stalls(world: &mut World<Full>, i: u32) -> Vec<StalledRepair> {
-    world.command(i, |full, cx| full.stalled_repairs(cx.now))
+fn stalls(world: &mut World<Stack>, i: u32) -> Vec<StalledRepair> {
+    world.command(i, |stack, cx| stack.stalled_repairs(cx.now))
 }
 
-fn cause(world: &mut World<Full>, i: u32, data: DataSet) -> Option<StallCause> {
+fn cause(world: &mut World<Stack>, i: u32, data: DataSet) -> Option<StallCause> {
     stalls(world, i).iter().find(|stall| stall.data == data).map(|stall| stall.cause)
 }
 
 #[track_caller]
-fn assert_healthy(world: &mut World<Full>) {
+fn assert_healthy(world: &mut World<Stack>) {
     for i in 0..world.len() {
         if world.is_up(i) {
             assert_eq!(stalls(world, i), [], "node {i} at {:?}", world.now());
@@ -113,8 +113,8 @@ fn assert_healthy(world: &mut World<Full>) {
 /// the network is healed.
 #[track_caller]
 fn assert_stalls(
-    world: &mut World<Full>,
-    second: fn(&mut World<Full>),
+    world: &mut World<Stack>,
+    second: fn(&mut World<Stack>),
     data: DataSet,
     expected: StallCause,
 ) {
@@ -305,8 +305,8 @@ fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
                     has_large_window: false,
                     older: 0,
                 };
-                world.command(i, |full, cx| {
-                    full.in_events(cx, |events, cx| {
+                world.command(i, |stack, cx| {
+                    stack.in_events(cx, |events, cx| {
                         events.on_message(cx, from, Message::Hello(hello))
                     });
                 });
@@ -321,9 +321,9 @@ fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
 
 #[test]
 fn events_that_leave_the_window_are_not_progress() {
-    fn publish(world: &mut World<Full>, size: usize) {
+    fn publish(world: &mut World<Stack>, size: usize) {
         let (name, payload) = ("large".repeat(8), vec![7; size]);
-        world.command(VICTIM, |full, cx| full.event(cx, &name, &payload, Filter::all())).unwrap();
+        world.command(VICTIM, |stack, cx| stack.event(cx, &name, &payload, Filter::all())).unwrap();
     }
     let mut world = cluster(3, 1, Setup::Default);
     world.set_path_mtu(VICTIM, 576);
@@ -331,7 +331,7 @@ fn events_that_leave_the_window_are_not_progress() {
         publish(&mut world, 512);
         world.run(SECOND / 1_000);
     }
-    let evicting_second = |world: &mut World<Full>| {
+    let evicting_second = |world: &mut World<Stack>| {
         publish(world, 200);
         world.run(SECOND);
     };
@@ -357,8 +357,9 @@ fn long_transfer_on_a_slow_link_stays_healthy() {
         }
         world.set_bottleneck(Some(Bandwidth { kbit, queue: 16_000 }));
         world.heal();
-        let digests =
-            |full: &Full| (full.kv().unwrap().table().checksum(), full.events().store().digest());
+        let digests = |stack: &Stack| {
+            (stack.kv().unwrap().table().checksum(), stack.events().store().digest())
+        };
         let mut seconds = 0;
         while digests(world.protocol(0)) != digests(world.protocol(1)) && seconds < 900 {
             world.run(SECOND);

@@ -1,5 +1,4 @@
 //! A node's services count as published only when the other members list them.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{lossy_udp, until};
 use crate::cluster::{MS, SECOND};
@@ -7,21 +6,21 @@ use crate::effort;
 use crate::service_world::{hosts, lists, services, settled, start, web};
 use bruit_proto::{Duration, plant};
 use bruit_sim::{World, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::service::{Service, Status};
 
-fn is_published(world: &mut World<Full>, i: u32) -> bool {
+fn is_published(world: &mut World<Stack>, i: u32) -> bool {
     world.entry(i, |node, now| node.protocol().are_services_published(now.mono))
 }
 
 /// Returns the time until the services of node `i` are published, to the millisecond.
-fn until_published(world: &mut World<Full>, i: u32) -> Duration {
+fn until_published(world: &mut World<Stack>, i: u32) -> Duration {
     until(world, MS, 20 * SECOND, |world| is_published(world, i))
         .expect("the services are published")
 }
 
-fn restart(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| full.leave(cx));
+fn restart(world: &mut World<Stack>, i: u32) {
+    world.command(i, |stack, cx| stack.leave(cx));
     world.run(Duration::from_millis(300));
     world.kill(i);
     start(world, i);
@@ -89,7 +88,7 @@ fn node_that_reaches_no_member_is_not_published() {
 #[test]
 fn only_an_explicit_confirmation_waits_again() {
     let mut world = settled(hosts(5, 1, |_| Some(services(1))));
-    world.command(1, |full, cx| full.confirm_services(cx));
+    world.command(1, |stack, cx| stack.confirm_services(cx));
     assert!(is_published(&mut world, 1), "nothing has changed");
     let joiner = world.add();
     start(&mut world, joiner);
@@ -98,10 +97,10 @@ fn only_an_explicit_confirmation_waits_again() {
         assert!(is_published(&mut world, 1));
     }
     world
-        .command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing)))
+        .command(1, |stack, cx| stack.register_service(cx, &web().with_status(Status::Failing)))
         .unwrap();
     assert!(is_published(&mut world, 1));
-    world.command(1, |full, cx| full.confirm_services(cx));
+    world.command(1, |stack, cx| stack.confirm_services(cx));
     assert!(!is_published(&mut world, 1));
     until_published(&mut world, 1);
     assert!((0..6).all(|i| !lists(&world, i, 1)));
@@ -120,9 +119,9 @@ fn first_node_and_nodes_without_services_are_published_at_once() {
 fn large_cluster_is_sampled() {
     let mut world = settled(hosts(80, 1, |i| Some(if i == 1 { services(1) } else { Vec::new() })));
     world
-        .command(1, |full, cx| full.register_service(cx, &web().with_status(Status::Failing)))
+        .command(1, |stack, cx| stack.register_service(cx, &web().with_status(Status::Failing)))
         .unwrap();
-    world.command(1, |full, cx| full.confirm_services(cx));
+    world.command(1, |stack, cx| stack.confirm_services(cx));
     assert_eq!(
         world.entry(1, |node, now| node.protocol().members_awaiting_services(now.mono)).len(),
         16
@@ -136,9 +135,9 @@ fn instance_that_a_restart_loses_is_listed_for_as_long_as_its_process() {
     let mut world = settled(hosts(3, 1, |_| Some(vec![web()])));
     world.set_links(lossy_udp(20));
     let unsaved = Service::new("unsaved", 80).unwrap();
-    let session = |world: &World<Full>| world.protocol(2).swim().me().record.session();
+    let session = |world: &World<Stack>| world.protocol(2).swim().me().record.session();
     for run in 0..40 {
-        world.command(2, |full, cx| full.register_service(cx, &unsaved).unwrap());
+        world.command(2, |stack, cx| stack.register_service(cx, &unsaved).unwrap());
         world.run(10 * SECOND);
         let previous = session(&world);
         world.kill(2);

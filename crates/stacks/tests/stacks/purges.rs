@@ -1,34 +1,33 @@
 //! Purges that leave a replica out, and the empty agents that join after it has diverged.
-#![cfg(feature = "state")]
 
 use crate::agent_world::{cluster, delete, finds, is_ready, kv, put};
 use crate::cluster::world::{self, Hosts, until};
 use crate::cluster::{MS, SECOND};
 use bruit_sim::{World, id, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{Awaiting, MergeEffect, PurgeOptions, PurgeStage};
 use bruit_stacks::lifecycle::{self, Bootstrap, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase, Seed};
 
 /// Moves all wall clocks ahead, so that the tombstones are old enough for a purge.
-fn skip_two_hours(world: &mut World<Full>) {
+fn skip_two_hours(world: &mut World<Stack>) {
     for i in 0..world.len() {
         world.step(i, 7_200_000);
     }
 }
 
-fn start_purge(world: &mut World<Full>, force: bool) {
+fn start_purge(world: &mut World<Stack>, force: bool) {
     let options = PurgeOptions::default().older_than(PurgeOptions::MIN_AGE).force(force);
-    world.command(0, |full, cx| full.purge_kv(cx, options)).unwrap().unwrap();
+    world.command(0, |stack, cx| stack.purge_kv(cx, options)).unwrap().unwrap();
 }
 
-fn finish_purge(world: &mut World<Full>) {
+fn finish_purge(world: &mut World<Stack>) {
     world.run(30 * SECOND);
     assert_eq!(kv(world, 0).purge_status().unwrap().stage, PurgeStage::Done);
 }
 
 /// Returns whether a key that only node 2 has deleted returns there, after a purge without it.
-fn key_returns(begin_purge: impl Fn(&mut World<Full>)) -> bool {
+fn key_returns(begin_purge: impl Fn(&mut World<Stack>)) -> bool {
     let mut world = cluster(3, 1);
     put(&mut world, 0, "key", None);
     world.partition(&[2]);
@@ -55,11 +54,11 @@ fn key_returns(begin_purge: impl Fn(&mut World<Full>)) -> bool {
     world.run(30 * SECOND);
     world.heal();
     world.partition(&[1]);
-    let has_followed = |world: &mut World<Full>| kv(world, 2).generation().is_purged();
+    let has_followed = |world: &mut World<Stack>| kv(world, 2).generation().is_purged();
     until(&mut world, MS, 60 * SECOND, has_followed).unwrap();
 
     // Node 1 is the only peer left, and still has the deleted version.
-    let version = |world: &World<Full>, i| kv(world, i).get("key").unwrap().map(|it| it.version());
+    let version = |world: &World<Stack>, i| kv(world, i).get("key").unwrap().map(|it| it.version());
     let deleted = version(&world, 1).unwrap();
     world.unplug(0);
     world.heal();
@@ -76,7 +75,7 @@ fn key_returns(begin_purge: impl Fn(&mut World<Full>)) -> bool {
 /// remove a tombstone that no other replica ever had.
 #[test]
 fn forced_purge_keeps_a_key_deleted() {
-    let without_survey = |world: &mut World<Full>| {
+    let without_survey = |world: &mut World<Stack>| {
         world.partition(&[2]);
         start_purge(world, true);
     };
@@ -89,7 +88,7 @@ fn force_leave_during_a_purge_keeps_a_key_deleted() {
     assert!(!key_returns(|world| {
         start_purge(world, false);
         world.run(2 * SECOND);
-        world.command(0, |full, cx| full.force_leave(cx, &name(2), false)).unwrap();
+        world.command(0, |stack, cx| stack.force_leave(cx, &name(2), false)).unwrap();
     }));
 }
 
@@ -98,7 +97,7 @@ const STALE: [u32; 2] = [2, 3];
 
 /// Returns four nodes. The [`STALE`] ones were frozen while the others deleted and purged the key
 /// `deleted`, and their monotonic clocks have missed two hours of that time.
-fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<Full> {
+fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<Stack> {
     let mut world = Hosts::encrypted(5, 1).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -108,7 +107,7 @@ fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<F
     });
     world.start(0);
     if bootstrap == Bootstrap::Manual {
-        world.command(0, |full, cx| full.init(cx, false, Box::new(Result::unwrap)));
+        world.command(0, |stack, cx| stack.init(cx, false, Box::new(Result::unwrap)));
     }
     for i in 1..4 {
         start(&mut world, i);
@@ -137,13 +136,13 @@ fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<F
     world
 }
 
-fn start(world: &mut World<Full>, i: u32) {
+fn start(world: &mut World<Stack>, i: u32) {
     world.start(i);
     let seed = Seed::at(world.contact(i, 0), world.address(0));
-    world.command(i, |full, cx| full.report_seeds(cx, &[seed]));
+    world.command(i, |stack, cx| stack.report_seeds(cx, &[seed]));
 }
 
-fn rebuild(world: &mut World<Full>, i: u32) {
+fn rebuild(world: &mut World<Stack>, i: u32) {
     if world.is_up(i) {
         world.stop(i);
     }
@@ -152,26 +151,26 @@ fn rebuild(world: &mut World<Full>, i: u32) {
 }
 
 /// Stops a node as SIGTERM does, whether or not it can hand its data over.
-fn terminate(world: &mut World<Full>, i: u32) {
+fn terminate(world: &mut World<Stack>, i: u32) {
     let handover = Some(DEFAULT_HANDOVER_TIMEOUT);
     let request = Departure { handover, stays_on_failure: false, requester: "test".into() };
-    world.command(i, |full, cx| full.depart(cx, request));
+    world.command(i, |stack, cx| stack.depart(cx, request));
     let has_left =
-        |world: &mut World<Full>| world.protocol(i).lifecycle().status().phase == Phase::Left;
+        |world: &mut World<Stack>| world.protocol(i).lifecycle().status().phase == Phase::Left;
     until(world, 100 * MS, 60 * SECOND, has_left).unwrap();
     world.stop(i);
 }
 
 /// Removes `member` on node `i`, and records that as the library does.
-fn force_leave(world: &mut World<Full>, i: u32, member: u32) {
-    world.command(i, |full, cx| {
-        full.force_leave(cx, &name(member), false).unwrap();
-        full.append(cx, Operation::ForceLeave, &name(member), "test").unwrap();
+fn force_leave(world: &mut World<Stack>, i: u32, member: u32) {
+    world.command(i, |stack, cx| {
+        stack.force_leave(cx, &name(member), false).unwrap();
+        stack.append(cx, Operation::ForceLeave, &name(member), "test").unwrap();
     });
 }
 
 /// Returns diverged replicas with manual bootstrap, of which node 1 has been rebuilt.
-fn with_waiting_agent() -> World<Full> {
+fn with_waiting_agent() -> World<Stack> {
     let mut world = with_resumed_machines(Bootstrap::Manual, false);
     rebuild(&mut world, 1);
     assert_waits(&mut world, 1);
@@ -179,7 +178,7 @@ fn with_waiting_agent() -> World<Full> {
 }
 
 #[track_caller]
-fn assert_waits(world: &mut World<Full>, i: u32) {
+fn assert_waits(world: &mut World<Stack>, i: u32) {
     world.run(60 * SECOND);
     let status = kv(world, i).sync_status(world.monotonic(i));
     assert_eq!(status.awaiting, Some(Awaiting::EndOfDivergence));
@@ -188,7 +187,7 @@ fn assert_waits(world: &mut World<Full>, i: u32) {
 
 /// Asserts that these nodes become ready with exactly these keys.
 #[track_caller]
-fn assert_serve(world: &mut World<Full>, nodes: &[u32], keys: &[&str]) {
+fn assert_serve(world: &mut World<Stack>, nodes: &[u32], keys: &[&str]) {
     world.run(30 * SECOND);
     for &i in nodes {
         assert!(is_ready(world, i), "node {i}");
@@ -222,7 +221,7 @@ fn an_empty_agent_refuses_a_merge_and_relays_no_write() {
     sides.sort_by_key(Vec::len);
     assert!(sides[0] == [id(0)] && sides[1].len() == 2, "{sides:?}");
     assert_eq!(kv(&world, 1).merge_effect(world.monotonic(1)), MergeEffect::RefusedWhileDiverged);
-    world.command(1, |full, cx| full.merge_kv(cx));
+    world.command(1, |stack, cx| stack.merge_kv(cx));
     put(&mut world, 0, "newer", None);
     put(&mut world, 2, "stale", None);
     assert_waits(&mut world, 1);
@@ -234,7 +233,7 @@ fn an_empty_agent_refuses_a_merge_and_relays_no_write() {
 fn a_merge_ends_the_wait_although_a_member_is_stopped() {
     let mut world = with_waiting_agent();
     world.kill(3);
-    world.command(0, |full, cx| full.merge_kv(cx));
+    world.command(0, |stack, cx| stack.merge_kv(cx));
     assert_serve(&mut world, &[0, 1, 2], &["deleted", "new"]);
 }
 

@@ -92,7 +92,7 @@ fn failed_member_takes_no_connection_and_is_then_listed_as_down() {
     assert_eq!(cluster.world.protocol(0).query_counters().retries, 0);
     assert_eq!(cluster.ask(0, Query::new(ECHO)).down, ["node-001"]);
     let refused =
-        cluster.world.command(0, |full, cx| full.query(cx, Query::new(ECHO).member("node-001")));
+        cluster.world.command(0, |stack, cx| stack.query(cx, Query::new(ECHO).member("node-001")));
     assert_eq!(refused, Some(Err(InvalidQuery::NoMatch { down: vec!["node-001".into()] })));
 }
 
@@ -102,7 +102,7 @@ fn answer_arrives_after_the_member_was_declared_dead() {
     let id = cluster.ask(0, Query::new("slow").member("node-001").timeout(300 * SECOND)).id;
     cluster.run(SECOND);
     cluster.world.partition(&[1]);
-    cluster.world.command(1, |full, cx| full.answer_query(cx, id, Answer::ok("").into()));
+    cluster.world.command(1, |stack, cx| stack.answer_query(cx, id, Answer::ok("").into()));
     assert!(cluster.run(60 * SECOND).is_empty() && cluster.world.protocol(0).swim().len() == 1);
     cluster.world.heal();
     assert_eq!(names(&cluster.finish().0), ["ok"]);
@@ -115,7 +115,7 @@ fn handler_that_is_stopped_at_the_deadline_is_reported_as_failed() {
     cluster.run(SECOND + ANSWER_GRACE / 2);
     cluster
         .world
-        .command(1, |full, cx| full.answer_query(cx, id, Answer::error("timed out").into()));
+        .command(1, |stack, cx| stack.answer_query(cx, id, Answer::error("timed out").into()));
     assert_eq!(names(&cluster.finish().0), ["silent", "failed"]);
 }
 
@@ -125,7 +125,7 @@ fn cancellation_reaches_a_member_after_a_partition_has_healed() {
     let id = cluster.ask(0, Query::new("slow").timeout(300 * SECOND)).id;
     cluster.run(SECOND);
     cluster.world.partition(&[1]);
-    cluster.world.command(0, |full, cx| full.cancel_query(cx, id));
+    cluster.world.command(0, |stack, cx| stack.cancel_query(cx, id));
     let cancelled =
         |cluster: &Cluster| [0, 1, 2].map(|i| cluster.world.protocol(i).query_counters().cancelled);
     cluster.run(30 * SECOND);
@@ -144,7 +144,7 @@ fn answer_to_an_asker_that_has_restarted_is_dropped() {
     cluster.run(SECOND);
     assert!(cluster.ask(0, Query::new("slow").member("node-000")).id.ltime() > id.ltime());
     cluster.run(SECOND);
-    cluster.world.command(1, |full, cx| full.answer_query(cx, id, Answer::ok("").into()));
+    cluster.world.command(1, |stack, cx| stack.answer_query(cx, id, Answer::ok("").into()));
     assert!(cluster.run(SECOND).is_empty());
     assert_eq!(
         (
@@ -162,7 +162,7 @@ fn queries_and_the_application_do_not_share_slots() {
     cluster.ask(0, Query::new(ECHO).member("node-001"));
     for _ in 0..MAX_PENDING {
         let message = DirectMessage { port: 0, payload: Vec::new() };
-        cluster.world.command(0, |full, cx| full.send(cx, id(2), message)).unwrap().unwrap();
+        cluster.world.command(0, |stack, cx| stack.send(cx, id(2), message)).unwrap().unwrap();
     }
     let (replies, elapsed) = cluster.finish();
     assert!(replies[0].outcome.is_ok() && elapsed < SECOND, "{replies:?}");

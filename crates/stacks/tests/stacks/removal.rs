@@ -1,5 +1,4 @@
 //! Leaves and removals reach every node, however many there are and however long a node was away.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{Hosts, lossy_udp};
 use crate::cluster::{MS, SECOND};
@@ -10,29 +9,29 @@ use bruit_sim::{World, id, name};
 use bruit_stacks::history::Operation;
 use bruit_stacks::lifecycle::{self, Departure};
 use bruit_stacks::swim::Status;
-use bruit_stacks::{Full, state};
+use bruit_stacks::{Stack, state};
 use std::sync::Arc;
 
 const SERVERS: u32 = 5;
 
-fn cluster(n: u32) -> World<Full> {
+fn cluster(n: u32) -> World<Stack> {
     settled(hosts(n, 1, |_| Some(Vec::new())))
 }
 
 /// Removes members at node 0, in batches as the library does.
-fn remove(world: &mut World<Full>, operation: Operation, names: &[String]) {
+fn remove(world: &mut World<Stack>, operation: Operation, names: &[String]) {
     for batch in names.chunks(32) {
-        world.command(0, |full, cx| {
+        world.command(0, |stack, cx| {
             for name in batch {
-                full.force_leave(cx, name, operation == Operation::Prune).unwrap();
-                full.record(cx, operation, name, "operator").unwrap();
+                stack.force_leave(cx, name, operation == Operation::Prune).unwrap();
+                stack.record(cx, operation, name, "operator").unwrap();
             }
         });
         world.run_until(SECOND, |world| world.protocol(0).history().is_quiet());
     }
 }
 
-fn status(world: &World<Full>, at: u32, of: u32) -> Option<Status> {
+fn status(world: &World<Stack>, at: u32, of: u32) -> Option<Status> {
     world.protocol(at).swim().member(id(of)).map(|member| member.status)
 }
 
@@ -48,7 +47,7 @@ fn many_prunes_reach_every_member_despite_loss_and_a_partition() {
         world
             .run_until(30 * SECOND, |world| world.protocol(job).swim().len() >= SERVERS)
             .expect("the job joins");
-        world.command(job, |full, cx| full.leave(cx));
+        world.command(job, |stack, cx| stack.leave(cx));
         world
             .run_until(10 * SECOND, |world| status(world, 0, job) == Some(Status::Left))
             .expect("the leave arrives");
@@ -65,11 +64,11 @@ fn many_prunes_reach_every_member_despite_loss_and_a_partition() {
     world.heal();
     world.run(30 * SECOND);
     for i in 0..SERVERS {
-        let full = world.protocol(i);
-        assert_eq!(full.swim().members().count(), SERVERS as usize, "node {i}");
-        assert_eq!(full.left_members(), [""; 0], "node {i}");
+        let stack = world.protocol(i);
+        assert_eq!(stack.swim().members().count(), SERVERS as usize, "node {i}");
+        assert_eq!(stack.left_members(), [""; 0], "node {i}");
         let endpoints =
-            (SERVERS..world.len()).filter_map(|job| full.state().unwrap().endpoint(id(job)));
+            (SERVERS..world.len()).filter_map(|job| stack.state().unwrap().endpoint(id(job)));
         assert_eq!(
             endpoints.filter(|it| it.status != state::Status::Removed && !it.is_blank()).count(),
             0,
@@ -85,7 +84,7 @@ fn force_leaves_of_many_dead_members_reach_every_member() {
     for i in dead.clone() {
         world.kill(i);
     }
-    let all_are = |world: &World<Full>, wanted| {
+    let all_are = |world: &World<Stack>, wanted| {
         (0..12).all(|at| dead.clone().all(|of| status(world, at, of) == Some(wanted)))
     };
     world
@@ -102,7 +101,7 @@ fn force_leaves_of_many_dead_members_reach_every_member() {
 fn a_late_entry_does_not_remove_a_member_that_has_failed_since() {
     let mut world = cluster(SERVERS);
     world.partition(&[0]);
-    world.command(0, |full, cx| full.record(cx, Operation::Prune, &name(4), "operator")).unwrap();
+    world.command(0, |stack, cx| stack.record(cx, Operation::Prune, &name(4), "operator")).unwrap();
     world.run(SECOND);
     world.kill(4);
     world.run(30 * SECOND);
@@ -115,7 +114,7 @@ fn a_late_entry_does_not_remove_a_member_that_has_failed_since() {
 /// How long the nodes of [`forgetful_cluster`] list a member that is gone.
 const TOMBSTONE: Duration = Duration::from_secs(120);
 
-fn forgetful_cluster(n: u32, seed: u64) -> World<Full> {
+fn forgetful_cluster(n: u32, seed: u64) -> World<Stack> {
     let mut world = Hosts::encrypted(n, seed).build(|mut process| {
         Arc::make_mut(&mut process.config.swim).tombstone = TOMBSTONE;
         let mut config = lifecycle::Config::default();
@@ -129,9 +128,9 @@ fn forgetful_cluster(n: u32, seed: u64) -> World<Full> {
     world
 }
 
-fn leave(world: &mut World<Full>, i: u32) {
-    world.command(i, |full, cx| {
-        full.depart(
+fn leave(world: &mut World<Stack>, i: u32) {
+    world.command(i, |stack, cx| {
+        stack.depart(
             cx,
             Departure { handover: None, stays_on_failure: false, requester: "operator".into() },
         )
@@ -140,7 +139,7 @@ fn leave(world: &mut World<Full>, i: u32) {
     world.unplug(i);
 }
 
-fn missing(world: &World<Full>, at: u32) -> Vec<&str> {
+fn missing(world: &World<Stack>, at: u32) -> Vec<&str> {
     let mut names: Vec<&str> =
         world.protocol(at).swim().missing_members().map(|member| member.name()).collect();
     names.sort_unstable();

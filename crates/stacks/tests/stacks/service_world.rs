@@ -1,10 +1,9 @@
 //! Simulated clusters of full stacks that offer services.
-#![cfg(feature = "state")]
 
 use crate::cluster::SECOND;
 use crate::cluster::world::Hosts;
 use bruit_sim::{World, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::{self, Seed};
 use bruit_stacks::parts::ServicesPart;
 use bruit_stacks::service::Service;
@@ -27,7 +26,7 @@ pub(crate) fn hosts(
     n: u32,
     seed: u64,
     offered: impl Fn(u32) -> Option<Vec<Service>> + 'static,
-) -> World<Full> {
+) -> World<Stack> {
     Hosts::plaintext(n, seed).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -43,16 +42,16 @@ pub(crate) fn hosts(
 }
 
 /// Starts node `i`, which joins through node 0.
-pub(crate) fn start(world: &mut World<Full>, i: u32) {
+pub(crate) fn start(world: &mut World<Stack>, i: u32) {
     world.start(i);
     if i != 0 {
         let seed = Seed::at(world.contact(i, 0), world.address(0));
-        world.command(i, |full, cx| full.report_seeds(cx, &[seed]));
+        world.command(i, |stack, cx| stack.report_seeds(cx, &[seed]));
     }
 }
 
 /// Starts all nodes, and runs until the cluster is idle.
-pub(crate) fn settled(mut world: World<Full>) -> World<Full> {
+pub(crate) fn settled(mut world: World<Stack>) -> World<Stack> {
     for i in 0..world.len() {
         start(&mut world, i);
     }
@@ -61,7 +60,7 @@ pub(crate) fn settled(mut world: World<Full>) -> World<Full> {
 }
 
 /// Returns whether node `i` lists a healthy instance of `web` on node `of`.
-pub(crate) fn lists(world: &World<Full>, i: u32, of: u32) -> bool {
+pub(crate) fn lists(world: &World<Stack>, i: u32, of: u32) -> bool {
     let catalog = world.protocol(i).catalog();
     catalog.is_ok_and(|catalog| {
         catalog.instances("web").iter().any(|one| one.node() == name(of) && one.is_healthy())

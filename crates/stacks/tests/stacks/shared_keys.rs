@@ -1,6 +1,5 @@
 //! Tests of shared keys: they are held in the key-value store, and nodes without the store see the
 //! same values.
-#![cfg(feature = "state")]
 
 mod purge;
 
@@ -8,36 +7,35 @@ use crate::cluster::{Cluster, Process, SECOND, id};
 use crate::effort;
 use bruit_data_structures::Schema;
 use bruit_proto::{Duration, Rng};
-use bruit_stacks::composite::Event;
 use bruit_stacks::state::{self, Key, NotRemoved, Refused};
-use bruit_stacks::{Full, FullEvent, kv};
+use bruit_stacks::{Event, Stack, kv};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 const N: u32 = 4;
 
 /// Returns a node with endpoint state and no key-value store, like an agent of version 0.1.0.
-fn legacy_node(process: Process) -> Full {
+fn legacy_node(process: Process) -> Stack {
     process.stateful()
 }
 
-fn kv_node(process: Process) -> Full {
+fn kv_node(process: Process) -> Stack {
     add_kv(process.stateful(), &process)
 }
 
-fn add_kv(full: Full, process: &Process) -> Full {
-    full.with_kv(process.kv(kv::Config::default()), Box::new(drop))
+fn add_kv(stack: Stack, process: &Process) -> Stack {
+    stack.with_kv(process.kv(kv::Config::default()), Box::new(drop))
 }
 
 /// Returns a cluster that has run long enough to detect which members have the store.
-fn joined(make: impl Fn(Process) -> Full) -> Cluster<Full> {
+fn joined(make: impl Fn(Process) -> Stack) -> Cluster {
     Cluster::joined(N, 15 * SECOND, make)
 }
 
-impl Cluster<Full> {
+impl Cluster {
     fn set(&mut self, i: u32, key: &str, value: &str) -> Result<u64, Refused> {
-        self.turn(i, |full, cx| {
-            full.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))
+        self.turn(i, |stack, cx| {
+            stack.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))
         })
         .unwrap()
     }
@@ -45,11 +43,11 @@ impl Cluster<Full> {
     fn put(&mut self, i: u32, key: &str, value: &str) -> Result<kv::Accepted, kv::Refused> {
         let mutation =
             kv::Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
-        self.turn(i, |full, cx| full.write(cx, &[mutation], None)).unwrap()
+        self.turn(i, |stack, cx| stack.write(cx, &[mutation], None)).unwrap()
     }
 
     fn remove(&mut self, i: u32, key: &str) -> Result<(), NotRemoved> {
-        self.turn(i, |full, cx| full.in_state(cx, |state, cx| state.remove_in(cx, "bucket", key)))
+        self.turn(i, |stack, cx| stack.in_state(cx, |state, cx| state.remove_in(cx, "bucket", key)))
             .unwrap()
     }
 
@@ -71,7 +69,7 @@ impl Cluster<Full> {
     }
 
     /// Restarts node `i` from its disk, and joins it through another node.
-    fn rejoin(&mut self, i: u32, make: fn(Process) -> Full) {
+    fn rejoin(&mut self, i: u32, make: fn(Process) -> Stack) {
         let session = 100 + u64::from(i) + self.now().0;
         self.restore(i, session, make);
         self.join(i, &[if i == 1 { 2 } else { 1 }]);
@@ -101,8 +99,8 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     cluster.set(3, "owner", "ops").unwrap();
     cluster.run(SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("5"), one("ops")));
-    let is_shared_change = |event: &FullEvent| match event {
-        Event::Also(state::Event::Changed { key, .. }) => key.is_shared(),
+    let is_shared_change = |event: &Event| match event {
+        Event::State(state::Event::Changed { key, .. }) => key.is_shared(),
         _ => false,
     };
     assert_eq!(
@@ -122,7 +120,7 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
         row.map(|row| (row.value().to_vec(), row.version().by)),
         Some((b"5".to_vec(), id(3)))
     );
-    cluster.turn(3, Full::leave);
+    cluster.turn(3, Stack::leave);
     cluster.run(2 * SECOND);
     cluster.kill(3);
     cluster.run(200 * SECOND);
@@ -159,7 +157,7 @@ fn member_without_the_store_reads_and_writes_shared_keys() {
     cluster.set(4, "owner", "ops").unwrap();
     cluster.run(5 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
-    let row = |cluster: &Cluster<Full>, i| {
+    let row = |cluster: &Cluster, i| {
         cluster.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some()
     };
     assert!((1..4).all(|i| row(&cluster, i)), "the old member's write is in the store");
@@ -227,9 +225,9 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
         Key::shared("bucket", "n_val"),
         Schema::Int { min: 1, max: 9, max_change_per_s: None },
     )]);
-    let set = |cluster: &mut Cluster<Full>, i| {
+    let set = |cluster: &mut Cluster, i| {
         let schemas = schemas.clone();
-        cluster.turn(i, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
+        cluster.turn(i, |stack, cx| stack.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
     [1, 2].into_iter().for_each(|i| set(&mut cluster, i));
     assert!(matches!(cluster.set(2, "n_val", "70"), Err(Refused::Schema { .. })));
@@ -244,7 +242,7 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
     assert_eq!([1, 2, 3, 4].map(|i| cluster.value(i, "n_val").unwrap()), ["3", "3", "70", "70"]);
     set(&mut cluster, 4);
     let reset = cluster
-        .turn(4, |full, cx| full.in_state(cx, |state, cx| state.reset(cx, "bucket")))
+        .turn(4, |stack, cx| stack.in_state(cx, |state, cx| state.reset(cx, "bucket")))
         .unwrap();
     assert_eq!((reset, cluster.value(4, "n_val")), (Ok(1), None));
     cluster.set(4, "n_val", "5").unwrap();

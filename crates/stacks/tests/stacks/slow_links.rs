@@ -1,5 +1,4 @@
 //! Agents in two sites that share a slow link with a deep queue.
-#![cfg(feature = "state")]
 
 mod broken_host;
 mod broken_paths;
@@ -16,7 +15,7 @@ use bruit_sim::{Bandwidth, World};
 use bruit_stacks::events::Filter;
 use bruit_stacks::kv::{Awaiting, Kv, Mutation};
 use bruit_stacks::parts::ServicesPart;
-use bruit_stacks::{Event, Full, Membership, composite, lifecycle};
+use bruit_stacks::{Event, Membership, Stack, lifecycle};
 use std::ops::Range;
 
 const SEEDS: Range<u64> = 1..4;
@@ -46,7 +45,7 @@ const DEVICE: Setup = Setup {
 const TWO_SITES: Setup = Setup { near: 10, far: 10, ..DEVICE };
 
 struct Sites {
-    world: World<Full>,
+    world: World<Stack>,
     far: Vec<u32>,
     /// The deaths that [`finish`](Sites::finish) accepts, counted in each view.
     tolerated_deaths: usize,
@@ -70,9 +69,9 @@ impl Setup {
             let mut config = lifecycle::Config::default();
             config.has_seeds = process.index != 0;
             let process = Process { tags, ..process };
-            let full = process.full().with_membership(self.membership, Default::default());
-            let full = full.with_pause_tolerance(self.pause_tolerance);
-            full.into_agent(config, &process.restored, |parts| {
+            let stack = process.full().with_membership(self.membership, Default::default());
+            stack.into_agent(config, &process.restored, |parts| {
+                parts.pause_tolerance = Some(self.pause_tolerance);
                 if is_near && self.instances > 0 {
                     parts.services = Some(ServicesPart::new(services(self.instances)));
                 }
@@ -100,7 +99,7 @@ impl Sites {
         let put =
             |i| Mutation { key: format!("k{i}"), value: Some(vec![7; size]), ttl, only_if: None };
         let batch: Vec<_> = (0..count).map(put).collect();
-        self.world.command(0, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
+        self.world.command(0, |stack, cx| stack.write(cx, &batch, None)).unwrap().unwrap();
     }
 
     /// Writes `count` keys that begin with `prefix` on a host.
@@ -113,20 +112,16 @@ impl Sites {
             only_if: None,
         };
         let batch: Vec<_> = (0..count).map(put).collect();
-        self.world.command(host, |full, cx| full.write(cx, &batch, None)).unwrap().unwrap();
+        self.world.command(host, |stack, cx| stack.write(cx, &batch, None)).unwrap().unwrap();
     }
 
     fn deaths(&mut self) -> usize {
         let events = self.world.take_events().into_iter().map(|emitted| emitted.event);
-        events
-            .filter(|it| {
-                matches!(it, composite::Event::Core(Event::Member { change: Change::Down, .. }))
-            })
-            .count()
+        events.filter(|it| matches!(it, Event::Member { change: Change::Down, .. })).count()
     }
 
     /// Runs until `is_done` holds for all hosts. No member may die or report a stall meanwhile.
-    fn finish(&mut self, is_done: impl Fn(&World<Full>, u32) -> bool) -> Cost {
+    fn finish(&mut self, is_done: impl Fn(&World<Stack>, u32) -> bool) -> Cost {
         let before = self.world.site_link_bytes();
         self.deaths();
         let time = until(&mut self.world, SECOND, 600 * SECOND, |world| {
@@ -151,16 +146,16 @@ impl Cost {
     }
 }
 
-fn kv(world: &World<Full>, i: u32) -> &Kv {
+fn kv(world: &World<Stack>, i: u32) -> &Kv {
     world.protocol(i).kv().unwrap()
 }
 
-fn has_all_keys(world: &World<Full>, i: u32) -> bool {
+fn has_all_keys(world: &World<Stack>, i: u32) -> bool {
     kv(world, i).is_ready() && kv(world, i).table().checksum() == kv(world, 0).table().checksum()
 }
 
 /// Allows for the tolerance of an audit, and for the time since each store's last turn.
-fn has_same_deadlines(world: &World<Full>, i: u32) -> bool {
+fn has_same_deadlines(world: &World<Stack>, i: u32) -> bool {
     let ttls = |i| {
         let table = kv(world, i).table();
         table.scan("k", None).filter_map(|row| table.remaining_ttl(row))
@@ -304,7 +299,7 @@ fn site_in_mid_copy(seed: u64) -> Sites {
 }
 
 /// Returns whether the operator would be advised to accept the incomplete copy.
-fn misses_donor(world: &World<Full>, i: u32) -> bool {
+fn misses_donor(world: &World<Stack>, i: u32) -> bool {
     kv(world, i).sync_status(world.monotonic(i)).awaiting == Some(Awaiting::Donor)
 }
 
@@ -430,13 +425,13 @@ fn backlog_of_events_is_repaired_by_one_peer() {
         for _ in 0..400 {
             sites
                 .world
-                .command(0, |full, cx| full.event(cx, "e", &[7; 500], Filter::all()))
+                .command(0, |stack, cx| stack.event(cx, "e", &[7; 500], Filter::all()))
                 .unwrap();
             sites.world.run(20 * MS);
         }
         sites.limit(64, 2 * SECOND);
         sites.world.heal();
-        let digest = |world: &World<Full>, i| world.protocol(i).events().store().digest();
+        let digest = |world: &World<Stack>, i| world.protocol(i).events().store().digest();
         sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(50, 420);
     }
 }
@@ -449,8 +444,8 @@ fn backlog_of_events_crosses_once_per_agent() {
         sites.world.partition(&[3, 4, 5]);
         sites.world.run(20 * SECOND);
         for _ in 0..300 {
-            let send = |full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>| {
-                full.event(cx, "e", &[7; 400], Filter::all())
+            let send = |stack: &mut Stack, cx: &mut bruit_proto::Context<'_, Stack>| {
+                stack.event(cx, "e", &[7; 400], Filter::all())
             };
             sites.world.command(0, send).unwrap();
             sites.world.run(2 * MS);
@@ -460,7 +455,7 @@ fn backlog_of_events_crosses_once_per_agent() {
         sites.world.heal();
         // The link is saturated before every agent has measured it again.
         sites.tolerated_deaths = 1;
-        let digest = |world: &World<Full>, i| world.protocol(i).events().store().digest();
+        let digest = |world: &World<Stack>, i| world.protocol(i).events().store().digest();
         sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(80, 750);
     }
 }

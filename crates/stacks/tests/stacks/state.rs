@@ -1,44 +1,43 @@
 //! Tests of endpoint state as part of the full stack.
-#![cfg(feature = "state")]
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id, live_members};
 use bruit_proto::conformance::round_trips;
 use bruit_proto::{Context, PeerId, Protocol, Restored};
-use bruit_stacks::composite::{Event, Message};
 use bruit_stacks::state::{self, RangeChecksums, Syn};
-use bruit_stacks::{Full, FullEvent, history, swim};
+use bruit_stacks::{Event, Message};
+use bruit_stacks::{Stack, history, swim};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const N: u32 = 5;
 
-fn joined() -> Cluster<Full> {
+fn joined() -> Cluster {
     Cluster::joined(N, 8 * SECOND, |process| process.stateful())
 }
 
 /// Returns a joined cluster whose endpoint state uses `detector`.
-fn with_detector(detector: state::Detector) -> Cluster<Full> {
+fn with_detector(detector: state::Detector) -> Cluster {
     let config = Arc::new(state::Config { detector, ..state::Config::default() });
     Cluster::joined(N, 8 * SECOND, |process| {
         process.full().with_state(Arc::clone(&config), &process.restored)
     })
 }
 
-fn set(full: &mut Full, cx: &mut Context<'_, Full>, key: &str, value: &str) -> Option<u64> {
-    full.in_state(cx, |state, cx| {
+fn set(stack: &mut Stack, cx: &mut Context<'_, Stack>, key: &str, value: &str) -> Option<u64> {
+    stack.in_state(cx, |state, cx| {
         state.set(cx, key, value).expect("the write is within the limits")
     })
 }
 
-fn share(full: &mut Full, cx: &mut Context<'_, Full>, value: &str) -> Option<u64> {
-    full.in_state(cx, |state, cx| {
+fn share(stack: &mut Stack, cx: &mut Context<'_, Stack>, value: &str) -> Option<u64> {
+    stack.in_state(cx, |state, cx| {
         state.set_in(cx, "bucket", "n_val", value).expect("the write is within the limits")
     })
 }
 
 /// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key
 /// `bucket/n_val`.
-fn values(net: &Cluster<Full>, i: u32, of: u32) -> (Option<String>, Option<String>) {
+fn values(net: &Cluster, i: u32, of: u32) -> (Option<String>, Option<String>) {
     let state = net.site(i).state().expect("state is enabled");
     let own = state.get(id(of), "load").map(|value| value.value.to_string());
     (own, state.get_in("bucket", "n_val").map(|shared| shared.value.value.to_string()))
@@ -47,14 +46,14 @@ fn values(net: &Cluster<Full>, i: u32, of: u32) -> (Option<String>, Option<Strin
 #[test]
 fn values_replicate_and_shared_keys_survive_restart() {
     let mut net = joined();
-    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("state is enabled");
-    net.turn(2, |full, cx| share(full, cx, "3")).expect("state is enabled");
+    net.turn(2, |stack, cx| set(stack, cx, "load", "0.7")).expect("state is enabled");
+    net.turn(2, |stack, cx| share(stack, cx, "3")).expect("state is enabled");
     net.run(5 * SECOND);
     for i in 1..=N {
         assert_eq!(values(&net, i, 2), (Some("0.7".into()), Some("3".into())), "node {i}");
     }
-    let changed = |e: &FullEvent| match e {
-        Event::Also(state::Event::Changed { key, .. }) => &*key.name == "load",
+    let changed = |e: &Event| match e {
+        Event::State(state::Event::Changed { key, .. }) => &*key.name == "load",
         _ => false,
     };
     assert_eq!(
@@ -75,8 +74,8 @@ fn values_replicate_and_shared_keys_survive_restart() {
 #[test]
 fn enabling_state_does_not_move_other_stored_rows() {
     let mut net = joined();
-    net.turn(1, |full, cx| share(full, cx, "3")).expect("state is enabled");
-    net.turn(1, |full, cx| full.append(cx, history::Operation::Join, "n1", "ops"))
+    net.turn(1, |stack, cx| share(stack, cx, "3")).expect("state is enabled");
+    net.turn(1, |stack, cx| stack.append(cx, history::Operation::Join, "n1", "ops"))
         .expect("the entry is accepted");
     net.run(5 * SECOND);
     let rows = |prefix: u8| net.disk(1).keys().filter(|key| key[0] == prefix).count();
@@ -99,9 +98,9 @@ fn a_node_without_state_is_a_member_like_any_other() {
     let mut net = Cluster::joined(N, 8 * SECOND, |process| {
         if process.index == 3 { process.full() } else { process.stateful() }
     });
-    net.turn(2, |full, cx| set(full, cx, "load", "0.7")).expect("state is enabled");
+    net.turn(2, |stack, cx| set(stack, cx, "load", "0.7")).expect("state is enabled");
     assert_eq!(
-        net.turn(3, |full, cx| set(full, cx, "load", "1")),
+        net.turn(3, |stack, cx| set(stack, cx, "load", "1")),
         None,
         "node 3 has no endpoint state"
     );
@@ -131,17 +130,17 @@ fn state_checksum_is_always_piggybacked() {
     assert!(timers.len() <= N as usize, "only the expiry timer fires, once per node: {timers:?}");
 }
 
-fn samples() -> Vec<<Full as Protocol>::Message> {
+fn samples() -> Vec<<Stack as Protocol>::Message> {
     let ping = swim::Message::Ping { seq: 1, digest: 2 };
     let syn = Syn { first: PeerId(1), last: PeerId(9), digests: vec![] };
     let sums = RangeChecksums { first: PeerId(1), parts: vec![(PeerId(9), 5)] };
     vec![
         Message::Swim(ping),
-        Message::Own(history::Message::Digest { digest: 7 }),
-        Message::Also(state::Message::Checksum { sum: 7 }),
-        Message::Also(state::Message::RangeChecksums(sums)),
-        Message::Also(state::Message::Syn(syn)),
-        Message::Also(state::Message::Echo { generation: 3 }),
+        Message::History(history::Message::Digest { digest: 7 }),
+        Message::State(state::Message::Checksum { sum: 7 }),
+        Message::State(state::Message::RangeChecksums(sums)),
+        Message::State(state::Message::Syn(syn)),
+        Message::State(state::Message::Echo { generation: 3 }),
     ]
 }
 
@@ -152,12 +151,13 @@ fn messages_are_decoded_by_tag() {
 
 #[test]
 fn passes_conformance_tests() {
-    let mut test = Conformance::<Full>::new(22, 8_000);
-    test.before_join = |site, full, cx| {
-        share(full, cx, &site.to_string()).expect("state is enabled");
+    let mut test = Conformance::new(22, 8_000);
+    test.before_join = |site, stack, cx| {
+        share(stack, cx, &site.to_string()).expect("state is enabled");
     };
-    test.other_size =
-        |full| full.history().log().len() + full.state().map_or(0, state::State::tracked_entries);
+    test.other_size = |stack| {
+        stack.history().log().len() + stack.state().map_or(0, state::State::tracked_entries)
+    };
     test.check(|process| process.stateful(), &samples());
 }
 
@@ -166,7 +166,7 @@ fn passes_conformance_tests() {
 fn phi_detector_decides_liveness() {
     let mut net = with_detector(state::Detector::Phi);
     net.run(60 * SECOND);
-    let alive = |net: &Cluster<Full>, i: u32, of: u32| {
+    let alive = |net: &Cluster, i: u32, of: u32| {
         net.site(i).state().expect("state is enabled").is_alive(id(of))
     };
     for i in 1..=N {
@@ -174,7 +174,7 @@ fn phi_detector_decides_liveness() {
     }
     net.kill(3);
     net.run(10 * SECOND);
-    let dead = |net: &Cluster<Full>| net.site(1).swim().member(id(3)).is_some_and(|m| !m.is_live());
+    let dead = |net: &Cluster| net.site(1).swim().member(id(3)).is_some_and(|m| !m.is_live());
     assert!(
         dead(&net) && alive(&net, 1, 3),
         "membership detects the failure first, but does not decide"
@@ -205,17 +205,17 @@ fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
     assert!(last.node == of && !last.alive, "{last:?}");
 }
 
-fn publish(net: &mut Cluster<Full>, site: u32, key: &str, value: &str) {
-    net.turn(site, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value)))
+fn publish(net: &mut Cluster, site: u32, key: &str, value: &str) {
+    net.turn(site, |stack, cx| stack.in_state(cx, |state, cx| state.set(cx, key, value)))
         .unwrap()
         .unwrap();
 }
 
-fn copy_of(net: &Cluster<Full>, site: u32, owner: u32) -> Option<state::Endpoint> {
+fn copy_of(net: &Cluster, site: u32, owner: u32) -> Option<state::Endpoint> {
     net.site(site).state().unwrap().snapshot_of(id(owner))
 }
 
-fn has_converged(net: &Cluster<Full>, owner: u32) -> bool {
+fn has_converged(net: &Cluster, owner: u32) -> bool {
     (1..=N).all(|site| copy_of(net, site, owner) == copy_of(net, owner, owner))
 }
 
@@ -243,12 +243,12 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
 #[test]
 fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
     let mut net = joined();
-    let limit = |net: &mut Cluster<Full>, max| {
+    let limit = |net: &mut Cluster, max| {
         let schemas = BTreeMap::from([(
             state::Key::own("workers"),
             state::Schema::Int { min: 0, max, max_change_per_s: None },
         )]);
-        net.turn(2, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
+        net.turn(2, |stack, cx| stack.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
     limit(&mut net, 100);
     publish(&mut net, 1, "workers", "150");
@@ -263,13 +263,13 @@ fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
 fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
     let mut net = joined();
     publish(&mut net, 2, "role", "primary");
-    net.turn(2, |full, cx| full.in_state(cx, |state, cx| state.set_in(cx, "app", "size", "3")))
+    net.turn(2, |stack, cx| stack.in_state(cx, |state, cx| state.set_in(cx, "app", "size", "3")))
         .unwrap()
         .unwrap();
     net.run(5 * SECOND);
     net.kill(2);
     net.run(30 * SECOND);
-    net.turn(1, |full, cx| full.force_leave(cx, "n2", true)).unwrap();
+    net.turn(1, |stack, cx| stack.force_leave(cx, "n2", true)).unwrap();
     net.run(10 * SECOND);
     for site in [1, 3, 4, 5] {
         assert_eq!(copy_of(&net, site, 2), None);
@@ -279,7 +279,7 @@ fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
     net.join(2, &[1]);
     net.run(30 * SECOND);
     assert!(has_converged(&net, 2));
-    net.turn(1, |full, cx| full.force_leave(cx, "n3", true)).unwrap();
+    net.turn(1, |stack, cx| stack.force_leave(cx, "n3", true)).unwrap();
     net.run(30 * SECOND);
     assert!(
         has_converged(&net, 3) && net.site(3).state().unwrap().is_running(),

@@ -1,5 +1,4 @@
 //! However fast the keys of a node come and go, peers report only real removals, and converge.
-#![cfg(feature = "state")]
 
 use crate::cluster::SECOND;
 use crate::cluster::world;
@@ -8,7 +7,7 @@ use crate::state_world::{generation, hosts, remove, set, start, state};
 use bruit_proto::{Duration, PeerId, Rng};
 use bruit_sim::{Links, World, id};
 use bruit_stacks::state::{Endpoint, Event};
-use bruit_stacks::{Full, FullEvent};
+use bruit_stacks::{Event as StackEvent, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u32 = 6;
@@ -26,7 +25,7 @@ enum Collisions {
 }
 
 struct Scenario {
-    world: World<Full>,
+    world: World<Stack>,
     rng: Rng,
     /// The current keys of the owner.
     keys: Vec<String>,
@@ -76,10 +75,10 @@ impl Scenario {
         for emitted in self.world.take_events() {
             let at = emitted.node;
             match emitted.event {
-                FullEvent::Also(Event::Restarted(node)) if node == id(OWNER) => {
+                StackEvent::State(Event::Restarted(node)) if node == id(OWNER) => {
                     return Err(format!("node {at} reports a restart"));
                 }
-                FullEvent::Also(Event::Changed { node, key, value }) if node == id(OWNER) => {
+                StackEvent::State(Event::Changed { node, key, value }) if node == id(OWNER) => {
                     if !value.is_empty() {
                         self.watched.insert((at, key.to_string()), value.to_string());
                     } else if self.removed.contains(&*key.name) {

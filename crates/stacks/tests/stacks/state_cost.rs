@@ -1,12 +1,11 @@
 //! The traffic of endpoint state follows the change, not the size of the state or the past.
-#![cfg(feature = "state")]
 
 use crate::cluster::SECOND;
 use crate::cluster::world;
 use crate::effort;
 use crate::state_world::{agree, hosts, remove, set, start, state};
 use bruit_sim::{World, id, name};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::history::Operation;
 use bruit_stacks::state::{Key, Schema};
 use std::ops::Range;
@@ -14,14 +13,14 @@ use std::ops::Range;
 /// The encoded size of one key of [`fill`], which is about that of a service instance.
 const KEY_SIZE: u64 = 101;
 
-fn fill(world: &mut World<Full>, i: u32, keys: Range<u32>) {
+fn fill(world: &mut World<Stack>, i: u32, keys: Range<u32>) {
     for k in keys {
         set(world, i, &format!("key-{k:03}"), &"x".repeat(90));
     }
 }
 
 /// Returns the bytes that `change` causes within ten seconds, above those of an idle cluster.
-fn cost(world: &mut World<Full>, change: impl FnOnce(&mut World<Full>)) -> u64 {
+fn cost(world: &mut World<Stack>, change: impl FnOnce(&mut World<Stack>)) -> u64 {
     let before = world.total_traffic();
     let end = world.now() + 10 * SECOND;
     change(world);
@@ -67,13 +66,13 @@ fn joiner_receives_a_large_state_once() {
 }
 
 /// Starts each of `nodes` in turn, and ends it after it has published a key. Every fourth crashes.
-fn pass_through(world: &mut World<Full>, nodes: Range<u32>) {
+fn pass_through(world: &mut World<Stack>, nodes: Range<u32>) {
     for i in nodes {
         world::start(world, i);
         fill(world, i, 0..1);
         world.run(SECOND / 2);
         if i % 4 != 0 {
-            world.command(i, |full, cx| full.leave(cx));
+            world.command(i, |stack, cx| stack.leave(cx));
         }
         world.run(SECOND / 2);
         world.kill(i);
@@ -87,8 +86,8 @@ fn departed_nodes_are_bounded_and_their_shared_keys_remain() {
     let last = effort::sample_or(150, 1_020);
     let mut world = hosts(last + 2, 1);
     start(&mut world, 0..4);
-    world.command(3, |full, cx| {
-        full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "2").unwrap())
+    world.command(3, |stack, cx| {
+        stack.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "2").unwrap())
     });
     world.run(SECOND);
     world.kill(3);
@@ -130,9 +129,9 @@ fn node_that_rejected_a_shared_value_agrees_on_its_departed_writer() {
     let schemas =
         [(Key::shared("bucket", "w"), Schema::F64 { min: 0.0, max: 9.0, max_change_per_s: None })]
             .into();
-    world.command(1, |full, cx| full.in_state(cx, |state, _| state.set_schemas(schemas)));
-    world.command(3, |full, cx| {
-        full.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "many").unwrap())
+    world.command(1, |stack, cx| stack.in_state(cx, |state, _| state.set_schemas(schemas)));
+    world.command(3, |stack, cx| {
+        stack.in_state(cx, |state, cx| state.set_in(cx, "bucket", "w", "many").unwrap())
     });
     world.run(SECOND);
     world.kill(3);
@@ -148,7 +147,7 @@ fn node_without_a_copy_prunes_a_retired_node() {
     world.run(4_000 * SECOND);
     start(&mut world, [4]);
     assert!(state(&world, 0).get(id(3), "key-000").is_some());
-    world.command(4, |full, cx| full.append(cx, Operation::Prune, &name(3), "ops")).unwrap();
+    world.command(4, |stack, cx| stack.append(cx, Operation::Prune, &name(3), "ops")).unwrap();
     world.run(10 * SECOND);
     assert!((0..3).all(|i| state(&world, i).get(id(3), "key-000").is_none()));
 }

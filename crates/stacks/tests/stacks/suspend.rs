@@ -1,5 +1,4 @@
 //! A suspend of the machine counts as downtime.
-#![cfg(feature = "state")]
 
 use crate::agent_world::{cluster, delete, put, receivers, send};
 use crate::cluster::SECOND;
@@ -8,20 +7,20 @@ use crate::effort;
 use crate::service_world::start;
 use bruit_proto::{Duration, Peers, plant};
 use bruit_sim::{World, id};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::sync::Arc;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const LAPTOP: u32 = 2;
 
-fn minutes_left(world: &World<Full>, i: u32, key: &str) -> Option<u64> {
+fn minutes_left(world: &World<Stack>, i: u32, key: &str) -> Option<u64> {
     let table = world.protocol(i).kv().unwrap().table();
     Some(table.remaining_ttl(table.row(key)?)? / 60_000)
 }
 
 /// Wakes the laptop after the others have collected the tombstones of the keys `expired` and
 /// `revoked`.
-fn after_long_suspend() -> World<Full> {
+fn after_long_suspend() -> World<Stack> {
     let mut world = cluster(3, 1);
     for (key, minutes) in [("expired", 5), ("revoked", 5), ("valid", 60)] {
         put(&mut world, 0, key, Some(minutes * MINUTE));
@@ -133,7 +132,7 @@ fn node_that_wakes_after_all_its_peers_were_replaced_finds_their_successors() {
         start_all(&mut world, SIZE..2 * SIZE, 0);
         world.run(MINUTE);
         for i in (0..SIZE).filter(|i| *i != LAPTOP) {
-            world.command(i, |full, cx| full.leave(cx));
+            world.command(i, |stack, cx| stack.leave(cx));
             world.run(5 * SECOND);
             world.unplug(i);
         }

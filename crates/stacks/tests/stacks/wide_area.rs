@@ -1,13 +1,12 @@
 //! The idle traffic and crash detection of the agent's stack with default settings, on networks
 //! with long round trips.
-#![cfg(feature = "state")]
 
 use crate::cluster::world::{self, Hosts};
 use crate::cluster::{Process, SECOND};
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{Delay, Links, World, id};
 use bruit_stacks::swim::Profile;
-use bruit_stacks::{CoreConfig, Full, kv};
+use bruit_stacks::{CoreConfig, Stack, kv};
 use std::sync::Arc;
 
 const NODES: u32 = 64;
@@ -15,9 +14,10 @@ const NODES: u32 = 64;
 const CRASHES: u32 = 16;
 
 /// Builds the protocols of a default agent.
-fn agent(process: Process) -> Full {
-    let full = process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop));
-    full.with_kv(process.kv(kv::Config::default()), Box::new(drop))
+fn agent(process: Process) -> Stack {
+    let stack =
+        process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop));
+    stack.with_kv(process.kv(kv::Config::default()), Box::new(drop))
 }
 
 /// Returns the idle bytes per second of a node, and the mean time until all nodes have detected a
@@ -31,7 +31,7 @@ fn measure(links: Links) -> (u64, Duration) {
     let mut total = Duration::ZERO;
     for victim in 0..CRASHES {
         world.unplug(victim);
-        let is_known = |world: &mut World<Full>| {
+        let is_known = |world: &mut World<Stack>| {
             (victim + 1..NODES).all(|i| !world.protocol(i).swim().contains(id(victim)))
         };
         total += world.run_until(60 * SECOND, is_known).expect("the crash is detected");

@@ -5,13 +5,13 @@
 //! failure of this test.
 
 use bruit_proto::{Notation, Protocol, Reader, Wire};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 
 /// Checks that a sample is encoded as it was decoded, and returns its line.
 fn describe(hex: &str) -> String {
     let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
     let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
-    let message = <Full as Protocol>::Message::decode(&mut Reader::new(&bytes)).expect(hex);
+    let message = <Stack as Protocol>::Message::decode(&mut Reader::new(&bytes)).expect(hex);
     let mut encoded = Vec::new();
     message.encode(&mut encoded);
     assert_eq!((encoded, message.size()), (bytes.clone(), bytes.len()), "{hex}");

@@ -102,7 +102,7 @@ pub(super) async fn run(
             Ok(Some(entry)) => entry,
             end => break end,
         };
-        if bruit::Full::is_reserved_in_kv(&entry.change.key) {
+        if bruit::stacks::Stack::is_reserved_in_kv(&entry.change.key) {
             reserved += 1;
             continue;
         }

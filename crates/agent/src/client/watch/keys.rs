@@ -4,7 +4,7 @@ use super::session::{Session, unavailable};
 use super::{COALESCE_INTERVAL, Publisher, REFRESH_INTERVAL};
 use crate::client::http::{decode, escape};
 use crate::client::{AGENT_STOPPED, Failure};
-use bruit::Full;
+use bruit::stacks::Stack;
 use bruit_api::kv::{ReplicaStatus, SyncState, WatchEvent, WatchKind};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -100,7 +100,7 @@ impl<'a> Source<'a> {
         if self.is_exact {
             return key == self.prefix;
         }
-        !Full::is_reserved_in_kv(key) || Full::is_reserved_in_kv(self.prefix)
+        !Stack::is_reserved_in_kv(key) || Stack::is_reserved_in_kv(self.prefix)
     }
 
     fn check_replica(

@@ -7,7 +7,8 @@ use crate::routes::state::last_exchange;
 use crate::{Observer, Watched, activity, lock, standing_queries};
 use bruit::capture::notes;
 use bruit::proto::Protocol;
-use bruit::{Direction, Full, Tapped, Traffic};
+use bruit::stacks::Stack;
+use bruit::{Direction, Tapped, Traffic};
 use bruit_api::activity::{Activity, ActivityKind, Size};
 use bruit_api::state::Exchange;
 use futures_util::future::join_all;
@@ -145,7 +146,7 @@ impl Sampler {
         }
         let (from, to) =
             if packet.direction == Direction::Out { (name, peer) } else { (peer, name) };
-        let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &|_| String::new());
+        let (messages, _) = notes::<<Stack as Protocol>::Message>(&packet.body, &|_| String::new());
         self.broadcast(Activity {
             at: Some(name.into()),
             at_ms: Some(at_ms.into()),

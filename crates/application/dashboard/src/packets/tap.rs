@@ -3,7 +3,8 @@
 use crate::unix_ms;
 use bruit::capture::notes;
 use bruit::proto::Protocol;
-use bruit::{Direction, Full, Node, PeerId, Tapped};
+use bruit::stacks::Stack;
+use bruit::{Direction, Node, PeerId, Tapped};
 use bruit_api::observer::{Packet, PacketDirection};
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -57,9 +58,9 @@ async fn packets(node: &Node, last: u64) -> Option<(Samples, u64)> {
 /// Returns the names of those peers that are members.
 async fn names(node: &Node, peers: Vec<PeerId>) -> Option<BTreeMap<PeerId, String>> {
     let name =
-        |full: &Full, id: PeerId| Some((id, full.swim().member(id)?.record.name().to_owned()));
+        |stack: &Stack, id: PeerId| Some((id, stack.swim().member(id)?.record.name().to_owned()));
     node.handle()
-        .inspect(move |full| peers.into_iter().filter_map(|id| name(full, id)).collect())
+        .inspect(move |stack| peers.into_iter().filter_map(|id| name(stack, id)).collect())
         .await
         .ok()
 }
@@ -72,7 +73,7 @@ pub(crate) async fn recent_decoded(node: &Node) -> Vec<Packet> {
     let name =
         |id: PeerId| names.get(&id).map_or_else(|| format!("{id:?}"), |name| (*name).to_owned());
     let describe = |(packet, peer, at_ms): &(Tapped, String, u64)| {
-        let (messages, _) = notes::<<Full as Protocol>::Message>(&packet.body, &name);
+        let (messages, _) = notes::<<Stack as Protocol>::Message>(&packet.body, &name);
         Packet {
             at_ms: *at_ms,
             dir: if packet.direction == Direction::In {

@@ -20,10 +20,10 @@ async fn is_synced(
     snapshot: Arc<bruit::ring::RingSnapshot>,
 ) -> Result<bool, bruit::Stopped> {
     let now = node.now();
-    let check = move |full: &bruit::stacks::Full| {
-        let is_omitted = |id| snapshot.get(id).is_none() && full.ring_member(id).is_some();
-        full.is_ring_synced(now)
-            && !full.swim().members().any(|member| member.is_live() && is_omitted(member.id()))
+    let check = move |stack: &bruit::stacks::Stack| {
+        let is_omitted = |id| snapshot.get(id).is_none() && stack.ring_member(id).is_some();
+        stack.is_ring_synced(now)
+            && !stack.swim().members().any(|member| member.is_live() && is_omitted(member.id()))
     };
     node.handle().inspect(check).await
 }

@@ -4,7 +4,8 @@ use crate::Names;
 use crate::at::At;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use bruit::{CallError, Full, Key, Node, NotRemoved, Value};
+use bruit::stacks::Stack;
+use bruit::{CallError, Key, Node, NotRemoved, Value};
 use bruit_api::access::Scope;
 use bruit_api::state::{Exchange, NewValue, Removed, StateValue};
 use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, body_json};
@@ -29,7 +30,7 @@ pub(crate) async fn set_in(
     Path((namespace, key)): Path<(String, String)>,
     body: Body,
 ) -> JsonResult<StateValue> {
-    caller.require_key(&Full::shared_key_in_kv(&Key::shared(&namespace, &key)))?;
+    caller.require_key(&Stack::shared_key_in_kv(&Key::shared(&namespace, &key)))?;
     let NewValue { value } = body_json(&body)?;
     let version = node.state().set_in(&namespace, &key, &value).await?;
     let value = Value { value: value.into(), version, stamp: None };
@@ -50,7 +51,7 @@ pub(crate) async fn remove_in(
     Path((namespace, key)): Path<(String, String)>,
 ) -> JsonResult<Removed> {
     let key = Key::shared(&namespace, &key);
-    caller.require_key(&Full::shared_key_in_kv(&key))?;
+    caller.require_key(&Stack::shared_key_in_kv(&key))?;
     if let Err(error) = node.state().remove_in(&namespace, &key.name).await {
         return Err(removal_problem(&node, error).await);
     }

@@ -123,7 +123,7 @@ impl Database<'_> {
                 let mut rows = kv
                     .table()
                     .scan(&prefix, after.as_deref())
-                    .filter(|row| !bruit_stacks::Full::is_reserved_in_kv(row.key()));
+                    .filter(|row| !bruit_stacks::Stack::is_reserved_in_kv(row.key()));
                 let keys: Vec<String> =
                     rows.by_ref().take(size).map(|row| row.key().to_owned()).collect();
                 Ok::<_, Refused>((keys, rows.next().is_some()))

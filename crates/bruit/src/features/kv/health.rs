@@ -1,7 +1,7 @@
 //! Decides the health checks of the key-value store.
 
 use bruit_proto::Time;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 
 /// Whether each check passes. The metrics export this, and the agent adds causes and remedies.
 #[derive(Clone, Copy, Debug)]
@@ -18,8 +18,8 @@ pub struct Verdicts {
 
 impl Verdicts {
     /// Runs the checks. Returns `None` if the store is disabled.
-    pub fn of(full: &Full, now: Time) -> Option<Verdicts> {
-        let kv = full.kv()?;
+    pub fn of(stack: &Stack, now: Time) -> Option<Verdicts> {
+        let kv = stack.kv()?;
         Some(Verdicts {
             kv_synced: kv.sync_status(now).ready,
             space: has_space(kv.table().bytes(), kv.max()),

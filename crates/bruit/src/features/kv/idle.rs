@@ -6,7 +6,7 @@ use crate::runtime::handle::CommandSender;
 use crate::runtime::task::ControlMessage;
 use crate::types::error::Stopped;
 use bruit_node::Node;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::Kv;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -30,7 +30,7 @@ struct State {
     due: Vec<Waker>,
     next_id: u64,
     /// `None` before the first watch, and once the node has stopped.
-    commands: Option<CommandSender<Full>>,
+    commands: Option<CommandSender<Stack>>,
     is_scan_queued: bool,
 }
 
@@ -46,7 +46,7 @@ impl IdleWatches {
     }
 
     /// Adds a watch that has read the journal to its end.
-    pub(super) fn add(&self, kv: &Kv, prefix: Arc<str>, commands: CommandSender<Full>) -> Idle {
+    pub(super) fn add(&self, kv: &Kv, prefix: Arc<str>, commands: CommandSender<Stack>) -> Idle {
         let mut state = self.state();
         state.scan(kv);
         state.commands = Some(commands);
@@ -68,7 +68,7 @@ impl IdleWatches {
         drop(state);
         let watches = self.clone();
         commands.send_detached(ControlMessage::Command(Box::new(
-            move |node: &mut Node<Full>, _| {
+            move |node: &mut Node<Stack>, _| {
                 let mut state = watches.state();
                 state.is_scan_queued = false;
                 if let Some(kv) = node.protocol().kv() {

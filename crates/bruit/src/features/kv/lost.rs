@@ -54,7 +54,7 @@ impl Database<'_> {
         let writes: Vec<_> =
             writes.iter().map(|write| (write.key.clone(), write.version)).collect();
         self.handle
-            .command(move |full, cx| full.in_kv(cx, |kv, cx| kv.forget_lost(cx, &writes)))
+            .command(move |stack, cx| stack.in_kv(cx, |kv, cx| kv.forget_lost(cx, &writes)))
             .await?
             .ok_or(CallError::NoKv)
     }

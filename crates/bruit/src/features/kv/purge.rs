@@ -4,7 +4,7 @@ use super::{Database, PurgeOptions, PurgeRefusal, PurgeStage, PurgeStatus};
 use crate::types::error::{CallError, Stopped};
 use bruit_node::text::name_some;
 use bruit_proto::{Context, PeerId, Wall};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::Kv;
 
 /// The maximum number of members that an error message names. The rest are counted.
@@ -38,8 +38,8 @@ impl From<Stopped> for PurgeError {
 }
 
 impl PurgeError {
-    fn refused(full: &Full, reason: PurgeRefusal) -> PurgeError {
-        PurgeError::Refused { members: names(full, reason.peers()), reason }
+    fn refused(stack: &Stack, reason: PurgeRefusal) -> PurgeError {
+        PurgeError::Refused { members: names(stack, reason.peers()), reason }
     }
 }
 
@@ -48,9 +48,9 @@ fn in_parentheses(names: &[String]) -> String {
 }
 
 /// Returns the sorted names of `peers`, with the id for a member that is no longer known.
-fn names(full: &Full, peers: &[PeerId]) -> Vec<String> {
+fn names(stack: &Stack, peers: &[PeerId]) -> Vec<String> {
     let name = |peer: &PeerId| {
-        let member = full.swim().member(*peer).or_else(|| full.swim().missing_member(*peer));
+        let member = stack.swim().member(*peer).or_else(|| stack.swim().missing_member(*peer));
         member.map_or_else(|| peer.to_string(), |member| member.name().to_owned())
     };
     let mut names: Vec<_> = peers.iter().map(name).collect();
@@ -74,14 +74,14 @@ pub struct PurgeProgress {
 }
 
 impl PurgeProgress {
-    pub(crate) fn of(full: &Full) -> Result<Option<PurgeProgress>, CallError> {
-        let status = full.kv().ok_or(CallError::NoKv)?.purge_status();
+    pub(crate) fn of(stack: &Stack) -> Result<Option<PurgeProgress>, CallError> {
+        let status = stack.kv().ok_or(CallError::NoKv)?.purge_status();
         Ok(status.map(|status| PurgeProgress {
             status: status.clone(),
-            waiting_for: names(full, &status.waiting_for),
-            lost_members: full.lost_members(),
+            waiting_for: names(stack, &status.waiting_for),
+            lost_members: stack.lost_members(),
             refusal: match &status.stage {
-                PurgeStage::Refused(reason) => Some(PurgeError::refused(full, reason.clone())),
+                PurgeStage::Refused(reason) => Some(PurgeError::refused(stack, reason.clone())),
                 _ => None,
             },
         }))
@@ -128,13 +128,13 @@ impl Tombstones {
 }
 
 pub(crate) fn start(
-    full: &mut Full,
-    cx: &mut Context<'_, Full>,
+    stack: &mut Stack,
+    cx: &mut Context<'_, Stack>,
     options: PurgeOptions,
 ) -> Result<PurgeProgress, PurgeError> {
-    match full.purge_kv(cx, options).ok_or(CallError::NoKv)? {
-        Ok(id) => result(full, id),
-        Err(reason) => Err(PurgeError::refused(full, reason)),
+    match stack.purge_kv(cx, options).ok_or(CallError::NoKv)? {
+        Ok(id) => result(stack, id),
+        Err(reason) => Err(PurgeError::refused(stack, reason)),
     }
 }
 
@@ -143,8 +143,8 @@ pub(crate) fn has_ended(kv: &Kv, id: u32) -> bool {
 }
 
 /// Returns the progress of the purge `id`, or its refusal as an error.
-pub(crate) fn result(full: &Full, id: u32) -> Result<PurgeProgress, PurgeError> {
-    match PurgeProgress::of(full)?.filter(|progress| progress.status.id == id) {
+pub(crate) fn result(stack: &Stack, id: u32) -> Result<PurgeProgress, PurgeError> {
+    match PurgeProgress::of(stack)?.filter(|progress| progress.status.id == id) {
         None => Err(PurgeError::Superseded),
         Some(PurgeProgress { refusal: Some(error), .. }) => Err(error),
         Some(progress) => Ok(progress),
@@ -183,7 +183,7 @@ impl Database<'_> {
     pub async fn purge(&self, options: PurgeOptions) -> Result<PurgeProgress, PurgeError> {
         let id = self.start_purge(options).await?.status.id;
         self.wait_for(move |kv| has_ended(kv, id).then_some(())).await?;
-        self.handle.inspect(move |full| result(full, id)).await?
+        self.handle.inspect(move |stack| result(stack, id)).await?
     }
 
     /// Starts a [purge](Database::purge) without waiting for it.
@@ -195,7 +195,7 @@ impl Database<'_> {
     /// # Cancel safety
     /// The purge may or may not have started.
     pub async fn start_purge(&self, options: PurgeOptions) -> Result<PurgeProgress, PurgeError> {
-        self.handle.command(move |full, cx| start(full, cx, options)).await?
+        self.handle.command(move |stack, cx| start(stack, cx, options)).await?
     }
 
     /// Returns the progress of the last purge that was requested on this node since it started.

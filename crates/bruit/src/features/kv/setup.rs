@@ -9,8 +9,8 @@ use crate::node::settings::Builder;
 use crate::runtime::driver::Local;
 use crate::types::error::StartError;
 use bruit_proto::{PeerId, Restored};
-use bruit_stacks::Full;
 use bruit_stacks::Membership;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::Kv;
 use bruit_stacks::parts::{KvPart, Parts};
 use std::sync::Arc;
@@ -78,7 +78,7 @@ pub(in crate::features) fn prepare(plan: &Plan<'_>) -> Prepared {
 impl Feature for Setup {
     /// Builds the database from its rows, which takes seconds for millions of keys.
     fn restore(&mut self, me: PeerId, restored: &mut Restored) {
-        let rows = Full::take_kv(restored);
+        let rows = Stack::take_kv(restored);
         let mut replica = KvPart::restore(me, self.config.clone(), self.has_seeds, rows).replica;
         replica.limit_memory(memory::cap(self.memory_limit));
         self.replica = Some(replica);

@@ -6,7 +6,7 @@ use crate::runtime::handle::CommandSender;
 use crate::runtime::request::{ChangeWaiter, Request};
 use crate::runtime::watch;
 use crate::types::error::Stopped;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{Change, Kv};
 use futures_core::Stream;
 use std::collections::VecDeque;
@@ -55,7 +55,7 @@ pub enum WatchEvent {
 #[must_use = "a watch does nothing unless it is polled"]
 pub struct Watch {
     /// Not a [`Node`](crate::Node), which would keep the node running.
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     waiters: Arc<Waiters>,
     changed: watch::Receiver<()>,
     change_waiter: ChangeWaiter,
@@ -134,7 +134,7 @@ impl std::fmt::Debug for Watch {
 
 impl Watch {
     pub(super) fn new(
-        commands: CommandSender<Full>,
+        commands: CommandSender<Stack>,
         waiters: Arc<Waiters>,
         prefix: &str,
         from: Cursor,
@@ -202,8 +202,8 @@ impl Watch {
         let selection = self.selection.clone();
         let waiters = Arc::clone(&self.waiters);
         let commands = self.commands.clone();
-        self.request.send(&self.commands, move |full: &Full| {
-            let Some(kv) = full.kv() else { return (None, Some(Wait::Sync)) };
+        self.request.send(&self.commands, move |stack: &Stack| {
+            let Some(kv) = stack.kv() else { return (None, Some(Wait::Sync)) };
             let page = position.read(kv, &selection, waiters.syncs.load(Ordering::Relaxed));
             let wait = match &page {
                 None => Some(Wait::Sync),

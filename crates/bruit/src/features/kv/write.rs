@@ -6,7 +6,7 @@ use super::{
 use crate::node::release::ReleaseOnDrop;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::kv::{Accepted, MAX_CHANGES, Mutation, Row};
 use bruit_stacks::state::Key;
 use std::collections::BTreeSet;
@@ -227,12 +227,12 @@ impl Change {
 
 /// Applies `changes` within one turn of the node. Returns `None` if all of them were skipped.
 fn apply(
-    full: &mut Full,
-    cx: &mut Context<'_, Full>,
+    stack: &mut Stack,
+    cx: &mut Context<'_, Stack>,
     changes: Vec<Change>,
     ack: Option<Ack>,
 ) -> Result<Option<Accepted>, CallError> {
-    let kv = full.kv().ok_or(CallError::NoKv)?;
+    let kv = stack.kv().ok_or(CallError::NoKv)?;
     kv.check_readable()?;
     if !(1..=MAX_CHANGES).contains(&changes.len()) {
         return Err(Refused::TooMany(changes.len()).into());
@@ -254,7 +254,7 @@ fn apply(
         mutations.push(Mutation { key: change.key, value: change.value, ttl, only_if });
     }
     while !mutations.is_empty() {
-        let refused = match full.write(cx, &mutations, ack).ok_or(CallError::NoKv)? {
+        let refused = match stack.write(cx, &mutations, ack).ok_or(CallError::NoKv)? {
             Ok(accepted) => return Ok(Some(accepted)),
             Err(refused) => refused,
         };
@@ -309,11 +309,11 @@ impl Waiters {
     /// Applies a write. Returns `None` if all of its changes were skipped.
     pub(crate) fn submit(
         &self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut Context<'_, Stack>,
         ValidWrite { changes, ack }: ValidWrite,
     ) -> Result<Option<PendingWrite>, CallError> {
-        Ok(apply(full, cx, changes, ack)?
+        Ok(apply(stack, cx, changes, ack)?
             .map(|accepted| self.register(accepted, ack.map_or(1, |ack| ack.nodes))))
     }
 
@@ -321,14 +321,14 @@ impl Waiters {
     /// refuse that write.
     pub(crate) fn submit_shared<R>(
         &self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut Context<'_, Stack>,
         (key, value): (&Key, Option<&str>),
-        change: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError>,
+        change: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, CallError>,
     ) -> Result<(R, Option<PendingWrite>), CallError> {
-        full.check_store_accepts(key, value)?;
-        let result = change(full, cx)?;
-        Ok((result, full.confirm_shared_write(cx, key).map(|accepted| self.register(accepted, 1))))
+        stack.check_store_accepts(key, value)?;
+        let result = change(stack, cx)?;
+        Ok((result, stack.confirm_shared_write(cx, key).map(|accepted| self.register(accepted, 1))))
     }
 }
 
@@ -347,14 +347,14 @@ impl Database<'_> {
     ) -> Result<R, CallError>
     where
         R: Send + 'static,
-        F: FnOnce(&mut Full, &mut Context<'_, Full>) -> Result<R, CallError> + Send + 'static,
+        F: FnOnce(&mut Stack, &mut Context<'_, Stack>) -> Result<R, CallError> + Send + 'static,
     {
         let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
         self.check_storage()?;
         let (result, pending) = self
             .handle
-            .command(move |full, cx| {
-                waiters.submit_shared(full, cx, (&key, value.as_deref()), change)
+            .command(move |stack, cx| {
+                waiters.submit_shared(stack, cx, (&key, value.as_deref()), change)
             })
             .await??;
         if let Some(pending) = pending {
@@ -382,12 +382,12 @@ impl Database<'_> {
         let write = write.validate()?;
         self.check_storage()?;
         let commands = write.ack.map(|_| self.handle.commands().clone());
-        let submit = move |full: &mut Full, cx: &mut Context<'_, Full>| {
-            let Some(pending) = waiters.submit(full, cx, write)? else { return Ok(None) };
+        let submit = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
+            let Some(pending) = waiters.submit(stack, cx, write)? else { return Ok(None) };
             let id = pending.accepted.id;
             let slot = commands.map(|commands| {
-                ReleaseOnDrop::new(commands, move |full, cx| {
-                    _ = full.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))
+                ReleaseOnDrop::new(commands, move |stack, cx| {
+                    _ = stack.in_kv(cx, |kv, cx| kv.cancel_acks(cx, id))
                 })
             });
             Ok::<_, CallError>(Some((pending, slot)))

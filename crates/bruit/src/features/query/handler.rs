@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::runtime::clock::Clock;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::platform::Platform;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::query::Request;
 use futures_core::Stream;
 use std::fmt;
@@ -30,7 +30,7 @@ pub struct Handler {
     id: HandlerId,
     router: Arc<Router>,
     requests: mpsc::Receiver<Request>,
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     clock: Arc<Clock>,
     platform: Arc<dyn Platform>,
 }
@@ -114,7 +114,7 @@ pub struct IncomingQuery {
     platform: Arc<dyn Platform>,
     router: Arc<Router>,
     /// `None` once the query is answered.
-    commands: Option<CommandSender<Full>>,
+    commands: Option<CommandSender<Stack>>,
 }
 
 impl IncomingQuery {
@@ -178,7 +178,7 @@ impl IncomingQuery {
         if let Some(commands) = self.commands.take() {
             let id = self.id();
             let router = Arc::clone(&self.router);
-            run_detached(&commands, move |full, cx| router.answer(full, cx, id, outcome));
+            run_detached(&commands, move |stack, cx| router.answer(stack, cx, id, outcome));
         }
     }
 }

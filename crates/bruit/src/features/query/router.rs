@@ -4,7 +4,7 @@ use super::{InvalidQuery, Outcome, Query, QueryError, QueryId, Replies, Reply};
 use crate::runtime::handle::CommandSender;
 use crate::types::error::Stopped;
 use bruit_proto::Context;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::query::{Listener, Request, check_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -71,26 +71,26 @@ impl Router {
 
     pub(crate) fn answer(
         &self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut Context<'_, Stack>,
         id: QueryId,
         outcome: Outcome,
     ) {
         if let Some(routes) = &mut *self.routes() {
             routes.cancelled.remove(&id);
         }
-        full.answer_query(cx, id, outcome);
+        stack.answer_query(cx, id, outcome);
     }
 
     /// Starts a query. The channel has room for all of its replies, so a slow caller loses none.
     pub(crate) fn ask(
         &self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut Context<'_, Stack>,
         query: Query,
-        commands: Option<CommandSender<Full>>,
+        commands: Option<CommandSender<Stack>>,
     ) -> Result<Replies, InvalidQuery> {
-        let started = full.query(cx, query).expect("each node runs queries")?;
+        let started = stack.query(cx, query).expect("each node runs queries")?;
         let (sender, replies) = mpsc::channel(started.addressed.len());
         if let Some(routes) = &mut *self.routes() {
             routes.callers.insert(started.id, sender);

@@ -11,8 +11,8 @@ use crate::runtime::driver::Local;
 use crate::runtime::watch;
 use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
-use bruit_stacks::Full;
 use bruit_stacks::Membership;
+use bruit_stacks::Stack;
 use bruit_stacks::parts::{Parts, RingPart};
 use std::sync::Arc;
 
@@ -68,11 +68,11 @@ struct ReleaseSlots;
 impl Extension for ReleaseSlots {
     fn on_force_leave(
         &self,
-        full: &mut Full,
-        cx: &mut Context<'_, Full>,
+        stack: &mut Stack,
+        cx: &mut Context<'_, Stack>,
         member: PeerId,
     ) -> Result<(), CallError> {
-        Ok(full.release_claim(cx, member)?)
+        Ok(stack.release_claim(cx, member)?)
     }
 }
 

@@ -11,7 +11,7 @@ use crate::runtime::subscribers::{Events, Subscribers};
 use crate::runtime::watch;
 use crate::types::event::Event;
 use bruit_proto::PeerId;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::ring_membership::{CLAIMS, KEY};
 use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
@@ -83,7 +83,7 @@ impl RingState {
 
 /// Computes the ring again whenever its inputs change.
 async fn compute(
-    commands: CommandSender<Full>,
+    commands: CommandSender<Stack>,
     config: Arc<Config>,
     mut events: Events<Event>,
     snapshot: watch::Sender<Arc<RingSnapshot>>,
@@ -116,7 +116,7 @@ async fn compute(
             let compared = Arc::clone(&next);
             commands
                 .call(move |node, now| {
-                    node.command(now, |full, _| full.compare_ring(&compared, &config))
+                    node.command(now, |stack, _| stack.compare_ring(&compared, &config))
                 })
                 .await
                 .ok()?;

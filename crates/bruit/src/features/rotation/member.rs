@@ -15,7 +15,7 @@ use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use bruit_node::rotation::{Change, Keys, Reply, Request, Status};
 use bruit_node::{KeyId, KeyRing};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -31,8 +31,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The encryption keys of a running node. They do not keep it running.
 pub(super) struct NodeKeys {
     pub(super) messenger: Messenger,
-    commands: CommandSender<Full>,
-    switch: EncryptionSwitch<Full>,
+    commands: CommandSender<Stack>,
+    switch: EncryptionSwitch<Stack>,
     storage: StorageMonitor,
     files: Option<SmallFiles>,
     /// Why the keys in use are not in the data directory, if there is one. It can be read while a
@@ -199,9 +199,9 @@ impl NodeKeys {
         let error = error.or_else(|| self.storage_problem());
         let retired = state.required_keys()?.retired();
         let reply = self.commands.call(move |node, _| {
-            let full = node.protocol();
-            let last_leave = last_leave(full.history().log().iter());
-            Reply { status, members: known_members(full), last_leave, retired, error, key }
+            let stack = node.protocol();
+            let last_leave = last_leave(stack.history().log().iter());
+            Reply { status, members: known_members(stack), last_leave, retired, error, key }
         });
         reply.await.ok()
     }
@@ -253,7 +253,7 @@ impl NodeKeys {
         let status = state.status(self.files.is_some());
         self.status.send_replace(status.clone());
         let published = self.commands.call(move |node, now| {
-            node.command(now, |full, cx| publication::publish(full, cx, status.as_ref()));
+            node.command(now, |stack, cx| publication::publish(stack, cx, status.as_ref()));
         });
         published.await
     }
@@ -297,18 +297,18 @@ impl State {
 
 /// Puts keys into effect, and renews the connections that were made with the previous ones.
 pub(super) async fn set_encryption(
-    switch: &EncryptionSwitch<Full>,
+    switch: &EncryptionSwitch<Stack>,
     mode: Encrypt,
     keys: Option<KeyRing>,
 ) -> Result<(), CallError> {
     switch.set(mode, keys).await?;
-    Ok(switch.commands.call(|node, now| node.command(now, Full::renew_connections)).await?)
+    Ok(switch.commands.call(|node, now| node.command(now, Stack::renew_connections)).await?)
 }
 
 /// Returns the number of members that are live or missing.
-pub(super) fn known_members(full: &Full) -> u32 {
-    let live = full.swim().members().filter(|member| member.is_live()).count();
-    (live + full.swim().missing_members().count()) as u32
+pub(super) fn known_members(stack: &Stack) -> u32 {
+    let live = stack.swim().members().filter(|member| member.is_live()).count();
+    (live + stack.swim().missing_members().count()) as u32
 }
 
 fn describe(change: &Change) -> &'static str {

@@ -10,7 +10,7 @@ use crate::runtime::platform::Platform;
 use crate::types::error::CallError;
 use bruit_node::rotation::{Message, Reply, Request};
 use bruit_proto::PeerId;
-use bruit_proto::reserved::KEY_ROTATION_PORT;
+use bruit_stacks::unicast::KEY_ROTATION_PORT;
 use bruit_stacks::unicast::Undelivered;
 use std::collections::BTreeMap;
 use std::future::poll_fn;

@@ -3,7 +3,7 @@
 
 use bruit_node::rotation::Status;
 use bruit_proto::{Context, PeerId};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::swim::Member;
 
 #[cfg(feature = "state")]
@@ -17,14 +17,14 @@ pub(super) struct Published {
 }
 
 /// Returns all members, starting with this node, and what each has published.
-pub(super) fn members(full: &Full) -> Vec<(Member, Published)> {
-    let published = |member: &Member| read(full, member.id()).unwrap_or_default();
-    full.swim().members().map(|member| (member.clone(), published(member))).collect()
+pub(super) fn members(stack: &Stack) -> Vec<(Member, Published)> {
+    let published = |member: &Member| read(stack, member.id()).unwrap_or_default();
+    stack.swim().members().map(|member| (member.clone(), published(member))).collect()
 }
 
 #[cfg(feature = "state")]
-fn read(full: &Full, member: PeerId) -> Option<Published> {
-    let state = full.state()?;
+fn read(stack: &Stack, member: PeerId) -> Option<Published> {
+    let state = stack.state()?;
     Some(Published {
         has_state: state.endpoint(member).is_some_and(|endpoint| !endpoint.is_blank()),
         status: state.get(member, STATE_KEY).and_then(|entry| Status::parse(&entry.value)),
@@ -33,13 +33,13 @@ fn read(full: &Full, member: PeerId) -> Option<Published> {
 
 /// Publishes this node's status, if it has changed.
 #[cfg(feature = "state")]
-pub(super) fn publish(full: &mut Full, cx: &mut Context<'_, Full>, status: Option<&Status>) {
-    let Some(state) = full.state() else { return };
+pub(super) fn publish(stack: &mut Stack, cx: &mut Context<'_, Stack>, status: Option<&Status>) {
+    let Some(state) = stack.state() else { return };
     let value = status.map(Status::to_string);
-    if state.get(full.swim().me().id(), STATE_KEY).map(|entry| entry.value.to_string()) == value {
+    if state.get(stack.swim().me().id(), STATE_KEY).map(|entry| entry.value.to_string()) == value {
         return;
     }
-    let error = full.in_state(cx, |state, cx| match &value {
+    let error = stack.in_state(cx, |state, cx| match &value {
         Some(value) => state.advertise(cx, STATE_KEY, value).err().map(|error| error.to_string()),
         None => state.remove(cx, STATE_KEY).err().map(|error| error.to_string()),
     });
@@ -49,9 +49,9 @@ pub(super) fn publish(full: &mut Full, cx: &mut Context<'_, Full>, status: Optio
 }
 
 #[cfg(not(feature = "state"))]
-fn read(_: &Full, _: PeerId) -> Option<Published> {
+fn read(_: &Stack, _: PeerId) -> Option<Published> {
     None
 }
 
 #[cfg(not(feature = "state"))]
-pub(super) fn publish(_: &mut Full, _: &mut Context<'_, Full>, _: Option<&Status>) {}
+pub(super) fn publish(_: &mut Stack, _: &mut Context<'_, Stack>, _: Option<&Status>) {}

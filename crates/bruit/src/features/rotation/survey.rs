@@ -16,7 +16,7 @@ use bruit_node::KeyId;
 use bruit_node::rotation::{Request, Status};
 use bruit_proto::{PeerId, Wall};
 use bruit_stacks::swim::{Member, Status as Liveness};
-use bruit_stacks::{Full, lifecycle};
+use bruit_stacks::{Stack, lifecycle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -96,7 +96,7 @@ pub(super) async fn survey(
 
         // Read the members again, to include those that have joined or failed meanwhile.
         let now = node.handle().platform().wall_clock();
-        let view = node.handle().inspect(move |full| View::read(full, now)).await?;
+        let view = node.handle().inspect(move |stack| View::read(stack, now)).await?;
         let mut survey = view.assess(&mut answers);
         let is_member = node.lifecycle().phase == lifecycle::Phase::Member && !is_leaving;
         if survey.obstacles.is_empty() && !is_member {
@@ -126,20 +126,20 @@ struct View {
 }
 
 impl View {
-    fn read(full: &Full, now: Wall) -> View {
-        let members = publication::members(full);
+    fn read(stack: &Stack, now: Wall) -> View {
+        let members = publication::members(stack);
         let listed: BTreeSet<PeerId> = members.iter().map(|(member, _)| member.id()).collect();
-        let history: Vec<_> = full.history().log().iter().cloned().collect();
+        let history: Vec<_> = stack.history().log().iter().cloned().collect();
         let left = recently_left(&history, now).into_iter().map(|name| (name, Reason::Left));
         // A member that died too long ago to be listed may still run behind a partition.
-        let missing = full.swim().missing_members().map(|member| (member.name(), Reason::Dead));
+        let missing = stack.swim().missing_members().map(|member| (member.name(), Reason::Dead));
         let unlisted = left
             .chain(missing)
             .filter(|(name, _)| !listed.contains(&PeerId::named(name)))
             .map(|(name, reason)| obstacle(name, reason, None))
             .collect();
         let last_leave = last_leave(&history);
-        View { members, unlisted, known_members: known_members(full), last_leave }
+        View { members, unlisted, known_members: known_members(stack), last_leave }
     }
 
     /// Judges each member. Removes the answers that are worth asking for again.

@@ -55,9 +55,9 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
 }
 
 async fn local_instances(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let read = node.handle().inspect(|full| {
+    let read = node.handle().inspect(|stack| {
         let mut local: BTreeMap<String, Vec<Status>> = BTreeMap::new();
-        for service in full.local_services() {
+        for service in stack.local_services() {
             local.entry(label(service.name())).or_default().push(service.status());
         }
         local

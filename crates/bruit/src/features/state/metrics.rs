@@ -21,8 +21,8 @@ struct Usage {
 }
 
 pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let look = node.handle().inspect(|full| {
-        let state = full.state()?;
+    let look = node.handle().inspect(|stack| {
+        let state = stack.state()?;
         let mut usage = Usage::default();
         for (node, endpoint) in state.nodes() {
             let count =

@@ -9,8 +9,8 @@ use crate::runtime::driver::Local;
 use crate::types::error::StartError;
 use crate::types::event::Event;
 use bruit_proto::Context;
-use bruit_stacks::Full;
 use bruit_stacks::Membership;
+use bruit_stacks::Stack;
 use bruit_stacks::parts::Parts;
 use bruit_stacks::state::{Config, Key};
 use std::sync::Arc;
@@ -29,9 +29,9 @@ pub(crate) struct Required;
 struct InitialKeys(Vec<(Key, String)>);
 
 impl Extension for InitialKeys {
-    fn on_start(&self, full: &mut Full, cx: &mut Context<'_, Full>) -> Result<(), StartError> {
+    fn on_start(&self, stack: &mut Stack, cx: &mut Context<'_, Stack>) -> Result<(), StartError> {
         for (key, value) in &self.0 {
-            operations::set(full, cx, key, value).map_err(|source| StartError::StateKey {
+            operations::set(stack, cx, key, value).map_err(|source| StartError::StateKey {
                 key: key.name.to_string(),
                 source: Box::new(source),
             })?;
@@ -120,7 +120,7 @@ impl Feature for Setup {
 
 /// Converts an endpoint state event. Liveness changes are dropped, because membership already
 /// reports them.
-pub(crate) fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -> Option<Event> {
+pub(crate) fn from_state_event(stack: &Stack, event: bruit_stacks::state::Event) -> Option<Event> {
     let bruit_stacks::state::Event::Changed { node, key, value } = event else { return None };
     if bruit_stacks::state::is_marker(&key, &value) {
         return None;
@@ -132,7 +132,7 @@ pub(crate) fn from_state_event(full: &Full, event: bruit_stacks::state::Event) -
             state.get(node, &key.name).is_some()
         }
     };
-    let removed = value.is_empty() && !full.state().is_some_and(has_value);
+    let removed = value.is_empty() && !stack.state().is_some_and(has_value);
     Some(if removed {
         Event::StateRemoved { node, key }
     } else {

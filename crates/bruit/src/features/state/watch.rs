@@ -5,7 +5,7 @@ use crate::node::events::SETUP_LOG_TARGET;
 use crate::node::member_watch::{Snapshots, affects_members};
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Record, Tags};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use futures_core::Stream;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -76,8 +76,8 @@ impl StateWatch {
         };
         let wanted = Arc::clone(&prefix);
         let warning = Once::new();
-        let read = move |full: &Full| {
-            if full.state().is_none() {
+        let read = move |stack: &Stack| {
+            if stack.state().is_none() {
                 warning.call_once(|| {
                     warn!(
                         target: SETUP_LOG_TARGET,
@@ -85,7 +85,7 @@ impl StateWatch {
                     );
                 });
             }
-            live_members(full, &wanted)
+            live_members(stack, &wanted)
         };
         StateWatch { prefix, snapshots: Snapshots::new(node, is_affected, read) }
     }
@@ -115,10 +115,10 @@ impl std::fmt::Debug for StateWatch {
     }
 }
 
-fn live_members(full: &Full, prefix: &str) -> Vec<MemberState> {
+fn live_members(stack: &Stack, prefix: &str) -> Vec<MemberState> {
     let mut members = Vec::new();
-    for member in full.swim().members().filter(|member| member.is_live()) {
-        let keys = full.own_keys(member.id(), prefix);
+    for member in stack.swim().members().filter(|member| member.is_live()) {
+        let keys = stack.own_keys(member.id(), prefix);
         members.push(MemberState {
             record: Arc::clone(&member.record),
             keys: keys.map(|(key, it)| (Arc::clone(&key.name), Arc::clone(&it.value))).collect(),

@@ -5,11 +5,11 @@ use crate::node::metrics::Exposition;
 use crate::types::error::Stopped;
 
 pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let look = node.handle().inspect(|full| {
+    let look = node.handle().inspect(|stack| {
         (
-            full.events().counters(),
-            full.events().missed(),
-            full.core().carrier().map(|carrier| carrier.sent()),
+            stack.events().counters(),
+            stack.events().missed(),
+            stack.carrier().map(|carrier| carrier.sent()),
         )
     });
     let (c, missed, carried) = look.await?;

@@ -42,9 +42,9 @@ impl Transitions {
 }
 
 pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let counts = node.handle().inspect(|full| {
+    let counts = node.handle().inspect(|stack| {
         STATUSES.map(|(status, name)| {
-            (name, full.swim().members().filter(|member| member.status == status).count())
+            (name, stack.swim().members().filter(|member| member.status == status).count())
         })
     });
     let counts = counts.await?.map(|(name, n)| (format!("state=\"{name}\""), n));
@@ -57,7 +57,7 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
 }
 
 async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let slowdown = node.handle().inspect(|full| full.swim().slowdown()).await?;
+    let slowdown = node.handle().inspect(|stack| stack.swim().slowdown()).await?;
     page.gauge(
         "probe_slowdown",
         "The factor by which slow round trips lengthen failure detection; 1 is normal.",

@@ -6,7 +6,7 @@ use crate::runtime::interfaces::Interfaces;
 use crate::runtime::sockets::Sockets;
 use crate::types::error::{StartError, Stopped};
 use bruit_proto::{BadRecord, Record};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use ipnet::IpNet;
 use std::cell::LazyCell;
 use std::net::SocketAddr;
@@ -74,7 +74,7 @@ impl Configured {
     }
 
     /// A node whose machine has lost all addresses in the networks keeps advertising the last ones.
-    pub(super) async fn follow(&self, node: &CommandSender<Full>) -> Result<(), Stopped> {
+    pub(super) async fn follow(&self, node: &CommandSender<Stack>) -> Result<(), Stopped> {
         while self.bound.ip().is_unspecified() && self.networks().next().is_some() {
             sleep(CHECK_INTERVAL).await;
             let addresses = self.resolve();

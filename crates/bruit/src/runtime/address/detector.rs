@@ -8,7 +8,7 @@ use crate::runtime::handle::CommandSender;
 use crate::runtime::resolve::resolve_all;
 use crate::runtime::watch;
 use crate::types::error::{StartError, Stopped};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::swim::Unreachable;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl Detector {
     }
 
     /// Repeats the choice for as long as the node runs.
-    pub(super) async fn follow(&self, node: &CommandSender<Full>) -> Result<(), Stopped> {
+    pub(super) async fn follow(&self, node: &CommandSender<Stack>) -> Result<(), Stopped> {
         let repeat = async {
             loop {
                 self.revise(node, Destinations::of(&self.seeds), Memory::Kept).await?;
@@ -79,7 +79,7 @@ impl Detector {
     /// A later correction may not reach them, since it goes to the addresses that they advertise.
     pub(super) async fn prepare_join(
         &self,
-        node: &CommandSender<Full>,
+        node: &CommandSender<Stack>,
         contacts: &[SocketAddr],
     ) -> Result<(), Stopped> {
         // A node with peers has an address to lose, so for it only a completed join counts.
@@ -94,7 +94,7 @@ impl Detector {
     /// Makes the next choice, and advertises its result.
     async fn revise(
         &self,
-        node: &CommandSender<Full>,
+        node: &CommandSender<Stack>,
         to: Destinations,
         memory: Memory,
     ) -> Result<(), Stopped> {

@@ -4,7 +4,7 @@ use super::choice::{Current, Routes, choose};
 use crate::runtime::interfaces::{
     DISCARD_PORT, Interfaces, can_bind, is_link_local, is_temporary, routes_to_itself, source_for,
 };
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use std::cell::LazyCell;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -33,11 +33,11 @@ impl Destinations {
     }
 
     /// Adds the seeds and the live members that a running node has now.
-    pub(super) fn extend(mut self, full: &Full) -> Destinations {
-        let live = full.swim().members().skip(1).filter(|member| member.is_live());
+    pub(super) fn extend(mut self, stack: &Stack) -> Destinations {
+        let live = stack.swim().members().skip(1).filter(|member| member.is_live());
         let members = live.flat_map(|member| member.record.addresses()).copied();
         self.members = members.take(MAX_CONSULTED).collect();
-        self.seeds.extend(full.lifecycle().seed_addresses().take(MAX_CONSULTED));
+        self.seeds.extend(stack.lifecycle().seed_addresses().take(MAX_CONSULTED));
         self
     }
 }

@@ -1,7 +1,7 @@
 //! Simulated nodes with the lifecycle of an agent.
 
 use bruit::lifecycle::{Phase, Wait};
-use bruit::stacks::Full;
+use bruit::stacks::Stack;
 use bruit::stacks::lifecycle::{Config, Seed};
 use bruit::testkit::Cluster;
 use bruit::{CoreConfig, Local, Profile};
@@ -38,7 +38,7 @@ impl Agents {
                 has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
             config.may_be_seed = true;
             config.bootstrap_expect = bootstrap_expect;
-            Full::full(
+            Stack::new(
                 local.seed,
                 CoreConfig::of(profile),
                 Default::default(),
@@ -71,7 +71,7 @@ impl Agents {
         let others = self.seeds[i as usize].iter().filter(|seed| **seed != i);
         let seeds: Vec<Seed> =
             others.map(|seed| Seed::at(world.contact(i, *seed), world.address(*seed))).collect();
-        world.command(i, |full, cx| full.report_seeds(cx, &seeds));
+        world.command(i, |stack, cx| stack.report_seeds(cx, &seeds));
     }
 
     pub(super) fn restart(&mut self, i: u32) {

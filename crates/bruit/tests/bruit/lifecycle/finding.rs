@@ -4,7 +4,7 @@ use super::agents::{Agents, STEP, secs};
 use crate::effort;
 use bruit::Profile;
 use bruit::lifecycle::{Phase, Wait};
-use bruit::stacks::Full;
+use bruit::stacks::Stack;
 use bruit::stacks::kv::Mutation;
 use bruit::stacks::lifecycle::Seed;
 use bruit::testkit::{Cluster, Links};
@@ -17,7 +17,7 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
         |cluster| cluster.world().unplug(0),
         |cluster| {
             cluster.kill(0);
-            cluster.command(1, |full, cx| full.force_leave(cx, "node-000", true)).unwrap();
+            cluster.command(1, |stack, cx| stack.force_leave(cx, "node-000", true)).unwrap();
         },
     ];
     for (seed, (n, remove)) in
@@ -26,7 +26,7 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
         let mut agents = Agents::star(n, seed);
         let put =
             [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
-        agents.cluster.command(1, |full, cx| full.write(cx, &put, None)).unwrap().unwrap();
+        agents.cluster.command(1, |stack, cx| stack.write(cx, &put, None)).unwrap().unwrap();
         remove(&mut agents.cluster);
         agents.cluster.run(secs(700));
         agents.cluster.world().set_links(Links { udp_loss_ppm: 100_000, ..Links::default() });
@@ -35,13 +35,13 @@ fn rebuilt_seed_is_found_before_it_forms_a_cluster() {
         for _ in 0..2_000 {
             agents.cluster.run(STEP);
             let is_member = agents.phase(0) == Phase::Member;
-            let full = agents.cluster.protocol(0);
+            let stack = agents.cluster.protocol(0);
             assert!(
-                !is_member || full.swim().members().filter(|member| member.is_live()).count() == n,
+                !is_member || stack.swim().members().filter(|member| member.is_live()).count() == n,
                 "seed {seed}"
             );
             assert!(
-                full.kv().unwrap().get("k").ok().is_none_or(|row| row.is_some()),
+                stack.kv().unwrap().get("k").ok().is_none_or(|row| row.is_some()),
                 "seed {seed}"
             );
         }
@@ -130,7 +130,7 @@ fn a_seed_that_is_searching_confirms_nobody() {
         [1, 2, 3].map(|i| agents.wait(i)),
         [Wait::Seeds, Wait::SeedsSearching, Wait::SeedsSearching].map(Some)
     );
-    agents.cluster.command(1, Full::bootstrap);
+    agents.cluster.command(1, Stack::bootstrap);
     assert!(agents.until_members(1..4) < secs(1));
 }
 
@@ -219,7 +219,7 @@ fn a_newcomer_does_not_end_the_wait_for_a_failed_members_data() {
     agents.cluster.kill(2);
     agents.cluster.run(secs(10));
     let put = [Mutation { key: "k".into(), value: Some(b"v".to_vec()), ttl: None, only_if: None }];
-    agents.cluster.command(1, |full, cx| full.write(cx, &put, None)).unwrap().unwrap();
+    agents.cluster.command(1, |stack, cx| stack.write(cx, &put, None)).unwrap().unwrap();
     agents.cluster.kill(0);
     agents.cluster.wipe(0);
     agents.cluster.run(secs(10));
@@ -232,7 +232,7 @@ fn a_newcomer_does_not_end_the_wait_for_a_failed_members_data() {
     agents.restart(2);
     agents.cluster.run(secs(60));
     assert_eq!([0, 2].map(|i| agents.cluster.protocol(i).kv().unwrap().id()), [0, 0]);
-    agents.cluster.command(0, |full, cx| full.force_leave(cx, "node-001", false)).unwrap();
+    agents.cluster.command(0, |stack, cx| stack.force_leave(cx, "node-001", false)).unwrap();
     agents.cluster.run(secs(20));
     assert!([0, 2].into_iter().all(|i| agents.cluster.protocol(i).kv().unwrap().is_ready()));
 }
@@ -264,7 +264,7 @@ fn a_removed_member_ends_the_wait_although_its_host_is_silent() {
     agents.restart(2);
     agents.cluster.run(secs(5));
     for name in ["node-000", "node-001"] {
-        agents.cluster.command(2, |full, cx| full.force_leave(cx, name, false)).unwrap();
+        agents.cluster.command(2, |stack, cx| stack.force_leave(cx, name, false)).unwrap();
     }
     agents.cluster.run(secs(1));
     let now = agents.cluster.world().monotonic(2);
@@ -279,7 +279,7 @@ fn joiners_do_not_cut_the_last_survivor_off() {
     }
     agents.cluster.run(secs(30));
     for name in ["node-001", "node-002"] {
-        agents.cluster.command(0, |full, cx| full.force_leave(cx, name, false)).unwrap();
+        agents.cluster.command(0, |stack, cx| stack.force_leave(cx, name, false)).unwrap();
     }
     for i in [1, 2] {
         agents.cluster.wipe(i);
@@ -298,7 +298,7 @@ fn a_seed_with_a_slow_lookup_listens_until_its_peers_can_have_found_it() {
     agents.cluster.run(secs(3));
     let own = vec![agents.cluster.world().address(0)];
     let seeds = [Seed { own, is_name: true, is_complete: true, ..Seed::default() }];
-    agents.cluster.command(0, |full, cx| full.report_seeds(cx, &seeds));
+    agents.cluster.command(0, |stack, cx| stack.report_seeds(cx, &seeds));
     // A peer's lookup that began just too early, the interval, and its next lookup end 8 s after
     // the start.
     assert!(agents.until_members([0]) > secs(6));

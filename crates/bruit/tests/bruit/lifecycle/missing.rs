@@ -58,7 +58,7 @@ fn a_joiner_lists_dead_members_with_their_age_and_can_remove_them() {
         );
 
         agents.cluster.world().set_links(Links::default());
-        agents.cluster.command(3, |full, cx| full.force_leave(cx, "node-000", false)).unwrap();
+        agents.cluster.command(3, |stack, cx| stack.force_leave(cx, "node-000", false)).unwrap();
         agents.cluster.run(secs(5));
         assert!(
             (1..4).all(|i| listed(&mut agents, i, "node-000").unwrap().status == Status::Left),
@@ -171,7 +171,10 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
     agents.cluster.world().unplug(0);
     agents.cluster.run(secs(60));
     skip_two_days(&mut agents);
-    assert_eq!(agents.cluster.command(1, |full, cx| full.give_up_missing(cx, false)), ["node-000"]);
+    assert_eq!(
+        agents.cluster.command(1, |stack, cx| stack.give_up_missing(cx, false)),
+        ["node-000"]
+    );
     agents.cluster.run(secs(5));
     assert_eq!(agents.cluster.protocol(2).swim().missing_members().count(), 0);
 }
@@ -180,7 +183,7 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
 fn the_node_that_stopped_last_does_not_resume_alone_while_its_seeds_are_silent() {
     let remedies: [fn(&mut Agents); 2] = [
         |agents| agents.restart(0),
-        |agents| _ = agents.cluster.command(2, |full, cx| full.give_up_missing(cx, false)),
+        |agents| _ = agents.cluster.command(2, |stack, cx| stack.give_up_missing(cx, false)),
     ];
     for remedy in remedies {
         let mut agents = three_of_five(3, 1);

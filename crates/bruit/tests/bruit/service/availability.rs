@@ -5,7 +5,7 @@ use super::simulated::{
 };
 use super::web;
 use crate::effort;
-use bruit::stacks::Full;
+use bruit::stacks::Stack;
 use bruit::stacks::lifecycle::{self, Seed};
 use bruit::testkit::{Cluster, converged};
 use bruit::{CoreConfig, Local};
@@ -70,12 +70,12 @@ fn node_with_remembered_peers_is_unavailable_until_they_return_or_are_removed() 
     observe(&mut cluster, secs(60), 100, |cluster| {
         assert_eq!(answer(cluster, 0), Answer::Unavailable)
     });
-    cluster.command(0, |full, cx| full.force_leave(cx, "node-001", false)).unwrap();
+    cluster.command(0, |stack, cx| stack.force_leave(cx, "node-001", false)).unwrap();
     assert_eq!(answer(&mut cluster, 0), current([0]));
 }
 
-fn bare_stack(local: &Local) -> Full {
-    Full::full(
+fn bare_stack(local: &Local) -> Stack {
+    Stack::new(
         local.seed,
         CoreConfig::default(),
         Default::default(),
@@ -84,8 +84,8 @@ fn bare_stack(local: &Local) -> Full {
     )
 }
 
-fn with_web(full: Full, local: &Local) -> Full {
-    full.with_state(Arc::default(), &local.restored).with_services(
+fn with_web(stack: Stack, local: &Local) -> Stack {
+    stack.with_state(Arc::default(), &local.restored).with_services(
         vec![web()],
         STALE_FOR,
         Box::new(|_| {}),
@@ -96,18 +96,18 @@ fn with_web(full: Full, local: &Local) -> Full {
 /// endpoint state.
 fn separate_nodes(n: u32, stateless: &'static [&str]) -> Cluster {
     let make = move |local: &Local| {
-        let full = bare_stack(local);
+        let stack = bare_stack(local);
         if stateless.contains(&local.record.name()) {
-            return full;
+            return stack;
         }
-        with_web(full, local)
+        with_web(stack, local)
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
 
 fn join(cluster: &mut Cluster, i: u32, through: u32) {
     let contact = cluster.world().contact(i, through);
-    cluster.command(i, |full, cx| full.join(cx, &[contact]));
+    cluster.command(i, |stack, cx| stack.join(cx, &[contact]));
 }
 
 /// Asserts that node `i` is unavailable or lists the instance of each of its live members.
@@ -300,22 +300,22 @@ fn leaving_node_is_unavailable_at_once() {
 /// Returns nodes that expect seeds, but have not been given any yet. [`be_first`] gives one none.
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
     let make = |local: &Local| {
-        let full = bare_stack(local);
+        let stack = bare_stack(local);
         let mut config = lifecycle::Config::default();
         config.has_seeds = true;
-        let full = full.with_lifecycle(config, Box::new(drop));
-        with_web(full, local)
+        let stack = stack.with_lifecycle(config, Box::new(drop));
+        with_web(stack, local)
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
 
 fn be_first(cluster: &mut Cluster, i: u32) {
-    cluster.command(i, |full, cx| full.report_seeds(cx, &[]));
+    cluster.command(i, |stack, cx| stack.report_seeds(cx, &[]));
 }
 
 fn set_seed(cluster: &mut Cluster, i: u32, seed: u32) {
     let seed = Seed::at(cluster.world().contact(i, seed), cluster.world().address(seed));
-    cluster.command(i, |full, cx| full.report_seeds(cx, &[seed]));
+    cluster.command(i, |stack, cx| stack.report_seeds(cx, &[seed]));
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn joiner_does_not_make_a_node_available_whose_seed_is_unreachable() {
             observe(&mut cluster, STALE_FOR, 1_000, |cluster| {
                 assert!((2..4).all(|i| answer(cluster, i) == Answer::Unavailable))
             });
-            cluster.command(2, Full::bootstrap);
+            cluster.command(2, Stack::bootstrap);
             assert!(settle(&mut cluster, 2..4, &current(2..4)) < secs(2));
         }
     }

@@ -7,7 +7,7 @@ use super::web;
 use crate::effort;
 use bruit::proto::{Origin, Path, Protocol};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
-use bruit::stacks::composite::Message;
+use bruit::stacks::Message;
 use bruit::stacks::{state, swim};
 use bruit::testkit::{Cluster, converged};
 use bruit::{CallError, Endpoint, Key, Record, Schema, StateConfig, Tags, Value};
@@ -21,7 +21,7 @@ fn numbered(i: usize) -> Service {
 /// Writes a key as a released agent would, which reserves none for services.
 fn write_unchecked(cluster: &mut Cluster, i: u32, key: &str, value: &str) {
     cluster
-        .command(i, |full, cx| full.in_state(cx, |state, cx| state.set(cx, key, value)))
+        .command(i, |stack, cx| stack.in_state(cx, |state, cx| state.set(cx, key, value)))
         .unwrap()
         .unwrap();
 }
@@ -200,9 +200,9 @@ fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
         values,
     };
     let alive = swim::Message::Update(swim::Update::Alive { incarnation: 0, record });
-    for message in [Message::Swim(alive), Message::Also(state::Message::Push(delta))] {
-        cluster.command(0, |full, cx| {
-            full.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message)
+    for message in [Message::Swim(alive), Message::State(state::Message::Push(delta))] {
+        cluster.command(0, |stack, cx| {
+            stack.on_message(cx, Origin { peer: Some(node), path: Path::new(0, None) }, message)
         });
     }
 }
@@ -223,7 +223,7 @@ fn cluster_limit_is_enforced_and_a_change_copies_only_its_service() {
         after.names().filter(|name| !std::ptr::eq(before.instances(name), after.instances(name)));
     assert_eq!((after.len(), Vec::from_iter(copied)), (MAX_INSTANCES, vec!["web"]));
 
-    cluster.command(0, |full, cx| full.force_leave(cx, "member-7", true)).unwrap();
+    cluster.command(0, |stack, cx| stack.force_leave(cx, "member-7", true)).unwrap();
     cluster.node(0).services().register(numbered(1)).unwrap();
 }
 
@@ -253,8 +253,8 @@ fn status_change_reaches_64_nodes_within_20_ms() {
     let mut cluster = web_cluster(64, 1);
     for failed in (56..64).rev() {
         cluster.node(failed).services().register(web().with_status(Status::Failing)).unwrap();
-        let is_known = |full: &bruit::Full| {
-            !full.catalog().unwrap().instances("web")[failed as usize].is_healthy()
+        let is_known = |stack: &bruit::stacks::Stack| {
+            !stack.catalog().unwrap().instances("web")[failed as usize].is_healthy()
         };
         let elapsed = cluster
             .world()

@@ -22,8 +22,8 @@ fn listed(cluster: &mut Cluster, i: u32) -> Vec<Service> {
 }
 
 fn own_state(cluster: &mut Cluster) -> Endpoint {
-    let full = cluster.protocol(0);
-    full.state().unwrap().endpoint(full.swim().me().id()).unwrap().clone()
+    let stack = cluster.protocol(0);
+    stack.state().unwrap().endpoint(stack.swim().me().id()).unwrap().clone()
 }
 
 fn pair() -> Cluster {
@@ -197,8 +197,8 @@ fn a_change_of_health_is_one_datagram_and_no_key_is_left_behind() {
 fn a_member_is_outdated_while_it_announces_a_release_before_0_7_0() {
     let mut cluster = pair();
     for (revision, named) in [("6", vec!["node-001"]), ("7", vec![]), ("8", vec![])] {
-        cluster.command(1, |full, cx| {
-            full.in_state(cx, |state, cx| state.set(cx, "bruit.wire", revision).unwrap());
+        cluster.command(1, |stack, cx| {
+            stack.in_state(cx, |state, cx| state.set(cx, "bruit.wire", revision).unwrap());
         });
         cluster.run(secs(1));
         assert_eq!(cluster.protocol(0).outdated_members(), named);

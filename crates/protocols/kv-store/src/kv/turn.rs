@@ -8,7 +8,7 @@
 //!    that they know. Sending to a presumed replica requests a handshake, so the contacts follow.
 //! 4. **Report** to the peers that await acknowledgements and to the application.
 
-use super::{Cx, Event, Kv, Reported, Said, TICK, Timer};
+use super::{Cx, Event, Kv, PartEvent, Reported, TICK, Timer};
 use crate::sync::{Input, SyncState};
 use bruit_antientropy as antientropy;
 use bruit_proto::{Duration, Time, mutant};
@@ -69,7 +69,7 @@ impl Kv {
         if self.table_mut().take_overflow() {
             self.on_out_of_room(cx);
         }
-        while let Some(Said::Repair(event)) = self.wiring.next_event() {
+        while let Some(PartEvent::Repair(event)) = self.wiring.next_event() {
             match event {
                 antientropy::Event::NewItem(item) => self.on_repaired(&item),
                 antientropy::Event::Progress { permille, .. } => self.copier.on_progress(permille),

@@ -369,7 +369,9 @@ fn node_at_the_maximum_incarnation_survives_an_accusation() {
     let streams = (0..9).map(bruit_proto::StreamId);
     for stream in streams {
         let origin = Origin { peer: Some(by), path: Path::new(by.0, Some(stream)) };
-        c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Above { incarnation: u64::MAX - 1 }));
+        c.h.turn(2, |s, cx| {
+            s.on_message(cx, origin, Message::StaleIncarnation { incarnation: u64::MAX - 1 })
+        });
     }
     assert_eq!(
         c.h.site(2).me().incarnation,

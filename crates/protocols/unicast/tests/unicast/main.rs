@@ -22,13 +22,15 @@ fn each_message_completes_once_with_the_receivers_reply() {
         let id = net.turn(1, |node, cx| node.send(cx, PeerId(2), direct_message(9))).unwrap();
         net.run(ACK_TIMEOUT / 5);
         let events = net.events(2);
-        let [Event::Came(stream, PeerId(1), received)] = &events[..] else { panic!("{events:?}") };
+        let [Event::Received { stream, from: PeerId(1), message: received }] = &events[..] else {
+            panic!("{events:?}")
+        };
         assert_eq!(*received, direct_message(9));
         if let Some(accepted) = answer {
             net.turn(2, |node, cx| node.acknowledge(cx, *stream, accepted));
         }
         net.run(ACK_TIMEOUT);
-        assert_eq!(net.events(1), [Event::Done(id, outcome)]);
+        assert_eq!(net.events(1), [Event::Done { stream: id, outcome }]);
     }
 }
 

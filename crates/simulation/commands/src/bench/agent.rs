@@ -121,7 +121,7 @@ async fn cluster(n: u16, profile: Profile) -> Result<Vec<Node>> {
 /// would need more streams than one process may open.
 async fn join_unrecorded(node: &Node, seed: SocketAddr) -> Result<()> {
     let contact = node.handle().contact(seed).await?;
-    Ok(node.handle().command(move |full, cx| full.join(cx, &[contact])).await?)
+    Ok(node.handle().command(move |stack, cx| stack.join(cx, &[contact])).await?)
 }
 
 /// Starts an agent that joins `nodes`. Returns it with the time that the join took, in

@@ -37,7 +37,7 @@ pub(super) async fn converge(nodes: &[Node]) -> Result<()> {
         for node in nodes {
             while node
                 .handle()
-                .inspect(|full| full.swim().members().filter(|member| member.is_live()).count())
+                .inspect(|stack| stack.swim().members().filter(|member| member.is_live()).count())
                 .await?
                 < nodes.len()
             {

@@ -147,7 +147,7 @@ impl Bench {
     }
 
     async fn reports(node: &Node) -> Result<u64> {
-        Ok(node.handle().inspect(|full| full.events().counters().reports).await?)
+        Ok(node.handle().inspect(|stack| stack.events().counters().reports).await?)
     }
 
     /// Partitions one node while ten others change their tags, and measures the stream traffic that

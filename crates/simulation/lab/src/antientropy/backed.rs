@@ -83,16 +83,25 @@ pub struct Backed<F: Fast> {
     redistributes: bool,
     found: u64,
     rngs: (Rng, Rng),
-    wiring: Wiring<Said<F::Event>>,
+    wiring: Wiring<PartEvent<F::Event>>,
 }
 
 compose! {
-    impl [F: Fast] Backed<F>, tells Item, says [Fast = F], seats at, fills [];
-    //                   accessor     field       RNG        peers       tags   key prefix
-    /// The fast protocol.
-    Fast: <Fast = F> = in_fast,     [fast],     [rngs.0],  [outer],    [],    0;
-    /// The anti-entropy backup.
-    Backup: Node     = in_backup,   [backup],   [rngs.1],  [outer],    [],    1;
+    impl [F: Fast] Backed<F>;
+    generic: [Fast = F];
+    event: Item;
+    markers: part;
+    piggyback: [];
+    parts in self: Backed<F> {
+        /// The fast protocol.
+        Fast: <Fast = F> {
+            index: 0, field: [fast], rng: [rngs.0], peers: [outer], accessor: in_fast,
+        }
+        /// The anti-entropy backup.
+        Backup: Node {
+            index: 1, field: [backup], rng: [rngs.1], peers: [outer], accessor: in_backup,
+        }
+    }
 }
 
 impl<F: Fast> Backed<F> {
@@ -145,19 +154,19 @@ impl<F: Fast> Backed<F> {
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(output) = self.wiring.next_event() {
             match output {
-                Said::Fast(event) => {
+                PartEvent::Fast(event) => {
                     if let Some(item) = F::received_item(event) {
                         self.backup.ledger_mut().insert(item);
                     }
                 }
-                Said::Backup(antientropy::Event::NewItem(item)) => {
+                PartEvent::Backup(antientropy::Event::NewItem(item)) => {
                     self.found += 1;
                     match self.redistributes {
                         true => self.in_fast(cx, |fast, cx| fast.start(cx, item)),
                         false => self.fast.store(item),
                     }
                 }
-                Said::Backup(
+                PartEvent::Backup(
                     antientropy::Event::Progress { .. } | antientropy::Event::FetchComplete,
                 ) => {}
             }

@@ -6,7 +6,7 @@ use crate::paper::Verdict;
 use bruit_data_structures::transmit_limit;
 use bruit_events::Filter;
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::time::Duration;
 
 pub(super) const ALL: Claim = Claim {
@@ -54,9 +54,9 @@ fn multicast_event(n: u32, seed: u64) -> (u64, u64, u64) {
     world.set_segments(1);
     let mut world = formed(world).expect("cluster forms");
     world.run(Duration::from_secs(5));
-    let counters = |i: u32, world: &World<Full>| world.protocol(i).events().counters();
+    let counters = |i: u32, world: &World<Stack>| world.protocol(i).events().counters();
     world
-        .command(0, |full, cx| full.event(cx, "article", b"", Filter::all()))
+        .command(0, |stack, cx| stack.event(cx, "article", b"", Filter::all()))
         .expect("event is within the size limit");
     world.run(Duration::from_millis(1));
     let reached = (0..n).filter(|i| counters(*i, &world).news > 0).count() as u64;

@@ -4,7 +4,7 @@ use super::swim::joined;
 use crate::cluster::id;
 use crate::paper::{Mean, Verdict};
 use bruit_sim::{Links, World};
-use bruit_stacks::{Event, Full, FullEvent};
+use bruit_stacks::{Event, Stack};
 use std::time::Duration;
 
 /// The packet loss rate of every link.
@@ -31,7 +31,7 @@ fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured>
     let mut world = joined(n, seed)?;
     world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
     world.run(Duration::from_secs(10));
-    let failed = |w: &World<Full>| {
+    let failed = |w: &World<Stack>| {
         (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>()
     };
     let before = (world.total_traffic().packets, failed(&world));
@@ -43,10 +43,10 @@ fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured>
     for victim in n - crashes..n {
         world.take_events();
         world.kill(victim);
-        let suspects = |event: &FullEvent| {
+        let suspects = |event: &Event| {
             matches!(
                 event,
-                FullEvent::Core(Event::Suspected { peer, .. }) if *peer == id(victim)
+                Event::Suspected { peer, .. } if *peer == id(victim)
             )
         };
         let took = world.run_until(DETECTION_TIMEOUT, |w| {

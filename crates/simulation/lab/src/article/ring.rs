@@ -5,7 +5,7 @@ use crate::paper::ring::MAX_MOVED;
 use bruit_proto::{Change, PeerId};
 use bruit_ring::{Ring, SLOTS};
 use bruit_sim::Links;
-use bruit_stacks::{CoreConfig, Event, FullEvent};
+use bruit_stacks::{CoreConfig, Event};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -30,10 +30,8 @@ fn observe_changes(n: u32, seed: u64) -> Option<Vec<Changes>> {
     let mut changes = vec![Changes::new(); (n + CHANGES) as usize];
     world.run_until(TIMEOUT, |world| {
         for entry in world.take_events() {
-            if let FullEvent::Core(Event::Member {
-                peer,
-                change: change @ (Change::Up | Change::Down),
-            }) = entry.event
+            if let Event::Member { peer, change: change @ (Change::Up | Change::Down) } =
+                entry.event
             {
                 changes[entry.node as usize].push((peer, change == Change::Up));
             }

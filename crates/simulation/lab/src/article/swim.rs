@@ -4,7 +4,7 @@ use crate::members::solo;
 use crate::paper::{Mean, Verdict};
 use bruit_proto::{PeerId, Protocol, Rng};
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Full, composite};
+use bruit_stacks::{CoreConfig, Stack, stack};
 use bruit_swim::{Config, Message, Profile};
 use bruit_wire::{Captured, messages};
 use std::cell::RefCell;
@@ -21,13 +21,13 @@ const MAX_WAIT_PERIODS: usize = 16;
 
 /// Returns a converged cluster of `n` nodes that run the full stack, or `None` if it does not
 /// converge within a minute.
-pub(super) fn joined(n: u32, seed: u64) -> Option<World<Full>> {
+pub(super) fn joined(n: u32, seed: u64) -> Option<World<Stack>> {
     formed(cluster(n, seed, Links::default(), CoreConfig::default(), None))
 }
 
 /// Starts and joins all nodes of `world`. Returns `None` if the membership does not converge within
 /// a minute.
-pub(super) fn formed(mut world: World<Full>) -> Option<World<Full>> {
+pub(super) fn formed(mut world: World<Stack>) -> Option<World<Stack>> {
     let n = world.len();
     form(&mut world, n, Duration::from_secs(60))?;
     Some(world)
@@ -36,9 +36,9 @@ pub(super) fn formed(mut world: World<Full>) -> Option<World<Full>> {
 /// Returns the number of pings in a datagram.
 fn pings(packet: &[u8]) -> usize {
     let Ok(Captured::Open { body, .. }) = Captured::read(packet) else { return 0 };
-    let all = messages::<<Full as Protocol>::Message>(body);
+    let all = messages::<<Stack as Protocol>::Message>(body);
     all.iter()
-        .filter(|message| matches!(message, composite::Message::Swim(Message::Ping { .. })))
+        .filter(|message| matches!(message, stack::Message::Swim(Message::Ping { .. })))
         .count()
 }
 

@@ -8,7 +8,7 @@ use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history;
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
-use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
+use bruit_stacks::{CoreConfig, Event, Stack};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -95,7 +95,7 @@ pub(super) struct Process {
 }
 
 pub(super) struct Agents {
-    pub(super) world: World<Full>,
+    pub(super) world: World<Stack>,
     pub(super) processes: Vec<Process>,
     /// The hosts that run a process.
     pub(super) running: BTreeSet<u32>,
@@ -110,15 +110,15 @@ pub(super) struct Agents {
 impl Agents {
     /// Creates `hosts` hosts, none of them started.
     pub(super) fn new(hosts: u32, seed: u64, links: Links) -> Agents {
-        let make = nodes(CoreConfig::default(), Some(Mode::Require), |full, start| {
+        let make = nodes(CoreConfig::default(), Some(Mode::Require), |stack, start| {
             let restored = start.disk.restored();
             let mut lifecycle = lifecycle::Config::default();
             // Only the first process of the cluster has no seed.
             lifecycle.has_seeds = (start.node, start.life) != (0, 0);
             lifecycle.may_be_seed = true;
             lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
-            let load = gauge(&full, "load1", 1.0);
-            full.into_agent(lifecycle, &restored, |parts| parts.aggregate = Some(load))
+            let load = gauge(&stack, "load1", 1.0);
+            stack.into_agent(lifecycle, &restored, |parts| parts.aggregate = Some(load))
         });
         Agents {
             world: World::new(hosts, seed, links, make),
@@ -155,7 +155,7 @@ impl Agents {
     }
 
     /// Ends a process with [`World::kill`] or [`World::unplug`].
-    pub(super) fn stop(&mut self, node: u32, end: fn(&mut World<Full>, u32)) {
+    pub(super) fn stop(&mut self, node: u32, end: fn(&mut World<Stack>, u32)) {
         end(&mut self.world, node);
         self.running.remove(&node);
         self.stopped.insert(id(node));
@@ -170,7 +170,7 @@ impl Agents {
         };
         for node in nodes.clone() {
             self.stopped.insert(id(node));
-            self.world.command(node, |full, cx| full.depart(cx, request.clone()));
+            self.world.command(node, |stack, cx| stack.depart(cx, request.clone()));
         }
         self.until_all_of(nodes, TIMEOUT, |agents, node| {
             agents.world.protocol(node).lifecycle().status().phase == Phase::Left
@@ -189,16 +189,14 @@ impl Agents {
         (self.on_tick)(self.world.now());
     }
 
-    fn observe(&mut self, node: u32, event: &FullEvent) {
+    fn observe(&mut self, node: u32, event: &Event) {
         let process = &mut self.processes[node as usize];
         match event {
-            FullEvent::Core(Event::Member { peer, change: Change::Down })
-                if !self.stopped.contains(peer) =>
-            {
+            Event::Member { peer, change: Change::Down } if !self.stopped.contains(peer) => {
                 self.false_deaths += 1
             }
-            FullEvent::Core(Event::Delivered(_)) => process.delivered += 1,
-            FullEvent::Own(history::Event::Stored(_)) => process.is_unrecorded = false,
+            Event::Delivered(_) => process.delivered += 1,
+            Event::History(history::Event::Stored(_)) => process.is_unrecorded = false,
             _ => {}
         }
     }
@@ -274,7 +272,7 @@ impl Agents {
     }
 
     /// Returns whether `node` has the same `digest` as the first running node.
-    fn agrees(&self, node: u32, digest: fn(&Full) -> Option<u64>) -> bool {
+    fn agrees(&self, node: u32, digest: fn(&Stack) -> Option<u64>) -> bool {
         self.running.first().is_some_and(|first| {
             digest(self.world.protocol(*first)) == digest(self.world.protocol(node))
         })
@@ -286,21 +284,21 @@ impl Agents {
     }
 
     fn has_members(&self, node: u32) -> bool {
-        self.counts_members(node) && self.agrees(node, |full| Some(full.swim().digest().into()))
+        self.counts_members(node) && self.agrees(node, |stack| Some(stack.swim().digest().into()))
     }
 
     fn has_state(&self, node: u32) -> bool {
-        self.agrees(node, |full| Some(full.state()?.checksum()))
+        self.agrees(node, |stack| Some(stack.state()?.checksum()))
     }
 
     fn has_database(&self, node: u32) -> bool {
         self.kv(node).state() == SyncState::Synced
-            && self.agrees(node, |full| Some(full.kv()?.table().checksum()))
+            && self.agrees(node, |stack| Some(stack.kv()?.table().checksum()))
     }
 
     fn has_history(&self, node: u32) -> bool {
         !self.processes[node as usize].is_unrecorded
-            && self.agrees(node, |full| Some(full.history().log().digest()))
+            && self.agrees(node, |stack| Some(stack.history().log().digest()))
     }
 
     pub(super) fn kv(&self, node: u32) -> &Kv {

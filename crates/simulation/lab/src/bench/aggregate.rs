@@ -10,7 +10,7 @@ use bruit_aggregate::{Aggregate, Answer, Event, Query};
 use bruit_proto::{Duration, PeerId, Record, Rng, Tags, Time, mix};
 use bruit_sim::cycles::Complete;
 use bruit_sim::{Links, Solo, World};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -153,13 +153,13 @@ pub fn kept(nodes: u32, seed: u64) -> f64 {
 }
 
 /// Returns the latest average that `host` has received.
-fn average_at(world: &World<Full>, host: u32) -> Option<f64> {
+fn average_at(world: &World<Stack>, host: u32) -> Option<f64> {
     world.protocol(host).aggregate()?.standing_results().next()?.1.average()
 }
 
 /// A cluster of full-stack nodes, with spare hosts for replacements.
 struct FullStackCluster {
-    world: World<Full>,
+    world: World<Stack>,
     rng: Rng,
     /// The load of each host, or `None` if the host is not running.
     loads: Vec<Option<f64>>,
@@ -168,10 +168,11 @@ struct FullStackCluster {
 impl FullStackCluster {
     /// Forms a cluster of the first [`NODES`] hosts and registers a standing query at host 0.
     fn new(seed: u64) -> FullStackCluster {
-        let make = nodes(CoreConfig::default(), None, |full, start| {
-            let part = gauge(&full, LOAD, load(start.node.into()));
+        let make = nodes(CoreConfig::default(), None, |stack, start| {
+            let part = gauge(&stack, LOAD, load(start.node.into()));
             let lifecycle = crate::cluster::seeded_by_first(start.node);
-            full.into_agent(lifecycle, &start.disk.restored(), |parts| parts.aggregate = Some(part))
+            stack
+                .into_agent(lifecycle, &start.disk.restored(), |parts| parts.aggregate = Some(part))
         });
         let mut world = World::new(NODES + REPLACEMENTS, seed, Links::default(), make);
         crate::cluster::form(&mut world, NODES, Duration::from_secs(120))
@@ -192,7 +193,7 @@ impl FullStackCluster {
         f: impl FnOnce(&mut Aggregate, &mut bruit_proto::Context<'_, Aggregate>) -> T,
     ) -> T {
         self.world
-            .command(host, |full, cx| full.in_aggregate(cx, f))
+            .command(host, |stack, cx| stack.in_aggregate(cx, f))
             .expect("aggregation is enabled")
     }
 

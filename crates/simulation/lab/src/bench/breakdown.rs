@@ -4,8 +4,8 @@ use crate::cluster::encryption_config;
 use bruit_node::Mode;
 use bruit_proto::{Protocol, Reader};
 use bruit_sim::World;
-use bruit_stacks::Full;
-use bruit_stacks::composite::Message;
+use bruit_stacks::Message;
+use bruit_stacks::Stack;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -16,7 +16,7 @@ pub(super) struct Breakdown(Rc<RefCell<[u64; PROTOCOLS.len()]>>);
 
 impl Breakdown {
     /// Starts counting the datagrams for the processes that are running now.
-    pub(super) fn start(world: &mut World<Full>) -> Breakdown {
+    pub(super) fn start(world: &mut World<Stack>) -> Breakdown {
         let session =
             |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
         let sessions: Vec<Option<u64>> = (0..world.len()).map(session).collect();
@@ -36,7 +36,7 @@ impl Breakdown {
     /// Stops counting, and returns the bytes of each protocol.
     pub(super) fn finish(
         self,
-        world: &mut World<Full>,
+        world: &mut World<Stack>,
     ) -> impl Iterator<Item = (&'static str, u64)> + use<> {
         world.tap(|_, _, _, _| {});
         PROTOCOLS.into_iter().zip(self.0.take())
@@ -47,11 +47,11 @@ fn count(body: &[u8], counts: &mut [u64; PROTOCOLS.len()]) {
     let mut input = Reader::new(body);
     while !input.is_empty() {
         let before = input.rest().len();
-        let protocol = match bruit_wire::take_message::<<Full as Protocol>::Message>(&mut input) {
+        let protocol = match bruit_wire::take_message::<<Stack as Protocol>::Message>(&mut input) {
             Ok(Some(Message::Swim(_))) => 0,
-            Ok(Some(Message::Also(_))) => 1,
+            Ok(Some(Message::State(_))) => 1,
             Ok(Some(Message::Kv(_))) => 2,
-            Ok(Some(Message::Own(_))) => 3,
+            Ok(Some(Message::History(_))) => 3,
             Ok(_) => continue,
             Err(_) => return,
         };

@@ -4,7 +4,7 @@ use crate::cluster::{self, form};
 use bruit_node::Mode;
 use bruit_sim::{Links, World};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Listener for Echo {
 
 /// A simulated cluster in which every node answers queries at once.
 pub struct Responders {
-    world: World<Full>,
+    world: World<Stack>,
     replies: Receiver<Reply>,
 }
 
@@ -40,8 +40,8 @@ impl Responders {
     pub fn new(nodes: u32, seed: u64) -> Option<Responders> {
         let (sender, replies) = channel();
         let make =
-            cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |full, start| {
-                full.into_agent(
+            cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |stack, start| {
+                stack.into_agent(
                     cluster::seeded_by_first(start.node),
                     &start.disk.restored(),
                     |parts| parts.queries = Some(Box::new(Echo(sender.clone()))),
@@ -62,7 +62,7 @@ impl Responders {
         self.world.set_links(Links { loss_ppm, ..Links::default() });
         let query = Query::new("echo").payload(vec![0; bytes]).timeout(TIMEOUT);
         let started =
-            self.world.command(0, |full, cx| full.query(cx, query))?.expect("the query is valid");
+            self.world.command(0, |stack, cx| stack.query(cx, query))?.expect("the query is valid");
         let mut replies = Vec::new();
         while replies.len() < started.addressed.len() {
             self.world.run(STEP);

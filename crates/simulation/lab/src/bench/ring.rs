@@ -6,7 +6,7 @@ use crate::cluster::{form, id, with_state};
 use bruit_proto::Rng;
 use bruit_sim::{Links, World};
 use bruit_stacks::ring_membership::{Config, RingSnapshot, RingStatus};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
         set_status(&mut world, i, RingStatus::Ready);
     }
     let config = Config::default();
-    let all_ready = |world: &World<Full>| {
+    let all_ready = |world: &World<Stack>| {
         (0..nodes).all(|i| world.protocol(i).ring_members(&config).len() == nodes as usize)
     };
     // Poll only once per second, because each poll scans all members of every node.
@@ -53,7 +53,7 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     let mut switch = || {
         world.run(IDLE_TIME);
         let node = rng.below(nodes);
-        let status_at = |world: &World<Full>, i: u32| {
+        let status_at = |world: &World<Stack>, i: u32| {
             world.protocol(i).ring_member(id(node)).map(|sharer| sharer.standing)
         };
         let standing = if status_at(&world, node) == Some(RingStatus::Ready) {
@@ -79,8 +79,8 @@ pub fn switches(options: &Options, done: &mut dyn FnMut()) -> Spread {
     spread
 }
 
-fn set_status(world: &mut World<Full>, i: u32, standing: RingStatus) {
+fn set_status(world: &mut World<Stack>, i: u32, standing: RingStatus) {
     world
-        .command(i, |full, cx| full.set_ring_status(cx, standing, &Config::default()))
+        .command(i, |stack, cx| stack.set_ring_status(cx, standing, &Config::default()))
         .expect("the node accepts the status");
 }

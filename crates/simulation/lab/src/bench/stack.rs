@@ -10,7 +10,7 @@ use bruit_events::Filter;
 use bruit_kv::Mutation;
 use bruit_proto::Rng;
 use bruit_sim::{Bandwidth, Links, World};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::service::{Service, Status};
 use std::time::Duration;
 
@@ -203,7 +203,7 @@ impl Trial {
             sent += u32::from(
                 self.agents
                     .world
-                    .command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()))
+                    .command(from, |stack, cx| stack.event(cx, "bench", &payload, Filter::all()))
                     .is_ok(),
             );
         }
@@ -220,7 +220,7 @@ impl Trial {
             ttl: None,
             only_if: None,
         }];
-        let outcome = self.agents.world.command(from, |full, cx| full.write(cx, &put, None));
+        let outcome = self.agents.world.command(from, |stack, cx| stack.write(cx, &put, None));
         let has_value = |agents: &Agents, node| agents.kv(node).table().row(&key).is_some();
         let took =
             outcome.and_then(Result::ok).and_then(|_| self.agents.until(TIMEOUT, &has_value));
@@ -237,7 +237,7 @@ impl Trial {
             let service =
                 Service::new(&name, 80).expect("the service is valid").with_status(status);
             let outcome =
-                self.agents.world.command(node, |full, cx| full.register_service(cx, &service));
+                self.agents.world.command(node, |stack, cx| stack.register_service(cx, &service));
             let has_status = |agents: &Agents, node| {
                 let catalog = agents.world.protocol(node).catalog();
                 catalog.is_ok_and(|catalog| {
@@ -261,7 +261,7 @@ impl Trial {
     }
 
     /// Stops a random node with `end`, and records the time until all others have declared it dead.
-    fn fail(&mut self, name: &str, end: fn(&mut World<Full>, u32)) {
+    fn fail(&mut self, name: &str, end: fn(&mut World<Stack>, u32)) {
         let mark = self.agents.mark();
         let victim = self.random_node();
         self.agents.stop(victim, end);

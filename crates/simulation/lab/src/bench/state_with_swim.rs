@@ -82,7 +82,7 @@ fn value(bench: &mut Bench, value: &str) -> f64 {
     let writer = bench.rng.below(bench.nodes);
     let set = bench
         .world
-        .command(writer, |full, cx| full.in_state(cx, |state, cx| state.set(cx, "bench", value)));
+        .command(writer, |stack, cx| stack.in_state(cx, |state, cx| state.set(cx, "bench", value)));
     set.expect("endpoint state is enabled").expect("the value is within the size limit");
     let has_value = |bench: &Bench, i| {
         let state = bench.world.protocol(i).state();

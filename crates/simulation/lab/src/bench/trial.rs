@@ -6,7 +6,7 @@ use crate::cluster::{form, id};
 use bruit_events::{Covered, Filter};
 use bruit_proto::{Change, Rng, Tags};
 use bruit_sim::{Traffic, World};
-use bruit_stacks::{Event, Full, FullEvent};
+use bruit_stacks::{Event, Stack};
 use bruit_swim as swim;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ const PARTITION_TIME: Duration = Duration::from_secs(2);
 
 /// A cluster under measurement.
 pub(super) struct Bench {
-    pub(super) world: World<Full>,
+    pub(super) world: World<Stack>,
     pub(super) rng: Rng,
     pub(super) nodes: u32,
     /// The number of times that a node declared a live node dead.
@@ -106,7 +106,7 @@ impl Bench {
         let payload: Vec<u8> = (0..64).map(|_| self.rng.bits() as u8).collect();
         self.reached = 0;
         let sent =
-            self.world.command(from, |full, cx| full.event(cx, "bench", &payload, Filter::all()));
+            self.world.command(from, |stack, cx| stack.event(cx, "bench", &payload, Filter::all()));
         sent.expect("the payload is within the size limit");
         let took = self.until(TIMEOUT / 4, |b| b.reached == b.nodes);
         trial.event_all_ms = milliseconds(took);
@@ -122,8 +122,8 @@ impl Bench {
         let from = self.rng.below(self.nodes);
         let reports_received = |b: &Bench| b.world.protocol(from).events().counters().reports;
         let before = reports_received(self);
-        let sent = self.world.command(from, |full, cx| {
-            full.in_events(cx, |events, cx| {
+        let sent = self.world.command(from, |stack, cx| {
+            stack.in_events(cx, |events, cx| {
                 events.event_covered(cx, "bench", &[7; 64], Filter::all())
             })
         });
@@ -145,7 +145,7 @@ impl Bench {
         self.world.partition(&[0]);
         for i in 1..self.nodes.min(CHANGED_MEMBERS + 1) {
             let tags: Tags = [("v", "2")].into_iter().collect();
-            let changed = self.world.command(i, |full, cx| full.set_tags(cx, tags));
+            let changed = self.world.command(i, |stack, cx| stack.set_tags(cx, tags));
             changed.expect("the tag is within the size limit");
         }
         self.run_for(PARTITION_TIME);
@@ -211,8 +211,7 @@ impl Bench {
     /// Drains the events that the nodes emitted and updates the counters.
     fn drain_events(&mut self) {
         for emitted in self.world.take_events() {
-            let FullEvent::Core(event) = emitted.event else { continue };
-            match event {
+            match emitted.event {
                 Event::Delivered(_) => self.reached += 1,
                 Event::Member { peer, change: Change::Down }
                     if self.crashed.is_some_and(|i| id(i) == peer) =>

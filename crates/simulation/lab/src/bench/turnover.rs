@@ -2,7 +2,7 @@
 
 use super::agents::{Agents, Cost, TIMEOUT};
 use bruit_sim::{Links, World, id};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::service::Service;
 use serde::Serialize;
 use std::time::Duration;
@@ -161,7 +161,7 @@ impl Cluster {
     fn measure_change(
         &mut self,
         idle: Cost,
-        change: fn(&mut World<Full>, u32, &Service),
+        change: fn(&mut World<Stack>, u32, &Service),
     ) -> ChangeCost {
         let agents = &mut self.agents;
         let mark = agents.mark();
@@ -189,18 +189,20 @@ fn instance(node: u32, i: u32) -> Service {
         .expect("the instance is valid")
 }
 
-fn register(world: &mut World<Full>, node: u32, service: &Service) {
-    world.command(node, |full, cx| full.register_service(cx, service)).expect("the agent has room");
+fn register(world: &mut World<Stack>, node: u32, service: &Service) {
+    world
+        .command(node, |stack, cx| stack.register_service(cx, service))
+        .expect("the agent has room");
 }
 
-fn deregister(world: &mut World<Full>, node: u32, service: &Service) {
-    let removed = world.command(node, |full, cx| full.deregister_service(cx, service.id()));
+fn deregister(world: &mut World<Stack>, node: u32, service: &Service) {
+    let removed = world.command(node, |stack, cx| stack.deregister_service(cx, service.id()));
     removed.expect("the agent runs");
 }
 
 /// Returns the sorted ids of the healthy instances that an agent lists.
-fn healthy(full: &Full) -> Vec<String> {
-    let Ok(catalog) = full.catalog() else { return Vec::new() };
+fn healthy(stack: &Stack) -> Vec<String> {
+    let Ok(catalog) = stack.catalog() else { return Vec::new() };
     let healthy = catalog.iter().filter(|instance| instance.is_healthy());
     let mut ids: Vec<String> = healthy.map(|instance| instance.id().to_owned()).collect();
     ids.sort_unstable();

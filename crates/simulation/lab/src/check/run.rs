@@ -33,7 +33,7 @@ use bruit_proto::{PeerId, Rng, Tags};
 use bruit_sim::{Disk, Links, Traffic, World};
 use bruit_stacks::history::Operation;
 use bruit_stacks::parts::AggregatePart;
-use bruit_stacks::{CoreConfig, Full, Membership, lifecycle};
+use bruit_stacks::{CoreConfig, Membership, Stack, lifecycle};
 use bruit_swim as swim;
 use clients::KvClients;
 use ring::Rings;
@@ -63,7 +63,7 @@ struct ProcessState {
 /// A case in progress: the simulated cluster and the state of all invariant checks.
 pub(crate) struct Run<'a> {
     case: &'a Case,
-    pub(crate) world: World<Full>,
+    pub(crate) world: World<Stack>,
     /// For each host, the number of the host whose name its next process uses.
     names: Rc<RefCell<Vec<u32>>>,
     processes: Vec<Option<ProcessState>>,
@@ -148,13 +148,13 @@ impl<'a> Run<'a> {
             let listener = Box::new(move |event| _ = sender.send((host, event)));
             let encryption = sealed.then(|| encryption_config(start.seed, Mode::Require));
             let tags = Tags::from_iter(zone_tag(host, zones));
-            tagged_full_with(&start, &config, &name(name_of), tags, encryption, |full| {
+            tagged_full_with(&start, &config, &name(name_of), tags, encryption, |stack| {
                 let mut lifecycle = lifecycle::Config::default();
                 lifecycle.has_seeds = name_of == host;
                 lifecycle.may_be_seed = true;
-                let full = full.with_membership(membership, Arc::default());
-                let gauge = gauge(&full, sums::GAUGE, sums::gauge_value(id(name_of)));
-                full.into_agent(lifecycle, &start.disk.restored(), |parts| {
+                let stack = stack.with_membership(membership, Arc::default());
+                let gauge = gauge(&stack, sums::GAUGE, sums::gauge_value(id(name_of)));
+                stack.into_agent(lifecycle, &start.disk.restored(), |parts| {
                     parts.ring = ring.map(ring::part);
                     parts.aggregate = Some(AggregatePart { listener, ..gauge });
                     parts.queries = Some(handler(host));
@@ -384,22 +384,22 @@ impl<'a> Run<'a> {
             // behind.
             Act::Ask { node } if self.can_act(*node) => {
                 let action = Operation::ForceLeave;
-                let _ = self
-                    .world
-                    .command(*node, |full, cx| full.append(cx, action, "somebody", "an operator"));
+                let _ = self.world.command(*node, |stack, cx| {
+                    stack.append(cx, action, "somebody", "an operator")
+                });
             }
             Act::Sum { node, keep: false } if self.can_act(*node) => {
                 // The node rejects the query if too many are in flight.
-                let _ = self.world.command(*node, |full, cx| {
-                    full.in_aggregate(cx, |aggregate, cx| {
+                let _ = self.world.command(*node, |stack, cx| {
+                    stack.in_aggregate(cx, |aggregate, cx| {
                         aggregate.query(cx, sums::query(), sums::QUERY_TIMEOUT)
                     })
                 });
             }
             Act::Sum { node, keep: true } if self.can_act(*node) => {
                 self.has_standing_query |= self.is_fault_free;
-                let _ = self.world.command(*node, |full, cx| {
-                    full.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, sums::query()))
+                let _ = self.world.command(*node, |stack, cx| {
+                    stack.in_aggregate(cx, |aggregate, cx| aggregate.subscribe(cx, sums::query()))
                 });
             }
             Act::Tag { node, value } if self.can_act(*node) => {
@@ -461,7 +461,7 @@ impl<'a> Run<'a> {
         self.names.borrow_mut()[node as usize] = name_of;
         self.reported_up[node as usize].clear();
         if self.case.kv {
-            self.world.disk(node).set_damage_marker(&Full::KV_DAMAGE_MARKER);
+            self.world.disk(node).set_damage_marker(&Stack::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
         self.on_process_start(node);

@@ -11,7 +11,7 @@ use bruit_node::Output;
 use bruit_proto::{PeerId, Protocol};
 use bruit_sim::cycles::CYCLE;
 use bruit_sim::{Links, Traffic, World};
-use bruit_stacks::{CoreConfig, Full, Membership, Spread, state};
+use bruit_stacks::{CoreConfig, Membership, Spread, Stack, state};
 use bruit_swim as swim;
 use bruit_wire::{Captured, messages};
 use std::cell::{Cell, RefCell};
@@ -121,15 +121,15 @@ impl FullStack {
 
     /// Returns a converged cluster whose links have no loss yet. It is formed with data centre
     /// latency, because some of the accepted latencies are too high for a cluster to form.
-    fn formed(&self, experiment: &Experiment) -> World<Full> {
+    fn formed(&self, experiment: &Experiment) -> World<Stack> {
         let n = experiment.slots();
         let seed = experiment.seed;
         let lan = Links::default();
         let membership = self.membership;
         let mut world = match &self.state {
             None => {
-                let make = cluster::nodes(self.core.clone(), None, move |full, _| {
-                    full.with_membership(membership, Arc::default())
+                let make = cluster::nodes(self.core.clone(), None, move |stack, _| {
+                    stack.with_membership(membership, Arc::default())
                 });
                 World::new(n, seed, lan, make)
             }
@@ -175,7 +175,7 @@ fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
 }
 
 /// Partitions the lower half of the nodes from the upper half.
-fn partition_halves(world: &mut World<Full>) {
+fn partition_halves(world: &mut World<Stack>) {
     world.partition(&(0..world.len() / 2).collect::<Vec<_>>());
 }
 
@@ -201,7 +201,7 @@ impl Contents {
         let Ok(Captured::Open { body, .. }) = Captured::read(packet) else {
             return Contents::default();
         };
-        let all = messages::<<Full as Protocol>::Message>(body);
+        let all = messages::<<Stack as Protocol>::Message>(body);
         let copies = all.iter().filter(|message| item.is_copy(origin, message)).count();
         Contents { messages: all.len() as u64, copies: copies as u32 }
     }
@@ -217,7 +217,12 @@ struct CrashingOrigin {
 }
 
 impl CrashingOrigin {
-    fn arm(world: &mut World<Full>, origin: u32, item: Item, crash: OriginCrash) -> CrashingOrigin {
+    fn arm(
+        world: &mut World<Stack>,
+        origin: u32,
+        item: Item,
+        crash: OriginCrash,
+    ) -> CrashingOrigin {
         let sent = Rc::new(Cell::new(0));
         let counter = Rc::clone(&sent);
         world.filter_outputs(origin, move |output| {
@@ -240,7 +245,7 @@ impl CrashingOrigin {
 struct Run<'a> {
     experiment: &'a Experiment,
     endless: bool,
-    world: World<Full>,
+    world: World<Stack>,
     population: Population,
     injected: Injected,
     /// The time of the injection.

@@ -3,8 +3,8 @@ use crate::cluster::id;
 use bruit_events::{self as events, EventId, Filter, InfectionState};
 use bruit_proto::{PeerId, Peers, Protocol, Tags};
 use bruit_sim::World;
-use bruit_stacks::composite::Message;
-use bruit_stacks::{Full, state};
+use bruit_stacks::Message;
+use bruit_stacks::{Stack, state};
 use bruit_swim as swim;
 
 /// The tag key, event name or state key of the injected item.
@@ -32,23 +32,23 @@ pub(super) enum Injected {
 
 impl Item {
     /// Injects the item at node `origin`.
-    pub(super) fn inject(self, world: &mut World<Full>, origin: u32) -> Injected {
+    pub(super) fn inject(self, world: &mut World<Stack>, origin: u32) -> Injected {
         match self {
             Item::Tags => {
                 let tags: Tags = [(KEY, "1")].into_iter().collect();
                 world
-                    .command(origin, |full, cx| full.set_tags(cx, tags))
+                    .command(origin, |stack, cx| stack.set_tags(cx, tags))
                     .expect("the tag is within the size limit");
                 Injected::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
             }
             Item::Event => {
-                let sent =
-                    world.command(origin, |full, cx| full.event(cx, KEY, &[7; 32], Filter::all()));
+                let sent = world
+                    .command(origin, |stack, cx| stack.event(cx, KEY, &[7; 32], Filter::all()));
                 Injected::Event(sent.expect("the payload is within the size limit"))
             }
             Item::Value => {
-                let set = world.command(origin, |full, cx| {
-                    full.in_state(cx, |state, cx| state.set(cx, KEY, "1"))
+                let set = world.command(origin, |stack, cx| {
+                    stack.in_state(cx, |state, cx| state.set(cx, KEY, "1"))
                 });
                 set.expect("endpoint state is enabled")
                     .expect("the value is within the size limit");
@@ -58,7 +58,7 @@ impl Item {
     }
 
     /// Returns whether `message` carries the item that was injected at node `origin`.
-    pub(super) fn is_copy(self, origin: PeerId, message: &<Full as Protocol>::Message) -> bool {
+    pub(super) fn is_copy(self, origin: PeerId, message: &<Stack as Protocol>::Message) -> bool {
         match (self, message) {
             (Item::Tags, Message::Swim(swim::Message::Update(update))) => {
                 matches!(
@@ -71,7 +71,7 @@ impl Item {
                 matches!(message, events::Message::Event { .. })
             }
             (Item::Event, Message::Carrier(message)) => message.parcel().is_some(),
-            (Item::Value, Message::Also(message)) => {
+            (Item::Value, Message::State(message)) => {
                 let deltas = match message {
                     state::Message::Ack(ack) => &ack.deltas[..],
                     state::Message::Ack2(ack2) => &ack2.deltas[..],
@@ -89,23 +89,24 @@ impl Item {
 impl Injected {
     /// Returns the epidemic state of a node. Endpoint state is exchanged indefinitely, so a node
     /// with the value stays infective.
-    pub(super) fn state(&self, full: &Full) -> State {
+    pub(super) fn state(&self, stack: &Stack) -> State {
         match *self {
             Injected::Tags(peer, incarnation) => {
-                let swim = full.swim();
+                let swim = stack.swim();
                 match swim.member(peer).is_some_and(|member| member.incarnation >= incarnation) {
                     false => State::Susceptible,
                     true if swim.is_broadcasting(peer) => State::Infective,
                     true => State::Removed,
                 }
             }
-            Injected::Event(event) => match full.events().infection_state(event, full.swim().len())
-            {
-                None => State::Susceptible,
-                Some(InfectionState::Infective { .. }) => State::Infective,
-                Some(InfectionState::Removed) => State::Removed,
-            },
-            Injected::Value(peer) => match full.state().and_then(|state| state.get(peer, KEY)) {
+            Injected::Event(event) => {
+                match stack.events().infection_state(event, stack.swim().len()) {
+                    None => State::Susceptible,
+                    Some(InfectionState::Infective { .. }) => State::Infective,
+                    Some(InfectionState::Removed) => State::Removed,
+                }
+            }
+            Injected::Value(peer) => match stack.state().and_then(|state| state.get(peer, KEY)) {
                 None => State::Susceptible,
                 Some(_) => State::Infective,
             },

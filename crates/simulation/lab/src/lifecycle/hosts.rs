@@ -17,7 +17,7 @@ use bruit_stacks::parts::{KvPart, RingPart, ServicesPart};
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
 use bruit_stacks::ring_membership::{self, RingStatus};
 use bruit_stacks::service::{Catalog, Service};
-use bruit_stacks::{CoreConfig, Full, state};
+use bruit_stacks::{CoreConfig, Stack, state};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -138,10 +138,10 @@ fn agent(
     settings: Settings,
     handler: QueryHandler,
     written: Sender<WriteId>,
-) -> Node<Full> {
+) -> Node<Stack> {
     let mut restored = start.disk.restored();
     let config = kv::Config { disk: settings.has_disk, ..kv::Config::default() };
-    let rows = Full::take_kv(&mut restored);
+    let rows = Stack::take_kv(&mut restored);
     let mut kv = KvPart::restore(id(settings.node), config, settings.lifecycle.has_seeds, rows);
     kv.watcher = Box::new(move |event| {
         if let kv::Event::Written { id, .. } = event {
@@ -159,9 +159,9 @@ fn agent(
         state.expire = retention;
     }
     let tags = Tags::from_iter(zone_tag(start.node, settings.agents.zones));
-    tagged_full_with(start, &core, &name(settings.node), tags, encryption, |full| {
-        let load = gauge(&full, "load1", 1.0);
-        full.into_agent(settings.lifecycle, &restored, |parts| {
+    tagged_full_with(start, &core, &name(settings.node), tags, encryption, |stack| {
+        let load = gauge(&stack, "load1", 1.0);
+        stack.into_agent(settings.lifecycle, &restored, |parts| {
             parts.queries = Some(Box::new(handler));
             parts.state = Some(Arc::new(state));
             parts.ring = Some(RingPart {
@@ -195,13 +195,13 @@ pub(super) fn build_image(image: Image<'_>) -> Disk {
     world.start(0);
     for write in writes {
         world.run(Duration::from_secs(3));
-        let outcome = world.command(0, |full, cx| full.write(cx, &[write.mutation()], None));
+        let outcome = world.command(0, |stack, cx| stack.write(cx, &[write.mutation()], None));
         assert!(matches!(outcome, Some(Ok(_))), "a node without seeds accepts writes");
     }
     world.run(Duration::from_secs(1));
     if is_purged {
         let options = PurgeOptions::default().without_min_age().older_than(Duration::ZERO);
-        let outcome = world.command(0, |full, cx| full.purge_kv(cx, options));
+        let outcome = world.command(0, |stack, cx| stack.purge_kv(cx, options));
         assert!(matches!(outcome, Some(Ok(_))), "a sole replica may purge: {outcome:?}");
         world.run(Duration::from_secs(2));
     }
@@ -221,7 +221,7 @@ struct Machine {
 
 pub(super) struct Hosts {
     /// Its hosts are indexed by address.
-    pub(super) world: World<Full>,
+    pub(super) world: World<Stack>,
     settings: Rc<Cell<Settings>>,
     /// Indexed by node.
     machines: Vec<Machine>,
@@ -288,7 +288,7 @@ impl Hosts {
         restore_replica(id(node), self.disk(node))
     }
 
-    pub(super) fn stack(&self, node: u32) -> &Full {
+    pub(super) fn stack(&self, node: u32) -> &Stack {
         self.world.protocol(self.address(node))
     }
 
@@ -299,7 +299,7 @@ impl Hosts {
     pub(super) fn command<R>(
         &mut self,
         node: u32,
-        f: impl FnOnce(&mut Full, &mut Context<'_, Full>) -> R,
+        f: impl FnOnce(&mut Stack, &mut Context<'_, Stack>) -> R,
     ) -> R {
         self.world.command(self.address(node), f)
     }
@@ -369,7 +369,7 @@ impl Hosts {
                 .into_iter()
                 .map(|hosts| Seed { is_name, is_complete, ..self.seed(node, hosts) })
                 .collect();
-            self.command(node, |full, cx| full.report_seeds(cx, &seeds));
+            self.command(node, |stack, cx| stack.report_seeds(cx, &seeds));
         }
     }
 
@@ -394,41 +394,45 @@ impl Hosts {
     }
 
     pub(super) fn answers(&self, node: u32) -> Answers {
-        let full = self.stack(node);
-        let has_ring = full.ring_control().is_some_and(|control| control.is_discovered());
+        let stack = self.stack(node);
+        let has_ring = stack.ring_control().is_some_and(|control| control.is_discovered());
         let now = self.monotonic(node);
         Answers {
-            is_ready: full.readiness(now).is_ok(),
-            is_ring_synced: full.is_ring_synced(now),
+            is_ready: stack.readiness(now).is_ok(),
+            is_ring_synced: stack.is_ring_synced(now),
             has_shared_key: self.kv(node).get(SHARED_KEY).ok().map(|row| row.is_some()),
             accepts_writes: self.kv(node).check_write(&[Write::Recent.mutation()]).is_ok(),
-            catalog: full.catalog().ok().map(|catalog| Listing::new(&catalog, self.machines.len())),
+            catalog: stack
+                .catalog()
+                .ok()
+                .map(|catalog| Listing::new(&catalog, self.machines.len())),
             ring: has_ring.then(|| {
-                full.ring_members(&self.ring)
+                stack
+                    .ring_members(&self.ring)
                     .iter()
                     .map(|member| number(member.record.name()))
                     .collect()
             }),
-            reaches_all_members: full.check_cluster().is_ok(),
+            reaches_all_members: stack.check_cluster().is_ok(),
         }
     }
 
     /// Returns the node's own account of why it is not ready.
     pub(super) fn cause(&self, node: u32) -> String {
-        let full = self.stack(node);
+        let stack = self.stack(node);
         let now = self.monotonic(node);
         let store = self.kv(node).sync_status(now).awaiting;
         format!(
             "{:?}, waiting for {:?}, its store for {store:?}",
-            full.unready(now),
-            full.lifecycle().status().wait
+            stack.unready(now),
+            stack.lifecycle().status().wait
         )
     }
 
     /// Returns a line of the timeline.
     pub(super) fn describe(&self, node: u32, answers: &Answers) -> String {
-        let full = self.stack(node);
-        let status = full.lifecycle().status();
+        let stack = self.stack(node);
+        let status = stack.lifecycle().status();
         let wait = status.wait.map(|wait| format!(" ({wait:?})")).unwrap_or_default();
         let readiness = if answers.is_ready { "ready" } else { "not ready" };
         let services = answers.catalog.as_ref().map_or("refused".into(), |catalog| {
@@ -484,8 +488,8 @@ impl Hosts {
     }
 
     pub(super) fn register(&mut self, node: u32, port: u16) {
-        let register = |full: &mut Full, cx: &mut Context<'_, Full>| {
-            instances(port).iter().try_for_each(|service| full.register_service(cx, service))
+        let register = |stack: &mut Stack, cx: &mut Context<'_, Stack>| {
+            instances(port).iter().try_for_each(|service| stack.register_service(cx, service))
         };
         self.command(node, register).expect("the node has room for its services");
     }
@@ -500,7 +504,7 @@ impl Hosts {
         {
             self.write_shared(node, &name, *write)
         } else {
-            let outcome = self.command(node, |full, cx| full.write(cx, &mutations, None));
+            let outcome = self.command(node, |stack, cx| stack.write(cx, &mutations, None));
             let accepted = outcome.and_then(Result::ok);
             self.pending.extend(accepted.map(|it| ((node, it.id), writes.to_vec())));
             accepted.map(|it| it.stamp)
@@ -513,16 +517,16 @@ impl Hosts {
     /// Writes through endpoint state. Returns the key's version in the store, unless the node refuses.
     fn write_shared(&mut self, node: u32, name: &str, write: Write) -> Option<Version> {
         self.kv(node).check_write(&[write.mutation()]).ok()?;
-        let is_accepted = self.command(node, |full, cx| {
-            full.in_state(cx, |state, cx| match write.value() {
+        let is_accepted = self.command(node, |stack, cx| {
+            stack.in_state(cx, |state, cx| match write.value() {
                 Some(value) => {
                     state.set_in(cx, NAMESPACE, name, &String::from_utf8_lossy(&value)).is_ok()
                 }
                 None => state.remove_in(cx, NAMESPACE, name).is_ok(),
             })
         })?;
-        let confirmation = self.command(node, |full, cx| {
-            full.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &write.key()))?
+        let confirmation = self.command(node, |stack, cx| {
+            stack.in_kv(cx, |kv, cx| kv.confirm_adopted(cx, &write.key()))?
         });
         self.pending.extend(confirmation.map(|it| ((node, it.id), vec![write])));
         let last = self.kv(node).table().last_write(&write.key());
@@ -558,8 +562,8 @@ impl Hosts {
     /// Sends an event that waits for all members, unless the node refuses.
     pub(super) fn send_event(&mut self, node: u32) -> Option<EventId> {
         self.stack(node).check_cluster().ok()?;
-        let send = |full: &mut Full, cx: &mut bruit_proto::Context<'_, Full>| {
-            full.in_events(cx, |events, cx| {
+        let send = |stack: &mut Stack, cx: &mut bruit_proto::Context<'_, Stack>| {
+            stack.in_events(cx, |events, cx| {
                 events.event_covered(cx, "probe", &[], Filter::default())
             })
         };
@@ -569,8 +573,8 @@ impl Hosts {
     /// Sends an event that waits for nobody. Returns whether the node accepts it.
     pub(super) fn send_job_event(&mut self, node: u32) -> bool {
         let name = job_event(node);
-        self.command(node, |full, cx| {
-            full.in_events(cx, |events, cx| events.event(cx, &name, &[], Filter::default()))
+        self.command(node, |stack, cx| {
+            stack.in_events(cx, |events, cx| events.event(cx, &name, &[], Filter::default()))
         })
         .is_ok()
     }
@@ -583,7 +587,7 @@ impl Hosts {
     /// Sends a query to all members, unless the node refuses. Returns its id and the nodes that it
     /// addresses.
     pub(super) fn ask(&mut self, node: u32) -> Option<(QueryId, Vec<u32>)> {
-        let started = self.command(node, |full, cx| full.query(cx, Query::new("probe")))?.ok()?;
+        let started = self.command(node, |stack, cx| stack.query(cx, Query::new("probe")))?.ok()?;
         Some((started.id, started.addressed.iter().map(|name| number(name)).collect()))
     }
 

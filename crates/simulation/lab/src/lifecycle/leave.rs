@@ -44,7 +44,7 @@ impl Run {
         };
         let process = self.truth.process_mut(node);
         process.needs_disk = stays_on_failure && !process.is_diskless;
-        self.hosts.command(node, |full, cx| full.depart(cx, request));
+        self.hosts.command(node, |stack, cx| stack.depart(cx, request));
         self.record_change(|| {
             format!(
                 "n{node} is told to leave by {}",

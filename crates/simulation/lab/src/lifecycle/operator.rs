@@ -150,7 +150,7 @@ impl Run {
                 } else {
                     self.truth.process_mut(node).is_overridden = true;
                 }
-                self.hosts.command(node, |full, cx| full.merge_kv(cx));
+                self.hosts.command(node, |stack, cx| stack.merge_kv(cx));
             }
         }
     }
@@ -173,14 +173,15 @@ impl Run {
         for member in self.truth.nodes().filter(is_dead).collect::<Vec<_>>() {
             self.force_leave(node, member);
         }
-        for member in self.hosts.command(node, |full, cx| full.give_up_missing(cx, false)) {
+        for member in self.hosts.command(node, |stack, cx| stack.give_up_missing(cx, false)) {
             self.record_removal(node, number(&member));
         }
         self.truth.process_mut(node).has_given_up = true;
     }
 
     fn force_leave(&mut self, node: u32, member: u32) {
-        if self.hosts.command(node, |full, cx| full.force_leave(cx, &name(member), false)).is_ok() {
+        if self.hosts.command(node, |stack, cx| stack.force_leave(cx, &name(member), false)).is_ok()
+        {
             self.truth.process_mut(node).has_given_up = true;
             self.record_removal(node, member);
         }

@@ -118,7 +118,7 @@ impl Run {
         for other in self.truth.running().collect::<Vec<_>>() {
             self.record_stored_writes(other);
         }
-        let outcome = self.hosts.command(node, |full, cx| full.purge_kv(cx, options));
+        let outcome = self.hosts.command(node, |stack, cx| stack.purge_kv(cx, options));
         let outcome = outcome.expect("every node has a replica");
         self.record_change(|| {
             let PurgeOptions { older_than, force, .. } = options;
@@ -196,7 +196,7 @@ impl Run {
         self.purges.merge_at = None;
         self.purges.reunions += 1;
         self.record_change(|| format!("the operator merges the diverged replicas on n{node}"));
-        self.hosts.command(node, |full, cx| full.merge_kv(cx));
+        self.hosts.command(node, |stack, cx| stack.merge_kv(cx));
     }
 
     /// Excuses a node that lacks a write, because such a merge has kept an older value of its key.

@@ -72,17 +72,25 @@ pub struct Node<V: View, S: Broadcast> {
     pub view: V,
     pub(crate) broadcast: S,
     rngs: (Rng, Rng),
-    wiring: Wiring<Said<V::Event, S::Event>>,
+    wiring: Wiring<PartEvent<V::Event, S::Event>>,
 }
 
 compose! {
-    impl [V: View, S: Broadcast] Node<V, S>, tells BroadcastEvent, says [Links = V, Items = S],
-        seats at, fills [];
-    //                   accessor      field        RNG       peers    tags  key prefix
-    /// The partial view.
-    Links: <Links = V> = in_view,      [view],      [rngs.0], [outer], [],   0;
-    /// The broadcast protocol.
-    Items: <Items = S> = in_broadcast, [broadcast], [rngs.1], [view],  [],   1;
+    impl [V: View, S: Broadcast] Node<V, S>;
+    generic: [Links = V, Items = S];
+    event: BroadcastEvent;
+    markers: part;
+    piggyback: [];
+    parts in self: Node<V, S> {
+        /// The partial view.
+        Links: <Links = V> {
+            index: 0, field: [view], rng: [rngs.0], peers: [outer], accessor: in_view,
+        }
+        /// The broadcast protocol.
+        Items: <Items = S> {
+            index: 1, field: [broadcast], rng: [rngs.1], peers: [view], accessor: in_broadcast,
+        }
+    }
 }
 
 impl<V: View, S: Broadcast> Node<V, S> {
@@ -111,12 +119,12 @@ impl<V: View, S: Broadcast> Node<V, S> {
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(output) = self.wiring.next_event() {
             match output {
-                Said::Links(event) => {
+                PartEvent::Links(event) => {
                     if let Some((peer, change)) = V::change(event) {
                         self.in_broadcast(cx, |broadcast, cx| broadcast.on_peer(cx, peer, change));
                     }
                 }
-                Said::Items(event) => match S::map_event(event) {
+                PartEvent::Items(event) => match S::map_event(event) {
                     BroadcastEvent::Unreachable(peer) => {
                         self.in_view(cx, |view, cx| view.unreachable(cx, peer))
                     }

@@ -5,7 +5,7 @@ use crate::cluster::{cluster, form, id, name};
 use bruit_proto::{PeerId, Peers};
 use bruit_ring::{Ring, SLOTS, slot};
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::time::Duration;
 
 const NODES: u32 = 5;
@@ -23,7 +23,7 @@ const INTRODUCTION: &[&str] = &[
 ];
 
 /// Returns the ring that a node computes from its own member list.
-fn ring(world: &World<Full>, node: u32) -> Ring {
+fn ring(world: &World<Stack>, node: u32) -> Ring {
     let peers = world.protocol(node).swim();
     let members = (0..peers.len()).map(|i| Peers::get(peers, i)).chain([id(node)]);
     Ring::new(members.map(|member| (member, ""))).expect("fewer members than slots")

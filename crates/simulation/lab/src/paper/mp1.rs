@@ -5,7 +5,7 @@ use super::{Paper, Runner, Verdict};
 use crate::cluster::{cluster, id, join, name};
 use bruit_proto::Change;
 use bruit_sim::Links;
-use bruit_stacks::{CoreConfig, Event, FullEvent};
+use bruit_stacks::{CoreConfig, Event};
 use std::time::Duration;
 
 /// The number of runs, each with a different seed. The first run is drawn as a timeline.
@@ -52,8 +52,7 @@ fn run(seed: u64) -> Log {
     let mut log =
         Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
     for entry in world.take_events() {
-        let FullEvent::Core(event) = entry.event else { continue };
-        let (peer, dead) = match event {
+        let (peer, dead) = match entry.event {
             Event::Suspected { peer, .. } => (peer, false),
             Event::Member { peer, change: Change::Down } => (peer, true),
             _ => continue,

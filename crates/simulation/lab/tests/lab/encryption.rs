@@ -6,7 +6,7 @@ use bruit_lab::cluster::{self, cluster, encryption_config, full_with, join, name
 use bruit_lab::{Links, ProcessStart, World};
 use bruit_node::Mode;
 use bruit_proto::{Change, Peers};
-use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
+use bruit_stacks::{CoreConfig, Event, Stack};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ fn seconds(n: u64) -> Duration {
     Duration::from_secs(n)
 }
 
-fn start_capture(world: &mut World<Full>) -> Capture {
+fn start_capture(world: &mut World<Stack>) -> Capture {
     let capture = Capture::default();
     let sink = Rc::clone(&capture);
     world.tap(move |_, from, to, bytes| sink.borrow_mut().push((from, to, bytes.to_vec())));
@@ -27,22 +27,18 @@ fn start_capture(world: &mut World<Full>) -> Capture {
 }
 
 /// Starts hosts `0..n` and waits for membership to converge.
-fn form(world: &mut World<Full>, n: u32) {
+fn form(world: &mut World<Stack>, n: u32) {
     cluster::form(world, n, seconds(20)).expect("the cluster forms");
 }
 
-pub(super) fn send_event(world: &mut World<Full>, i: u32) {
+pub(super) fn send_event(world: &mut World<Stack>, i: u32) {
     world
-        .command(i, |full, cx| full.event(cx, "deploy", b"v2", Filter::all()))
+        .command(i, |stack, cx| stack.event(cx, "deploy", b"v2", Filter::all()))
         .expect("the event is within the size limit");
 }
 
-fn delivered(world: &mut World<Full>) -> usize {
-    world
-        .take_events()
-        .iter()
-        .filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_))))
-        .count()
+fn delivered(world: &mut World<Stack>) -> usize {
+    world.take_events().iter().filter(|t| matches!(t.event, Event::Delivered(_))).count()
 }
 
 /// Asserts that no two packets have the same session and counter, which make up the nonce.
@@ -89,7 +85,7 @@ fn replayed_packets_have_no_effect_on_running_restarted_or_new_nodes() {
     }
 }
 
-fn replay(world: &mut World<Full>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
+fn replay(world: &mut World<Stack>, recorded: &[(u32, u32, Vec<u8>)], to: u32) {
     for (from, _, bytes) in recorded {
         let from = world.address(*from);
         world.entry(to, |node, now| node.receive(now, from, bytes));
@@ -105,7 +101,7 @@ fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
             &config,
             &name(start.node.min(3)),
             Some(encryption_config(start.seed, Mode::Require)),
-            |full| full,
+            |stack| stack,
         )
     };
     let mut world = World::new(5, 2, Links::default(), make);
@@ -117,7 +113,7 @@ fn duplicate_node_gets_name_taken_and_nonces_stay_unique() {
     let taken: Vec<u32> = world
         .take_events()
         .iter()
-        .filter(|t| matches!(t.event, FullEvent::Core(Event::NameTaken)))
+        .filter(|t| matches!(t.event, Event::NameTaken))
         .map(|t| t.node)
         .collect();
     assert_eq!(taken, [4]);
@@ -148,10 +144,9 @@ fn rolling_change_from_plaintext_to_required_encryption_loses_nothing() {
     let emitted = world.take_events();
     let down = emitted
         .iter()
-        .filter(|t| matches!(t.event, FullEvent::Core(Event::Member { change: Change::Down, .. })))
+        .filter(|t| matches!(t.event, Event::Member { change: Change::Down, .. }))
         .count();
-    let delivered =
-        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
+    let delivered = emitted.iter().filter(|t| matches!(t.event, Event::Delivered(_))).count();
     assert_eq!((down, delivered), (0, sent * N as usize));
     capture.borrow_mut().clear();
     (0..N).for_each(|i| send_event(&mut world, i));
@@ -185,9 +180,7 @@ fn flood_of_corrupted_packets_only_increments_counters() {
     send_event(&mut world, 0);
     world.run(seconds(5));
     let emitted = world.take_events();
-    let delivered =
-        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Delivered(_)))).count();
-    let quiet =
-        emitted.iter().filter(|t| matches!(t.event, FullEvent::Core(Event::Quiet(_)))).count();
+    let delivered = emitted.iter().filter(|t| matches!(t.event, Event::Delivered(_))).count();
+    let quiet = emitted.iter().filter(|t| matches!(t.event, Event::Quiet(_))).count();
     assert_eq!((delivered, quiet), (4, emitted.len() - 4), "{emitted:?}");
 }

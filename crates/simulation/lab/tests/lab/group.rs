@@ -6,11 +6,11 @@ use bruit_lab::cluster::{cluster, form, id};
 use bruit_lab::{Links, World};
 use bruit_node::Mode;
 use bruit_stacks::events::Delivered;
-use bruit_stacks::{CoreConfig, Event, Full, FullEvent};
+use bruit_stacks::{CoreConfig, Event, Stack};
 use std::time::Duration;
 
 /// Forms a cluster of `n` nodes on `segments` multicast links. Zero segments disables multicast.
-fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
+fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Stack> {
     let mut world = cluster(n, seed, Links::default(), CoreConfig::default(), mode);
     world.set_segments(segments);
     form(&mut world, n, Duration::from_secs(30)).expect("the cluster forms");
@@ -20,20 +20,16 @@ fn formed(n: u32, segments: u32, seed: u64, mode: Option<Mode>) -> World<Full> {
 }
 
 /// Runs for `after` and returns the event deliveries, each with the node at which it occurred.
-fn delivered(world: &mut World<Full>, after: Duration) -> Vec<(u32, Delivered)> {
+fn delivered(world: &mut World<Stack>, after: Duration) -> Vec<(u32, Delivered)> {
     world.run(after);
     let entries = world.take_events().into_iter();
     let delivery = |event| {
-        if let FullEvent::Core(Event::Delivered(delivered)) = event {
-            Some(delivered)
-        } else {
-            None
-        }
+        if let Event::Delivered(delivered) = event { Some(delivered) } else { None }
     };
     entries.filter_map(|entry| Some((entry.node, delivery(entry.event)?))).collect()
 }
 
-fn sent(world: &World<Full>, i: u32) -> u64 {
+fn sent(world: &World<Stack>, i: u32) -> u64 {
     world.node(i).group().map_or(0, |group| group.sent)
 }
 
@@ -69,7 +65,7 @@ fn one_datagram_reaches_the_whole_link_encrypted_and_in_plaintext() {
 }
 
 /// Returns the number of unicast copies of events, excluding those sent over streams.
-fn copies(world: &World<Full>) -> u64 {
+fn copies(world: &World<Stack>) -> u64 {
     (0..world.len())
         .map(|i| world.protocol(i).events().counters())
         .map(|c| c.relayed + c.piggybacked + c.pushed)

@@ -6,7 +6,7 @@ use bruit_lab::cluster::{encryption_config, full_with, id, name, report_seeds};
 use bruit_node::Mode;
 use bruit_sim::{Direction, Links, World};
 use bruit_stacks::lifecycle::{Bootstrap, Config, Departure, InitRefusal, Phase, Wait};
-use bruit_stacks::{CoreConfig, Full};
+use bruit_stacks::{CoreConfig, Stack};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, channel};
@@ -17,7 +17,7 @@ const SEEDS: u64 = 8;
 type Outcome = Result<(), InitRefusal>;
 
 struct Agents {
-    world: World<Full>,
+    world: World<Stack>,
     seed: u64,
     /// The mode of the agents that start next.
     bootstrap: Rc<Cell<Bootstrap>>,
@@ -33,8 +33,8 @@ impl Agents {
             config.may_be_seed = true;
             config.bootstrap = mode.get();
             let key = seed.is_multiple_of(2).then(|| encryption_config(start.seed, Mode::Require));
-            full_with(&start, &CoreConfig::default(), &name(start.node), key, |full| {
-                full.into_agent(config, &start.disk.restored(), |_| {})
+            full_with(&start, &CoreConfig::default(), &name(start.node), key, |stack| {
+                stack.into_agent(config, &start.disk.restored(), |_| {})
             })
         });
         Agents { world, seed, bootstrap }
@@ -67,7 +67,7 @@ impl Agents {
     fn begin_init(&mut self, node: u32, force: bool) -> Receiver<Outcome> {
         let (sender, outcome) = channel();
         let listener = Box::new(move |outcome| _ = sender.send(outcome));
-        self.world.command(node, |full, cx| full.init(cx, force, listener));
+        self.world.command(node, |stack, cx| stack.init(cx, force, listener));
         outcome
     }
 
@@ -96,7 +96,7 @@ impl Agents {
         for &node in nodes {
             let handover = Some(Duration::from_secs(8));
             let request = Departure { handover, stays_on_failure: false, requester: "test".into() };
-            self.world.command(node, |full, cx| full.depart(cx, request));
+            self.world.command(node, |stack, cx| stack.depart(cx, request));
         }
         let has_left = |agents: &Agents, node: u32| {
             agents.world.is_up(node) && agents.full(node).lifecycle().status().phase == Phase::Left
@@ -109,14 +109,14 @@ impl Agents {
 
     fn put(&mut self, node: u32, key: &str, value: &str) {
         let put = Mutation { key: key.into(), value: Some(value.into()), ttl: None, only_if: None };
-        self.world.command(node, |full, cx| full.write(cx, &[put], None)).unwrap().unwrap();
+        self.world.command(node, |stack, cx| stack.write(cx, &[put], None)).unwrap().unwrap();
     }
 
     fn merge(&mut self, node: u32) {
-        self.world.command(node, |full, cx| full.merge_kv(cx));
+        self.world.command(node, |stack, cx| stack.merge_kv(cx));
     }
 
-    fn full(&self, node: u32) -> &Full {
+    fn full(&self, node: u32) -> &Stack {
         self.world.protocol(node)
     }
 
@@ -337,7 +337,7 @@ fn death_without_a_witness_still_does() {
         agents.run(60);
         let last = agents.full(0).swim().missing_members().max_by_key(|member| member.since);
         let last = last.unwrap().name().to_owned();
-        agents.world.command(0, |full, cx| full.force_leave(cx, &last, true)).unwrap();
+        agents.world.command(0, |stack, cx| stack.force_leave(cx, &last, true)).unwrap();
         agents.run(3);
         agents.start(&[0], &[0]);
         agents.run(20);

@@ -4,7 +4,7 @@
 use bruit_lab::cluster::{agents, join};
 use bruit_proto::Change;
 use bruit_sim::{Bandwidth, Links, World};
-use bruit_stacks::{Event, Full, FullEvent};
+use bruit_stacks::{Event, Stack};
 use bruit_swim::Status;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn link(kbit: u32) -> Option<Bandwidth> {
 }
 
 /// Starts all agents within two seconds.
-fn start(seed: u64, bottleneck: Option<Bandwidth>) -> World<Full> {
+fn start(seed: u64, bottleneck: Option<Bandwidth>) -> World<Stack> {
     let mut world = agents(NODES, seed, Links::default());
     world.set_bottleneck(bottleneck);
     world.start(0);
@@ -32,7 +32,7 @@ fn start(seed: u64, bottleneck: Option<Bandwidth>) -> World<Full> {
     world
 }
 
-fn formed(seed: u64) -> World<Full> {
+fn formed(seed: u64) -> World<Stack> {
     let mut world = start(seed, None);
     world.run(Duration::from_secs(10));
     world
@@ -40,19 +40,17 @@ fn formed(seed: u64) -> World<Full> {
 
 /// Runs for `span`. Returns the offered load in kbit/s, and how often a node reported a member
 /// dead.
-fn observe(world: &mut World<Full>, span: Duration) -> (u64, usize) {
+fn observe(world: &mut World<Stack>, span: Duration) -> (u64, usize) {
     world.take_events();
     let before = world.offered_bytes();
     world.run(span);
-    let is_death = |event: &FullEvent| {
-        matches!(event, FullEvent::Core(Event::Member { change: Change::Down, .. }))
-    };
+    let is_death = |event: &Event| matches!(event, Event::Member { change: Change::Down, .. });
     let deaths = world.take_events().iter().filter(|emitted| is_death(&emitted.event)).count();
     ((world.offered_bytes() - before) * 8 / span.as_millis() as u64, deaths)
 }
 
 #[track_caller]
-fn assert_recovers(world: &mut World<Full>) {
+fn assert_recovers(world: &mut World<Stack>) {
     let step = Duration::from_secs(3);
     let history: Vec<_> = (0..RECOVERY.as_secs() / 3).map(|_| observe(world, step)).collect();
     let history = format!("kbit/s and deaths, every {step:?}: {history:?}");

@@ -1,8 +1,8 @@
 //! The part of a handover that waits until another node has the events of the leaving one.
 
-use crate::Full;
+use crate::stack::{Cx, Protocols};
 use bruit_kv::HandoverState;
-use bruit_proto::{Context, Duration, Peers, Time, mutant};
+use bruit_proto::{Duration, Peers, Time, mutant};
 use bruit_swim::Status;
 use std::net::SocketAddr;
 
@@ -25,9 +25,9 @@ impl EventHandover {
     }
 
     /// Requests a confirmation if one is due, and returns the state.
-    pub(super) fn advance(&mut self, full: &mut Full, cx: &mut Context<'_, Full>) -> HandoverState {
-        self.last_event = self.last_event.or(full.events().latest_local_time());
-        if self.is_complete(full) {
+    pub(super) fn advance(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> HandoverState {
+        self.last_event = self.last_event.or(protocols.events().latest_local_time());
+        if self.is_complete(protocols) {
             return HandoverState::Complete;
         }
         if cx.now >= self.deadline {
@@ -35,7 +35,7 @@ impl EventHandover {
         }
         if cx.now >= self.next_deadline() {
             let is_retry = self.requested_at.replace(cx.now).is_some();
-            full.in_events(cx, |events, cx| events.request_confirmation(cx, is_retry));
+            protocols.change_events(cx, |events, cx| events.request_confirmation(cx, is_retry));
         }
         HandoverState::Running
     }
@@ -45,23 +45,23 @@ impl EventHandover {
         self.requested_at.map_or(Time::ZERO, |at| at + REQUEST_INTERVAL).min(self.deadline)
     }
 
-    pub(super) fn is_complete(&self, full: &Full) -> bool {
-        let is_confirmed = |ltime| ltime <= full.events().confirmed_time();
-        self.last_event.is_some_and(|ltime| is_confirmed(ltime) || !expects_confirmation(full))
+    pub(super) fn is_complete(&self, protocols: &Protocols) -> bool {
+        let is_confirmed = |ltime| ltime <= protocols.events().confirmed_time();
+        self.last_event.is_some_and(|ltime| is_confirmed(ltime) || !expects_confirmation(protocols))
             || mutant("leave ignores an event that reached nobody")
     }
 }
 
 /// Returns whether the node has a peer, or misses a member or a seed. Otherwise its events were
 /// only for itself.
-fn expects_confirmation(full: &Full) -> bool {
-    let swim = full.swim();
+fn expects_confirmation(protocols: &Protocols) -> bool {
+    let swim = protocols.swim();
     if !swim.is_empty() {
         return true;
     }
     // Neighbours with partial membership receive the events, but never become members that could be
     // asked.
-    if full.has_partial_neighbours() {
+    if protocols.has_partial_neighbours() {
         return false;
     }
     let has_left = |seed: SocketAddr| {
@@ -69,8 +69,8 @@ fn expects_confirmation(full: &Full) -> bool {
             member.status == Status::Left && member.record.addresses().contains(&seed)
         })
     };
-    full.check_cluster().is_err()
-        || full.lifecycle().is_joining(swim)
+    protocols.check_cluster().is_err()
+        || protocols.lifecycle().is_joining(swim)
         || swim.missing_members().next().is_some()
-        || !full.lifecycle().missing_seeds().all(has_left)
+        || !protocols.lifecycle().missing_seeds().all(has_left)
 }

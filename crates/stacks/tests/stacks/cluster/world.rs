@@ -31,7 +31,7 @@ impl Hosts {
 
     /// Returns the hosts without processes. `make` builds the stack of each process that is
     /// started.
-    pub(crate) fn build<P: Stack>(self, make: impl Fn(Process) -> P + 'static) -> World<P> {
+    pub(crate) fn build(self, make: impl Fn(Process) -> Stack + 'static) -> World<Stack> {
         World::new(self.n, self.seed, self.links, move |start| {
             let mut settings = Settings::new(id(start.node), start.seed);
             if self.is_encrypted {
@@ -65,13 +65,13 @@ pub(crate) fn lossy_udp(percent: u32) -> Links {
     Links { udp_loss_ppm: percent * 10_000, ..Links::default() }
 }
 
-pub(crate) fn join<P: Stack>(world: &mut World<P>, i: u32, seed: u32) {
+pub(crate) fn join(world: &mut World<Stack>, i: u32, seed: u32) {
     let contact = world.contact(i, seed);
-    world.command(i, |stack, cx| stack.join_through(cx, &[contact]));
+    world.command(i, |stack, cx| stack.join(cx, &[contact]));
 }
 
 /// Starts `nodes` at once, and joins them through `seed`.
-pub(crate) fn start_all<P: Stack>(world: &mut World<P>, nodes: Range<u32>, seed: u32) {
+pub(crate) fn start_all(world: &mut World<Stack>, nodes: Range<u32>, seed: u32) {
     for i in nodes.clone() {
         world.start(i);
     }
@@ -81,7 +81,7 @@ pub(crate) fn start_all<P: Stack>(world: &mut World<P>, nodes: Range<u32>, seed:
 }
 
 /// Starts node `i`, which joins through another running node. Returns whether there is one.
-pub(crate) fn start<P: Stack>(world: &mut World<P>, i: u32) -> bool {
+pub(crate) fn start(world: &mut World<Stack>, i: u32) -> bool {
     world.start(i);
     let Some(seed) = (0..world.len()).find(|seed| *seed != i && world.is_up(*seed)) else {
         return false;
@@ -92,11 +92,11 @@ pub(crate) fn start<P: Stack>(world: &mut World<P>, i: u32) -> bool {
 
 /// Runs until `is_done`, which is checked after each `step`. Returns the elapsed time, or `None`
 /// after `timeout`.
-pub(crate) fn until<P: Stack>(
-    world: &mut World<P>,
+pub(crate) fn until(
+    world: &mut World<Stack>,
     step: Duration,
     timeout: Duration,
-    is_done: impl Fn(&mut World<P>) -> bool,
+    is_done: impl Fn(&mut World<Stack>) -> bool,
 ) -> Option<Duration> {
     let start = world.now();
     while !is_done(world) {
@@ -109,7 +109,7 @@ pub(crate) fn until<P: Stack>(
 }
 
 /// Runs for `span`, and returns the traffic of all hosts in that time.
-pub(crate) fn traffic<P: Stack>(world: &mut World<P>, span: Duration) -> Traffic {
+pub(crate) fn traffic(world: &mut World<Stack>, span: Duration) -> Traffic {
     let before = world.total_traffic();
     world.run(span);
     world.total_traffic() - before

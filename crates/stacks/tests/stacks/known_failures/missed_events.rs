@@ -6,13 +6,13 @@ use crate::cluster::{MS, SECOND};
 use crate::service_world::start;
 use bruit_proto::Peers;
 use bruit_sim::World;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 
 const JOINER: u32 = 3;
 const BURST: u64 = 2 * WINDOW as u64;
 
 /// Sends more events from node 0 than a window holds.
-fn send_burst(world: &mut World<Full>) {
+fn send_burst(world: &mut World<Stack>) {
     for _ in 0..BURST {
         send(world, 0, "x");
         world.run(10 * MS);
@@ -21,14 +21,14 @@ fn send_burst(world: &mut World<Full>) {
 }
 
 /// Lets the joiner catch up, and returns the number of events that it delivers or counts as missed.
-fn accounted(world: &mut World<Full>) -> u64 {
+fn accounted(world: &mut World<Stack>) -> u64 {
     world.run(60 * SECOND);
     let delivered = receivers(world, "x").into_iter().filter(|i| *i == JOINER).count();
     delivered as u64 + world.protocol(JOINER).events().missed()
 }
 
 /// Returns what the joiner accounts for of a burst that is sent between its crash and its restart.
-fn accounted_after_crash(first_join: impl Fn(&mut World<Full>)) -> u64 {
+fn accounted_after_crash(first_join: impl Fn(&mut World<Stack>)) -> u64 {
     let mut world = cluster(3, 1);
     send_burst(&mut world);
     first_join(&mut world);
@@ -40,7 +40,7 @@ fn accounted_after_crash(first_join: impl Fn(&mut World<Full>)) -> u64 {
     accounted(&mut world)
 }
 
-fn join_and_settle(world: &mut World<Full>) {
+fn join_and_settle(world: &mut World<Stack>) {
     start(world, JOINER);
     world.run(15 * SECOND);
 }
@@ -106,7 +106,7 @@ fn joiner_through_a_stale_member_counts_events_from_before_its_join() {
 
 /// Returns what the joiner accounts for of one event that it misses while it is stopped. The sender
 /// has been cut off since before the join, and is two windows behind.
-fn accounted_of_lagging_sender(before_restart: impl Fn(&mut World<Full>)) -> u64 {
+fn accounted_of_lagging_sender(before_restart: impl Fn(&mut World<Stack>)) -> u64 {
     let mut world = cluster(3, 1);
     world.partition(&[2]);
     send_burst(&mut world);

@@ -43,11 +43,11 @@ fn start(query: Query) -> (Cluster, QueryId) {
 }
 
 fn answer(cluster: &mut Cluster, host: u32, id: QueryId) {
-    cluster.world.command(host, |full, cx| full.answer_query(cx, id, Answer::ok("").into()));
+    cluster.world.command(host, |stack, cx| stack.answer_query(cx, id, Answer::ok("").into()));
 }
 
 fn leave(cluster: &mut Cluster, host: u32) {
-    cluster.world.command(host, |full, cx| full.leave(cx));
+    cluster.world.command(host, |stack, cx| stack.leave(cx));
     cluster.run(5 * SECOND);
     cluster.world.kill(host);
     assert!(!cluster.world.protocol(0).swim().contains(id(host)));
@@ -176,7 +176,7 @@ fn cancellation_ends_a_query_that_waits_for_the_turn_of_a_restarted_member() {
     let (mut cluster, id) = start(rolling());
     cluster.start(1);
     cluster.run(2 * SECOND);
-    cluster.world.command(0, |full, cx| full.cancel_query(cx, id));
+    cluster.world.command(0, |stack, cx| stack.cancel_query(cx, id));
     let log = cluster.run(SECOND);
     assert_eq!(outcomes(&replies(&log)), [("skipped", None)]);
     assert!(has_finished(&log));
@@ -187,7 +187,7 @@ fn cancellation_ends_a_query_that_waits_for_the_turn_of_a_restarted_member() {
 fn change_of_tags_during_a_run_is_not_a_restart() {
     let (mut cluster, id) = start(Query::new("slow").member("node-001").timeout(TIMEOUT));
     let tags = Tags::from_iter([("version", "2")]);
-    cluster.world.command(1, |full, cx| full.set_tags(cx, tags)).unwrap();
+    cluster.world.command(1, |stack, cx| stack.set_tags(cx, tags)).unwrap();
     assert!(cluster.run(5 * SECOND).is_empty());
     answer(&mut cluster, 1, id);
     assert_eq!(outcomes(&cluster.finish().0), [OK]);

@@ -4,9 +4,9 @@ use crate::cluster::world::{self, Hosts};
 use crate::cluster::{MS, SECOND};
 use bruit_proto::{Duration, PeerId, Peers, StreamId};
 use bruit_sim::World;
-use bruit_stacks::Full;
-use bruit_stacks::composite::Mailbox;
+use bruit_stacks::Stack;
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request, Started};
+use bruit_stacks::stack::Mailbox;
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
@@ -59,7 +59,7 @@ impl Mailbox for Inbox {
 }
 
 pub(super) struct Cluster {
-    pub(super) world: World<Full>,
+    pub(super) world: World<Stack>,
     log: Receiver<(u32, Seen)>,
 }
 
@@ -68,19 +68,19 @@ impl Cluster {
     pub(super) fn new(n: u32, seed: u64, legacy: &'static [u32]) -> Cluster {
         let (sender, log) = channel();
         let mut world = Hosts::encrypted(n, seed).build(move |process| {
-            let full = process.full().with_mailbox(Box::new(Inbox));
+            let stack = process.full().with_mailbox(Box::new(Inbox));
             let recorder = Recorder { node: process.index, log: sender.clone() };
             if legacy.contains(&process.index) {
-                full
+                stack
             } else {
-                full.with_queries(Box::new(recorder))
+                stack.with_queries(Box::new(recorder))
             }
         });
         for i in 0..n {
             world::start(&mut world, i);
         }
         let has_formed =
-            |world: &mut World<Full>| (0..n).all(|i| world.protocol(i).swim().len() >= n - 1);
+            |world: &mut World<Stack>| (0..n).all(|i| world.protocol(i).swim().len() >= n - 1);
         world::until(&mut world, 100 * MS, 60 * SECOND, has_formed).expect("the cluster forms");
         Cluster { world, log }
     }
@@ -99,14 +99,14 @@ impl Cluster {
     }
 
     pub(super) fn ask(&mut self, i: u32, mut query: Query) -> Started {
-        let full = self.world.protocol(i);
+        let stack = self.world.protocol(i);
         // A node that is not in contact with its cluster asks only members that the query names.
-        if full.check_cluster().is_err() {
-            for member in full.swim().members().filter(|member| member.is_live()) {
+        if stack.check_cluster().is_err() {
+            for member in stack.swim().members().filter(|member| member.is_live()) {
                 query = query.member(member.record.name());
             }
         }
-        self.world.command(i, |full, cx| full.query(cx, query)).unwrap().unwrap()
+        self.world.command(i, |stack, cx| stack.query(cx, query)).unwrap().unwrap()
     }
 
     /// Runs until a query has finished. Returns its replies in order of name, and the time that

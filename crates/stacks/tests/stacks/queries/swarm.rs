@@ -183,7 +183,7 @@ impl Scenario {
                 if let Some((id, _)) =
                     self.queries.iter().rfind(|(_, asked)| asked.process.0 == host)
                 {
-                    world.command(host, |full, cx| full.cancel_query(cx, *id));
+                    world.command(host, |stack, cx| stack.cancel_query(cx, *id));
                 }
             }
             _ => {}
@@ -241,7 +241,7 @@ impl Scenario {
             if self.is_alive(process) {
                 self.cluster
                     .world
-                    .command(process.0, |full, cx| full.answer_query(cx, id, answer.into()));
+                    .command(process.0, |stack, cx| stack.answer_query(cx, id, answer.into()));
             }
         }
         Ok(())

@@ -8,15 +8,15 @@ fn options() -> PurgeOptions {
     PurgeOptions::default().without_min_age().older_than(SECOND)
 }
 
-impl Cluster<Full> {
+impl Cluster {
     fn purge(&mut self, i: u32, options: PurgeOptions) -> Result<(), PurgeError> {
-        self.turn(i, |full, cx| full.purge_kv(cx, options)).unwrap()?;
+        self.turn(i, |stack, cx| stack.purge_kv(cx, options)).unwrap()?;
         self.await_purge(i);
         Ok(())
     }
 
     fn await_purge(&mut self, i: u32) {
-        let status = |full: &Full| full.kv().unwrap().purge_status().unwrap().clone();
+        let status = |stack: &Stack| stack.kv().unwrap().purge_status().unwrap().clone();
         self.run_until(60 * SECOND, |net| status(net.site(i)).is_finished());
         assert_eq!(status(self.site(i)).stage, PurgeStage::Done);
     }
@@ -27,7 +27,7 @@ impl Cluster<Full> {
         self.remove(1, "gone").unwrap();
         self.run(30 * SECOND);
         let started =
-            self.turn(1, |full, cx| full.in_kv(cx, |kv, cx| kv.purge(cx, options().force(true))));
+            self.turn(1, |stack, cx| stack.in_kv(cx, |kv, cx| kv.purge(cx, options().force(true))));
         started.unwrap().unwrap();
         self.await_purge(1);
         assert_eq!(self.site(1).kv().unwrap().table().tombstones(), 0);
@@ -35,9 +35,9 @@ impl Cluster<Full> {
 
     /// Runs for a minute, in which `nodes` must never show the key `gone`.
     fn assert_stays_gone(&mut self, nodes: &[u32]) {
-        let shows_key = |full: &Full| {
-            full.state().unwrap().get_in("bucket", "gone").is_some()
-                || matches!(full.kv().unwrap().get("state/bucket/gone"), Ok(Some(_)))
+        let shows_key = |stack: &Stack| {
+            stack.state().unwrap().get_in("bucket", "gone").is_some()
+                || matches!(stack.kv().unwrap().get("state/bucket/gone"), Ok(Some(_)))
         };
         let returned =
             self.run_until(60 * SECOND, |net| nodes.iter().any(|i| shows_key(net.site(*i))));
@@ -51,7 +51,7 @@ impl Cluster<Full> {
 
 #[test]
 fn lost_member_prevents_a_purge_until_it_is_force_left() {
-    fn forgetful(mut process: Process) -> Full {
+    fn forgetful(mut process: Process) -> Stack {
         let config =
             swim::Config { tombstone: 300 * SECOND, ..swim::Config::of(swim::Profile::Lan) };
         process.config.swim = config.into();
@@ -78,14 +78,14 @@ fn lost_member_prevents_a_purge_until_it_is_force_left() {
         assert_eq!(cluster.site(i).lost_members(), ["n4"]);
     }
     assert_eq!(cluster.purge(1, options().force(true)), Ok(()));
-    cluster.turn(1, |full, cx| full.force_leave(cx, "n4", false)).unwrap();
+    cluster.turn(1, |stack, cx| stack.force_leave(cx, "n4", false)).unwrap();
     cluster.run(5 * SECOND);
     assert_eq!(cluster.purge(2, options()), Ok(()));
 }
 
 /// Returns a cluster that has purged the key `gone` while its writer, node 3, was down. Node 4
 /// lacks the store, so the writer also has the key in its endpoint state.
-fn purged_without_the_writer(make: fn(Process) -> Full) -> Cluster<Full> {
+fn purged_without_the_writer(make: fn(Process) -> Stack) -> Cluster {
     let mut cluster =
         joined(|process| if process.index == 4 { legacy_node(process) } else { make(process) });
     cluster.set(3, "gone", "old").unwrap();

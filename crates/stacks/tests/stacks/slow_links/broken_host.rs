@@ -6,7 +6,7 @@ use crate::cluster::{MS, SECOND};
 use crate::effort;
 use crate::service_world::start;
 use bruit_sim::{PathFault, PathMtu, World};
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 
 const LARGE: usize = 20_000;
 /// The writes that the healthy host 1 misses.
@@ -31,7 +31,7 @@ impl Sites {
 
     /// Runs for up to `seconds`, in each of which each far host writes a large value. Returns
     /// whether `is_done` has held.
-    fn write_until(&mut self, seconds: u32, is_done: impl Fn(&World<Full>) -> bool) -> bool {
+    fn write_until(&mut self, seconds: u32, is_done: impl Fn(&World<Stack>) -> bool) -> bool {
         (0..seconds).any(|_| {
             for host in self.far.clone() {
                 self.write_on(host, &format!("large{host}"), 1, LARGE);
@@ -41,11 +41,11 @@ impl Sites {
     }
 }
 
-fn has_missed_writes(world: &World<Full>, i: u32) -> bool {
+fn has_missed_writes(world: &World<Stack>, i: u32) -> bool {
     kv(world, i).table().scan("missed", None).count() == MISSED
 }
 
-fn is_stalled(world: &World<Full>, i: u32) -> bool {
+fn is_stalled(world: &World<Stack>, i: u32) -> bool {
     kv(world, i).stall(world.monotonic(i)).is_some()
 }
 

@@ -8,11 +8,11 @@ use crate::service_world::{lists, start};
 use bruit_proto::{Duration, Peers};
 use bruit_sim::{World, id};
 use bruit_stacks::kv::Mutation;
-use bruit_stacks::{Full, Membership};
+use bruit_stacks::{Membership, Stack};
 
 const RACK: Setup = Setup { near: 2, far: 12, ..DEVICE };
 
-fn is_ready(world: &World<Full>, i: u32) -> bool {
+fn is_ready(world: &World<Stack>, i: u32) -> bool {
     world.protocol(i).readiness(world.monotonic(i)).is_ok()
 }
 
@@ -32,7 +32,7 @@ impl Sites {
     /// Starts the hosts that are down, and returns the time until all are ready. None may be ready
     /// before it `is_current`.
     #[track_caller]
-    fn boot(&mut self, is_current: impl Fn(&World<Full>, u32) -> bool) -> Duration {
+    fn boot(&mut self, is_current: impl Fn(&World<Stack>, u32) -> bool) -> Duration {
         let mut hosts = Vec::from_iter(0..self.world.len());
         hosts.retain(|i| !self.world.is_up(*i));
         for &i in &hosts {
@@ -121,7 +121,7 @@ fn cluster_restarts_with_a_hot_key_and_a_mute_member() {
                 start(world, i);
             }
             // It stays a member, but its store answers only the first few handshakes.
-            let is_listed = |world: &mut World<Full>| {
+            let is_listed = |world: &mut World<Stack>| {
                 (0..mute).any(|i| kv(world, i).replicas().contains(&id(mute)))
             };
             until(world, MS, 5 * SECOND, is_listed).unwrap();
@@ -129,7 +129,7 @@ fn cluster_restarts_with_a_hot_key_and_a_mute_member() {
             let elapsed = until(world, interval, 60 * SECOND, |world| {
                 let value = Some(vec![7; size]);
                 let put = Mutation { key: "hot".into(), value, ttl: None, only_if: None };
-                world.command(0, |full, cx| full.write(cx, &[put], None)).unwrap().unwrap();
+                world.command(0, |stack, cx| stack.write(cx, &[put], None)).unwrap().unwrap();
                 (0..mute).all(|i| kv(world, i).is_ready())
             });
             assert_eq!(world.protocol(0).swim().len(), mute, "the mute member is still listed");

@@ -3,7 +3,8 @@
 use super::{Agent, Feature, Freshness, Health, Node, Outcome, Stopped, async_trait};
 use crate::LOG;
 use bruit::proto::Peers;
-use bruit::{Full, Member, PeerId};
+use bruit::stacks::Stack;
+use bruit::{Member, PeerId};
 use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use std::task::Poll;
@@ -74,7 +75,7 @@ async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
     agent.node.wait_for_lifecycle(|status| status.has_found_cluster).await?;
     loop {
         let start = getrandom::u32().unwrap_or_default();
-        let members = agent.node.handle().inspect(move |full| sample(full, start)).await?;
+        let members = agent.node.handle().inspect(move |stack| sample(stack, start)).await?;
         let previous = own_problem(&agent);
         let was_failing = previous.is_some();
         let mut readings = Vec::new();
@@ -98,8 +99,8 @@ async fn compare_continually(agent: Arc<Agent>) -> Result<(), Stopped> {
 }
 
 /// Returns some consecutive live members, beginning at an arbitrary index.
-fn sample(full: &Full, start: u32) -> Vec<Member> {
-    let swim = full.swim();
+fn sample(stack: &Stack, start: u32) -> Vec<Member> {
+    let swim = stack.swim();
     let count = swim.len();
     let peers = (0..count.min(SAMPLE_SIZE)).map(|i| swim.get((start % count + i) % count));
     peers.filter_map(|peer| swim.member(peer).cloned()).collect()
@@ -107,7 +108,7 @@ fn sample(full: &Full, start: u32) -> Vec<Member> {
 
 async fn measure(node: &Node, member: PeerId) -> Result<Option<i64>, Stopped> {
     loop {
-        match node.handle().command(move |full, cx| full.clock_lead(cx, member)).await? {
+        match node.handle().command(move |stack, cx| stack.clock_lead(cx, member)).await? {
             Poll::Ready(lead_ms) => return Ok(lead_ms),
             Poll::Pending => sleep(POLL_INTERVAL).await,
         }

@@ -48,7 +48,7 @@ impl<'a, D: Directory> Targets<'a, D> {
         }
         let host = self.directory.host(name);
         let canonical_name = host.as_ref().and_then(|host| host.canonical_name.as_deref());
-        let domain = canonical_name.and_then(|full| full.strip_prefix(name)?.strip_prefix('.'));
+        let domain = canonical_name.and_then(|stack| stack.strip_prefix(name)?.strip_prefix('.'));
         name.contains('.') && domain.is_none_or(str::is_empty)
     }
 

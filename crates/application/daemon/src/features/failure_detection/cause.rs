@@ -1,8 +1,9 @@
 //! Names the plain cause of a member's trouble. The agent tests the member when it is asked, because
 //! most survivors only hear of a death from others.
 
+use bruit::stacks::Stack;
 use bruit::text::name_some;
-use bruit::{Full, Member, Node, Status, Stopped};
+use bruit::{Member, Node, Status, Stopped};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -102,9 +103,9 @@ async fn measure_loss(node: &Node, name: &str) -> Option<String> {
 /// Describes the packet loss that this agent's regular probes have met lately.
 pub(crate) async fn packet_loss(node: &Node) -> Result<Option<String>, Stopped> {
     let now = node.now();
-    let count = move |full: &Full| {
+    let count = move |stack: &Stack| {
         let mut lost = BTreeMap::<String, usize>::new();
-        for member in full.swim().lost_pings(now).filter_map(|peer| full.swim().member(peer)) {
+        for member in stack.swim().lost_pings(now).filter_map(|peer| stack.swim().member(peer)) {
             *lost.entry(member.name().into()).or_default() += 1;
         }
         lost

@@ -26,7 +26,7 @@ pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>,
 }
 
 async fn disruptions(node: &Node) -> Result<Disruptions, Stopped> {
-    node.handle().inspect(|full| full.swim().disruptions().cloned().unwrap_or_default()).await
+    node.handle().inspect(|stack| stack.swim().disruptions().cloned().unwrap_or_default()).await
 }
 
 async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped> {
@@ -43,7 +43,7 @@ async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped
     if findings.is_empty() {
         findings.extend(cause::of(node, member).await?);
     }
-    let recoveries = node.handle().inspect(move |full| describe_recoveries(full.swim(), id, now));
+    let recoveries = node.handle().inspect(move |stack| describe_recoveries(stack.swim(), id, now));
     let flapping = recoveries.await?;
     // Failed connections to a member that nobody can reach are a symptom, not a second cause.
     let is_unreachable = flapping.as_ref().is_some_and(|flapping| flapping.is_unreachable);
@@ -92,8 +92,8 @@ async fn about_self(agent: &Agent) -> Result<Vec<String>, Stopped> {
 }
 
 /// Describes this agent's recent stalls, if they affect its health.
-pub(crate) fn stall_problem(full: &bruit::Full, now: Time) -> Option<String> {
-    full.swim().harmful_stalls(now).map(|stalls| describe_stalls(stalls, now))
+pub(crate) fn stall_problem(stack: &bruit::stacks::Stack, now: Time) -> Option<String> {
+    stack.swim().harmful_stalls(now).map(|stalls| describe_stalls(stalls, now))
 }
 
 fn current<T: Copy>(series: Option<Series<T>>, now: Time) -> Option<Series<T>> {

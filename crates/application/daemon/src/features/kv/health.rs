@@ -10,7 +10,7 @@ use crate::health::Health;
 use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
 use bruit::lifecycle::{Obstacle, Phase, Wait};
 use bruit::proto::{Peers, Time};
-use bruit::stacks::Full;
+use bruit::stacks::Stack;
 use bruit::stacks::kv::Kv;
 use bruit::text::name_some;
 use bruit::{Node, PeerId, Stopped};
@@ -57,7 +57,7 @@ struct KvHealth {
 
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let now = agent.node.now();
-    let kv = agent.node.handle().inspect(move |full| KvHealth::read(full, now)).await?;
+    let kv = agent.node.handle().inspect(move |stack| KvHealth::read(stack, now)).await?;
     let sync = if kv.is_unready {
         let problem = sync_problem(&agent.node).await?;
         Some(problem.unwrap_or_else(|| "the key-value store is catching up".into()))
@@ -83,18 +83,18 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
 }
 
 impl KvHealth {
-    fn read(full: &Full, now: Time) -> KvHealth {
-        let Some((kv, verdicts)) = full.kv().zip(Verdicts::of(full, now)) else {
+    fn read(stack: &Stack, now: Time) -> KvHealth {
+        let Some((kv, verdicts)) = stack.kv().zip(Verdicts::of(stack, now)) else {
             return KvHealth::default();
         };
-        let name = |peer: PeerId| name(full, peer);
+        let name = |peer: PeerId| name(stack, peer);
         KvHealth {
             is_unready: !verdicts.kv_synced,
-            lacks_cluster: lacks_cluster(full),
+            lacks_cluster: lacks_cluster(stack),
             space: (!verdicts.space).then(|| {
                 space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
             }),
-            apart: if verdicts.no_split_brain { None } else { separated_members(full) },
+            apart: if verdicts.no_split_brain { None } else { separated_members(stack) },
             unsaved_losses: Unsaved::of(kv),
             clock: kv.table().fast_clock().map(|(peer, ahead)| {
                 let ahead = humantime::format_duration(Duration::from_secs(ahead / 1000));
@@ -106,41 +106,41 @@ impl KvHealth {
     }
 }
 
-fn name(full: &Full, peer: PeerId) -> String {
-    let member = full.swim().member(peer).or_else(|| full.swim().missing_member(peer));
+fn name(stack: &Stack, peer: PeerId) -> String {
+    let member = stack.swim().member(peer).or_else(|| stack.swim().missing_member(peer));
     member.map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
 }
 
 /// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are
 /// none.
-fn awaited_names(full: &Full, now: Time, has_failed: bool) -> Option<String> {
+fn awaited_names(stack: &Stack, now: Time, has_failed: bool) -> Option<String> {
     let awaited =
-        full.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
-    names(full, awaited.map(|(peer, _)| peer))
+        stack.members_awaited_by_kv(now).into_iter().filter(|(_, failed)| *failed == has_failed);
+    names(stack, awaited.map(|(peer, _)| peer))
 }
 
 /// Describes the members that exchange no data with this replica, with a remedy for each cause.
-fn separated_members(full: &Full) -> Option<String> {
-    let conflicting = conflicting_names(full).map(|names| {
+fn separated_members(stack: &Stack) -> Option<String> {
+    let conflicting = conflicting_names(stack).map(|names| {
         format!(
             "{names}: independently created database; {} merges it with this one; to discard a \
              database instead, stop its agents and empty their data directories",
-            merge_command(full)
+            merge_command(stack)
         )
     });
-    let problems = [conflicting, diverged_members(full), outdated_members(full)];
+    let problems = [conflicting, diverged_members(stack), outdated_members(stack)];
     problems.into_iter().flatten().reduce(|all, next| all + ". " + &next)
 }
 
-fn merge_command(full: &Full) -> &'static str {
-    match full.lifecycle().is_manual() {
+fn merge_command(stack: &Stack) -> &'static str {
+    match stack.lifecycle().is_manual() {
         true => "`bruit kv merge --yes` (once all agents have `bootstrap = \"auto\"`)",
         false => "`bruit kv merge --yes`",
     }
 }
 
-fn diverged_members(full: &Full) -> Option<String> {
-    names(full, full.kv()?.diverged_peers()).map(|names| {
+fn diverged_members(stack: &Stack) -> Option<String> {
+    names(stack, stack.kv()?.diverged_peers()).map(|names| {
         format!(
             "the replicas have diverged: this agent exchanges no writes with {names}, and either \
              side may be the stale one; {END_DIVERGENCE}, or run `bruit kv merge --yes`, which \
@@ -150,16 +150,16 @@ fn diverged_members(full: &Full) -> Option<String> {
 }
 
 /// Describes the sides that an empty or damaged replica does not choose between, and how to end its wait.
-pub(super) fn awaited_sides(full: &Full) -> String {
-    let sides = full.kv().map(Kv::diverged_sides).unwrap_or_default();
+pub(super) fn awaited_sides(stack: &Stack) -> String {
+    let sides = stack.kv().map(Kv::diverged_sides).unwrap_or_default();
     let mut lists: Vec<String> =
-        sides.iter().filter_map(|side| names(full, side.iter().copied())).collect();
+        sides.iter().filter_map(|side| names(stack, side.iter().copied())).collect();
     lists.sort_unstable();
     if lists.len() < 2 {
         lists.push("members that have not answered yet".into());
     }
     let replicas = sides.concat().into_iter();
-    let replica = replicas.map(|peer| (!full.swim().contains(peer), name(full, peer))).min();
+    let replica = replicas.map(|peer| (!stack.swim().contains(peer), name(stack, peer))).min();
     let example = replica.map(|(_, name)| format!(" such as {name}")).unwrap_or_default();
     format!(
         "the replicas have diverged (one side: {}), and this agent copies neither; \
@@ -171,8 +171,8 @@ pub(super) fn awaited_sides(full: &Full) -> String {
     )
 }
 
-fn outdated_members(full: &Full) -> Option<String> {
-    names(full, full.kv()?.outdated_peers()).map(|names| {
+fn outdated_members(stack: &Stack) -> Option<String> {
+    names(stack, stack.kv()?.outdated_peers()).map(|names| {
         format!(
             "{names}: release too old for a purged database, so reads there are stale and writes \
              there are not replicated; upgrade it, or check its link if it runs this release"
@@ -181,27 +181,27 @@ fn outdated_members(full: &Full) -> Option<String> {
 }
 
 /// Lists the members that have an independently created database, if there are any.
-fn conflicting_names(full: &Full) -> Option<String> {
-    let kv = full.kv()?;
+fn conflicting_names(stack: &Stack) -> Option<String> {
+    let kv = stack.kv()?;
     let diverged: Vec<PeerId> = kv.diverged_peers().collect();
-    names(full, kv.conflicting_peers().filter(|peer| !diverged.contains(peer)))
+    names(stack, kv.conflicting_peers().filter(|peer| !diverged.contains(peer)))
 }
 
-fn names(full: &Full, peers: impl Iterator<Item = PeerId>) -> Option<String> {
-    let mut names: Vec<String> = peers.map(|peer| name(full, peer)).collect();
+fn names(stack: &Stack, peers: impl Iterator<Item = PeerId>) -> Option<String> {
+    let mut names: Vec<String> = peers.map(|peer| name(stack, peer)).collect();
     names.sort_unstable();
     (!names.is_empty()).then(|| name_some(&names, MAX_NAMES))
 }
 
 /// Describes the members that the store is waiting for, and how to end each wait.
-fn awaited_members(full: &Full, now: Time) -> Option<String> {
-    let silent = awaited_names(full, now, false).map(|names| {
+fn awaited_members(stack: &Stack, now: Time) -> Option<String> {
+    let silent = awaited_names(stack, now, false).map(|names| {
         format!(
             "no answer yet from {names}; if that lasts, unblock the member's port, or stop it and \
              `bruit force-leave` it"
         )
     });
-    let failed = awaited_names(full, now, true).map(|names| {
+    let failed = awaited_names(stack, now, true).map(|names| {
         format!(
             "a failed member may hold the cluster's data: start {names}, or use `bruit \
              force-leave` if the data is gone"
@@ -214,29 +214,29 @@ fn awaited_members(full: &Full, now: Time) -> Option<String> {
 /// remedy for each cause.
 pub(crate) async fn handover_obstacles(node: &Node) -> Vec<String> {
     let now = node.now();
-    node.handle().inspect(move |full| describe_obstacles(full, now)).await.unwrap_or_default()
+    node.handle().inspect(move |stack| describe_obstacles(stack, now)).await.unwrap_or_default()
 }
 
-fn describe_obstacles(full: &Full, now: Time) -> Vec<String> {
-    let failed = awaited_names(full, now, true).map(|names| {
+fn describe_obstacles(stack: &Stack, now: Time) -> Vec<String> {
+    let failed = awaited_names(stack, now, true).map(|names| {
         format!(
             "A failed member may lack the data: start {names} or a new agent, or, to end the \
              cluster, run `bruit force-leave --dead` and leave again (`bruit members --missing` \
              lists all)"
         )
     });
-    let conflicting = conflicting_names(full).map(|names| {
-        format!("Another database is on {names}: {} merges it with this one", merge_command(full))
+    let conflicting = conflicting_names(stack).map(|names| {
+        format!("Another database is on {names}: {} merges it with this one", merge_command(stack))
     });
-    let following = full.kv().filter(|kv| kv.is_following()).map(|_| {
+    let following = stack.kv().filter(|kv| kv.is_following()).map(|_| {
         "This agent is still applying a purge: retry when `bruit kv status` shows it as synced"
             .into()
     });
-    let last_disk = full.kv().filter(|kv| kv.is_last_disk() && !kv.replicas().is_empty()).map(|_| {
+    let last_disk = stack.kv().filter(|kv| kv.is_last_disk() && !kv.replicas().is_empty()).map(|_| {
         "No other replica has a data directory: start an agent with `data_dir`, or keep this one's"
             .into()
     });
-    [following, last_disk, failed, conflicting, diverged_members(full), outdated_members(full)]
+    [following, last_disk, failed, conflicting, diverged_members(stack), outdated_members(stack)]
         .into_iter()
         .flatten()
         .collect()
@@ -247,32 +247,32 @@ pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped>
     // The seeds of a new cluster may well have no address yet.
     let obstacle = node.obstacle().await?.filter(|obstacle| *obstacle != Obstacle::UnknownSeed);
     let now = node.now();
-    node.handle().inspect(move |full| describe_sync(full, now, obstacle)).await
+    node.handle().inspect(move |stack| describe_sync(stack, now, obstacle)).await
 }
 
 /// Returns how to create a cluster, unless the agent has one, in which case `init` refuses.
-fn founding_remedy(full: &Full) -> Option<&'static str> {
-    let status = full.lifecycle().status();
+fn founding_remedy(stack: &Stack) -> Option<&'static str> {
+    let status = stack.lifecycle().status();
     let remedy = match status.wait {
         Some(Wait::Seeds) => "if this is a new cluster, run `bruit init --force`",
         _ => "if this is a new cluster, run `bruit init`",
     };
-    (status.phase == Phase::Searching && full.lifecycle().cluster_id().is_none()).then_some(remedy)
+    (status.phase == Phase::Searching && stack.lifecycle().cluster_id().is_none()).then_some(remedy)
 }
 
-fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<String> {
+fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option<String> {
     const MEMBERS: &str = "waiting for the members to report whether they hold data";
-    let status = full.kv()?.sync_status(now);
-    if lacks_cluster(full) {
+    let status = stack.kv()?.sync_status(now);
+    if lacks_cluster(stack) {
         return Some("the agent waits for a cluster; see `bruit health`".into());
     }
-    let founding = founding_remedy(full);
+    let founding = founding_remedy(stack);
     // Members that reject this agent's key only seem to have failed, and must not be removed.
     let is_rejected = matches!(
         obstacle,
         Some(Obstacle::WrongKey { .. } | Obstacle::NoKey { .. } | Obstacle::SplitByKey { .. })
     );
-    let members = || awaited_members(full, now).filter(|_| !is_rejected);
+    let members = || awaited_members(stack, now).filter(|_| !is_rejected);
     let awaited = || members().map(|members| format!("; {members}")).unwrap_or_default();
     // Behind an obstacle there may be a cluster with data, which a merge would give up waiting for.
     let remedy = |merge: &str| match obstacle {
@@ -286,17 +286,17 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
     };
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
-        _ if full.kv()?.is_following() => " (applying a purge)",
+        _ if stack.kv()?.is_following() => " (applying a purge)",
         _ => "",
     };
     let waiting = match status.awaiting? {
         Awaiting::Merge => {
-            let Some(names) = conflicting_names(full) else { return diverged_members(full) };
+            let Some(names) = conflicting_names(stack) else { return diverged_members(stack) };
             return Some(format!(
                 "this agent has joined with a key-value database of its own, and the cluster has \
                  another (on {names}); to discard this agent's keys, stop it and empty its data \
                  directory; to add them to the cluster's, run {}",
-                merge_command(full)
+                merge_command(stack)
             ));
         }
         Awaiting::FailedMembers | Awaiting::Members if status.state.is_readable() => {
@@ -323,11 +323,11 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
             None if is_rejected => format!("{MEMBERS}; {}", remedy("")),
             None => MEMBERS.into(),
         },
-        Awaiting::Transfer if status.progress.is_none() && !full.kv()?.is_following() => {
+        Awaiting::Transfer if status.progress.is_none() && !stack.kv()?.is_following() => {
             "waiting for another agent of its zone to fetch the data".into()
         }
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
-        Awaiting::EndOfDivergence => awaited_sides(full),
+        Awaiting::EndOfDivergence => awaited_sides(stack),
         Awaiting::PurgedDonor => PURGED_DONOR.into(),
         Awaiting::Room => "the cluster's data does not fit; raise kv.max or the memory limit, and \
                            restart the agent"
@@ -338,7 +338,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
         Awaiting::Donor => {
             let awaited = [true, false]
                 .into_iter()
-                .filter_map(|has_failed| awaited_names(full, now, has_failed));
+                .filter_map(|has_failed| awaited_names(stack, now, has_failed));
             let names = awaited
                 .reduce(|all, next| all + ", " + &next)
                 .map(|names| format!(" (no answer from {names})"));
@@ -348,7 +348,7 @@ fn describe_sync(full: &Full, now: Time, obstacle: Option<Obstacle>) -> Option<S
                 names.unwrap_or_default()
             )
         }
-        _ if full.kv()?.is_following() => "removing old entries".into(),
+        _ if stack.kv()?.is_following() => "removing old entries".into(),
         _ => "comparing with its peers".into(),
     };
     Some(format!(

@@ -9,7 +9,7 @@ use crate::agent::Agent;
 use crate::{LOG, socket_path};
 use bruit::Stopped;
 use bruit::kv::{LossCause, LostWrite};
-use bruit::stacks::Full;
+use bruit::stacks::Stack;
 use bruit_api::kv::Change;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -157,7 +157,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
     let mut saved = 0;
     let mut causes = Causes::default();
     let mut overwritten = overwritten::Saver::default();
-    let next_batch = |full: &Full| Some(batch(full.kv()?.lost()));
+    let next_batch = |stack: &Stack| Some(batch(stack.kv()?.lost()));
     while let Ok(Some(writes)) = agent.node.handle().inspect(next_batch).await {
         if !writes.is_empty() {
             match append(open.take(), &path, &writes).await {
@@ -190,7 +190,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
 /// Saves the remaining lost writes of an agent that exits, and reminds the operator of the file.
 pub(super) async fn finish(agent: &Agent) -> Result<(), Stopped> {
     let lost_file = &agent.state.replica.lost_file;
-    let read = |full: &Full| full.kv().and_then(Unsaved::of);
+    let read = |stack: &Stack| stack.kv().and_then(Unsaved::of);
     let mut unsaved = agent.node.handle().inspect(read).await?;
     let mut has_overwritten =
         !agent.node.handle().inspect(overwritten::next_batch).await?.is_empty();

@@ -19,8 +19,9 @@ use super::{
 };
 use crate::LOG;
 use crate::api::Rule::{self, ReadsStore, WaitsForCluster};
+use bruit::Membership;
 use bruit::kv::Config;
-use bruit::{Full, Membership};
+use bruit::stacks::Stack;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tracing::info;
@@ -86,9 +87,10 @@ impl Feature for KvFeature {
     }
 }
 
-fn has_no_user_keys(full: &Full) -> bool {
-    full.kv()
-        .is_none_or(|kv| kv.table().scan("", None).all(|row| Full::is_reserved_in_kv(row.key())))
+fn has_no_user_keys(stack: &Stack) -> bool {
+    stack
+        .kv()
+        .is_none_or(|kv| kv.table().scan("", None).all(|row| Stack::is_reserved_in_kv(row.key())))
 }
 
 /// Tells what remains of the cluster, if the agent has left as its last replica and had anything

@@ -8,7 +8,6 @@ use super::{
     async_trait,
 };
 use crate::api::Rule::{FullMembership, WaitsForCluster};
-use bruit::Full;
 use bruit::text::name_some;
 use bruit_api::health::HealthCheck;
 
@@ -39,7 +38,7 @@ impl Feature for MembershipFeature {
     }
 
     async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
-        let outdated = agent.node.handle().inspect(Full::outdated_members).await?;
+        let outdated = agent.node.handle().inspect(|stack| stack.outdated_members()).await?;
         let problem = (!outdated.is_empty()).then(|| {
             format!(
                 "some members run a release before 0.7.0, which cannot share a cluster with this \

@@ -4,7 +4,8 @@ use crate::LOG;
 use crate::agent::Agent;
 use crate::features::failure_detection::stall_problem;
 use crate::health::Health;
-use bruit::{Full, NetworkFault, Stopped, Verdicts};
+use bruit::stacks::Stack;
+use bruit::{NetworkFault, Stopped, Verdicts};
 use bruit_api::health::HealthCheck;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +18,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// than to a peer.
 pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stopped> {
     let now = agent.node.now();
-    let read = move |full: &Full| {
-        let delay = (!Verdicts::of(full, now).responsive)
-            .then(|| stall_problem(full, now).unwrap_or_else(|| delay_problem(full)));
-        (full.swim().health(), delay)
+    let read = move |stack: &Stack| {
+        let delay = (!Verdicts::of(stack, now).responsive)
+            .then(|| stall_problem(stack, now).unwrap_or_else(|| delay_problem(stack)));
+        (stack.swim().health(), delay)
     };
     let (score, delay) = agent.node.handle().inspect(read).await?;
     let fault = agent.node.network_fault().await?;
@@ -34,9 +35,9 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     Ok(())
 }
 
-fn delay_problem(full: &Full) -> String {
-    let score = full.swim().health();
-    let slowdown = full.swim().slowdown();
+fn delay_problem(stack: &Stack) -> String {
+    let score = stack.swim().health();
+    let slowdown = stack.swim().slowdown();
     let cause = if slowdown > 1.0 {
         format!("round trips are slow, so failure detection runs {slowdown:.1} times slower")
     } else {

@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn log_role(node: Node, configured: RingStatus) -> Result<(), CallError> {
     let role = async || {
         node.handle()
-            .inspect(|full| full.ring_control().map(|control| control.role().clone()))
+            .inspect(|stack| stack.ring_control().map(|control| control.role().clone()))
             .await
     };
     if let Some(role) = role().await?.filter(|role| role.wanted != configured) {

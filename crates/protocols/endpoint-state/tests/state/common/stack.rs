@@ -12,7 +12,7 @@ pub struct Node {
     pub beat: Beat,
     pub state: State,
     rngs: (Rng, Rng),
-    wiring: Wiring<Said>,
+    wiring: Wiring<PartEvent>,
 }
 
 impl Node {
@@ -49,7 +49,7 @@ impl Node {
 
     fn drain(&mut self, cx: &mut Context<'_, Self>) {
         while let Some(emitted) = self.wiring.next_event() {
-            if let Said::State(event) = emitted {
+            if let PartEvent::State(event) = emitted {
                 cx.notify(event);
             }
         }
@@ -57,12 +57,20 @@ impl Node {
 }
 
 compose! {
-    impl [] Node, tells Event, says [], seats at, fills [State, Beat];
-    //              accessor      field       RNG        peers       tags   storage key prefix
-    /// The packet generator.
-    Beat: Beat   = call_beat,   [beat],     [rngs.0],  [outer],    [],    0;
-    /// Endpoint state.
-    State: State = call_state,  [state],    [rngs.1],  [outer],    [],    1;
+    impl [] Node;
+    event: Event;
+    markers: at;
+    piggyback: [State, Beat];
+    parts in self: Node {
+        /// The packet generator.
+        Beat: Beat {
+            index: 0, field: [beat], rng: [rngs.0], peers: [outer], accessor: call_beat,
+        }
+        /// Endpoint state.
+        State: State {
+            index: 1, field: [state], rng: [rngs.1], peers: [outer], accessor: call_state,
+        }
+    }
 }
 
 /// A cluster of `n` nodes with simulated membership. The constructors take the packet loss in

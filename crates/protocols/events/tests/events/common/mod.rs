@@ -29,39 +29,39 @@ pub enum InBeat {}
 pub enum InEvents {}
 
 impl Part for InBeat {
-    type Whole = Node;
-    type Of = Beat;
-    type Said = Event;
-    const LANE: u8 = 0;
+    type Outer = Node;
+    type Inner = Beat;
+    type PartEvent = Event;
+    const INDEX: u8 = 0;
     fn message(message: Pulse) -> Message {
         Message::Beat(message)
     }
-    fn back(message: Message) -> Option<Pulse> {
+    fn unwrap_message(message: Message) -> Option<Pulse> {
         if let Message::Beat(message) = message { Some(message) } else { None }
     }
     fn timer((): ()) -> Timer {
         Timer::Beat
     }
-    fn said((): ()) -> Event {
+    fn event((): ()) -> Event {
         unreachable!("the heartbeat protocol emits no events")
     }
 }
 
 impl Part for InEvents {
-    type Whole = Node;
-    type Of = Events;
-    type Said = Event;
-    const LANE: u8 = 1;
+    type Outer = Node;
+    type Inner = Events;
+    type PartEvent = Event;
+    const INDEX: u8 = 1;
     fn message(message: bruit_events::Message) -> Message {
         Message::Events(message)
     }
-    fn back(message: Message) -> Option<bruit_events::Message> {
+    fn unwrap_message(message: Message) -> Option<bruit_events::Message> {
         if let Message::Events(message) = message { Some(message) } else { None }
     }
     fn timer(timer: bruit_events::Timer) -> Timer {
         Timer::Events(timer)
     }
-    fn said(event: Event) -> Event {
+    fn event(event: Event) -> Event {
         event
     }
 }
@@ -167,11 +167,11 @@ impl Protocol for Node {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         match message {
             Message::Beat(message) => {
-                self.wiring.claim(from.path, InBeat::LANE);
+                self.wiring.claim(from.path, InBeat::INDEX);
                 self.in_beat(cx, |beat, cx| beat.on_message(cx, from, message));
             }
             Message::Events(message) => {
-                self.wiring.claim(from.path, InEvents::LANE);
+                self.wiring.claim(from.path, InEvents::INDEX);
                 self.in_events(cx, |events, cx| events.on_message(cx, from, message));
             }
         }
@@ -188,7 +188,7 @@ impl Protocol for Node {
     }
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
         match self.wiring.stream(stream, event) {
-            Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stream(cx, stream, event)),
+            Some(InBeat::INDEX) => self.in_beat(cx, |beat, cx| beat.on_stream(cx, stream, event)),
             Some(_) => self.in_events(cx, |events, cx| events.on_stream(cx, stream, event)),
             None => {}
         }
@@ -200,7 +200,9 @@ impl Protocol for Node {
         outcome: Result<(), PersistError>,
     ) {
         match self.wiring.receipt(receipt) {
-            Some(InBeat::LANE) => self.in_beat(cx, |beat, cx| beat.on_stored(cx, receipt, outcome)),
+            Some(InBeat::INDEX) => {
+                self.in_beat(cx, |beat, cx| beat.on_stored(cx, receipt, outcome))
+            }
             Some(_) => self.in_events(cx, |events, cx| events.on_stored(cx, receipt, outcome)),
             None => {}
         }
@@ -210,13 +212,13 @@ impl Protocol for Node {
         self.in_events(cx, |events, cx| events.on_pause(cx, lost));
     }
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Message>) {
-        let lane = if let Outlet::Stream(stream) = to { self.wiring.owner(stream) } else { None };
-        if lane != Some(InBeat::LANE) {
+        let owner = if let Outlet::Stream(stream) = to { self.wiring.owner(stream) } else { None };
+        if owner != Some(InBeat::INDEX) {
             room.with_part::<InEvents, _>(|room| {
                 self.in_events(cx, |events, cx| events.fill(cx, to, room))
             });
         }
-        if lane != Some(InEvents::LANE) {
+        if owner != Some(InEvents::INDEX) {
             room.with_part::<InBeat, _>(|room| {
                 self.in_beat(cx, |beat, cx| beat.fill(cx, to, room))
             });

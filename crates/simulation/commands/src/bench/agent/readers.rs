@@ -206,7 +206,7 @@ async fn list_one_key(count: usize) -> Result<Value> {
     for i in 0..departures {
         let append = || {
             let name = format!("departed-{i}");
-            peer.handle().command(move |full, cx| full.append(cx, Operation::Leave, &name, NAME))
+            peer.handle().command(move |stack, cx| stack.append(cx, Operation::Leave, &name, NAME))
         };
         while append().await?.is_err() {
             sleep(POLL_INTERVAL).await;

@@ -5,7 +5,7 @@
 
 use anyhow::Result;
 use bruit::proto::{Origin, Path, Protocol};
-use bruit::stacks::composite::Message;
+use bruit::stacks::Message;
 use bruit::stacks::{state, swim};
 use bruit::{Key, Node, PeerId, Record, StateConfig, Tags, Value};
 use std::net::{Ipv4Addr, UdpSocket};
@@ -55,9 +55,9 @@ impl Feeder {
         };
         let from = Origin { peer: Some(record.id()), path: Path::new(0, None) };
         let alive = swim::Update::Alive { incarnation: 0, record: Arc::new(record) };
-        let receive = self.node.handle().command(move |full, cx| {
-            full.on_message(cx, from, Message::Swim(swim::Message::Update(alive)));
-            full.on_message(cx, from, Message::Also(state::Message::Push(delta)));
+        let receive = self.node.handle().command(move |stack, cx| {
+            stack.on_message(cx, from, Message::Swim(swim::Message::Update(alive)));
+            stack.on_message(cx, from, Message::State(state::Message::Push(delta)));
         });
         Ok(receive.await?)
     }
@@ -66,8 +66,8 @@ impl Feeder {
     /// synthetic members.
     pub(super) async fn feed(&self, agent: &str) -> Result<()> {
         let agent = PeerId::named(agent);
-        let begin = self.node.handle().command(move |full, cx| {
-            full.in_state(cx, |state, cx| state.catch_up(cx, agent));
+        let begin = self.node.handle().command(move |stack, cx| {
+            stack.in_state(cx, |state, cx| state.catch_up(cx, agent));
         });
         Ok(begin.await?)
     }

@@ -32,7 +32,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
         for node in &nodes {
             generations.push(
                 node.handle()
-                    .inspect(move |full| Some(full.state()?.endpoint(id)?.heart_beat.generation))
+                    .inspect(move |stack| Some(stack.state()?.endpoint(id)?.heart_beat.generation))
                     .await?,
             );
         }

@@ -110,7 +110,7 @@ impl Run<'_> {
         let ack = (*disks > 1).then_some(Ack { nodes: *disks, within: ACK_TIMEOUT });
         let receipt = self
             .world
-            .command(*node, |full, cx| full.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
+            .command(*node, |stack, cx| stack.in_kv(cx, |kv, cx| kv.write(cx, &mutations, ack)));
         if let Some(Ok(receipt)) = receipt {
             let has_unique_name = self.processes[*node as usize]
                 .as_ref()
@@ -212,8 +212,8 @@ impl Run<'_> {
         let mut witnesses: Vec<&Kv> =
             running.chain(disks.iter().map(|(_, kv)| kv)).filter(is_replica).collect();
         if witnesses.is_empty() {
-            let full = self.world.protocol(node);
-            let is_first = !full.lifecycle().has_seeds() && full.swim().members().count() == 1;
+            let stack = self.world.protocol(node);
+            let is_first = !stack.lifecycle().has_seeds() && stack.swim().members().count() == 1;
             if self.excuses.grant(Excuse::FirstStart, is_first) {
                 return Ok(());
             }
@@ -314,7 +314,7 @@ impl Run<'_> {
         let Some(node) = orphan.or_else(|| (0..self.case.nodes).find(needs_merge)) else { return };
         self.log_line(None, || format!("operator runs merge at node {node}"));
         self.record_reunion(node);
-        let _ = self.world.command(node, |full, cx| full.merge_kv(cx));
+        let _ = self.world.command(node, |stack, cx| stack.merge_kv(cx));
         if let (Some(_), Some(kv)) = (orphan, self.world.protocol(node).kv()) {
             self.clients.accepted.insert(node);
             self.purges.on_accepted(node, kv, self.world.now());

@@ -11,7 +11,7 @@ use crate::cluster::id;
 use bruit_events::{Delivered, EventId, Mark};
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::NodeEvent;
-use bruit_stacks::{Event, FullEvent};
+use bruit_stacks::Event;
 use std::time::Duration;
 
 /// The interval at which views are checked, in milliseconds.
@@ -31,13 +31,13 @@ impl Run<'_> {
         // Deliveries come first, because their marks are gone once another event ends the process.
         for emitted in &events {
             self.log_line(Some((emitted.at, emitted.node)), || format!("{:?}", emitted.event));
-            if let FullEvent::Core(Event::Delivered(event)) = &emitted.event {
+            if let Event::Delivered(event) = &emitted.event {
                 self.check_delivery(emitted.node, emitted.at, event)?;
             }
         }
         for emitted in &events {
             self.handle_event(emitted)?;
-            if let FullEvent::Core(Event::Covered(id)) = emitted.event {
+            if let Event::Covered(id) = emitted.event {
                 covered.push((emitted.node, id));
             }
         }
@@ -82,15 +82,15 @@ impl Run<'_> {
             .map_err(|message| self.violation(Invariant::D4, Some(node), message))
     }
 
-    fn handle_event(&mut self, emitted: &NodeEvent<FullEvent>) -> Result<(), Violation> {
+    fn handle_event(&mut self, emitted: &NodeEvent<Event>) -> Result<(), Violation> {
         let node = emitted.node;
         let event = match &emitted.event {
-            FullEvent::Core(event) => event,
-            FullEvent::Own(event) => {
+            Event::History(event) => {
                 self.acknowledged_entries.record(node, event);
                 return Ok(());
             }
-            FullEvent::Also(_) => return Ok(()),
+            Event::State(_) => return Ok(()),
+            event => event,
         };
         if let Event::Member { peer, change } = event {
             let up = &mut self.reported_up[node as usize];

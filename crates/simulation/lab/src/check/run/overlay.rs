@@ -8,7 +8,7 @@ impl Run<'_> {
     /// Checks that all neighbour links are symmetric and that the overlay is connected (O1).
     pub(super) fn check_overlay(&self) -> Result<(), (u32, String)> {
         let neighbour_ids = |i: u32| -> Vec<PeerId> {
-            let view = self.world.protocol(i).core().view();
+            let view = self.world.protocol(i).view();
             view.into_iter()
                 .flat_map(|view| view.neighbours())
                 .map(|descriptor| descriptor.id())

@@ -65,7 +65,7 @@ impl Run<'_> {
         }
         let age = Duration::from_millis(older_than_ms);
         let options = PurgeOptions::default().without_min_age().older_than(age).force(force);
-        let result = self.world.command(node, |full, cx| full.purge_kv(cx, options));
+        let result = self.world.command(node, |stack, cx| stack.purge_kv(cx, options));
         self.log_line(Some((self.world.now(), node)), || format!("purge: {result:?}"));
         self.check_purges()
     }

@@ -125,7 +125,7 @@ impl Run<'_> {
         let timeout = Duration::from_millis(timeout_ms);
         let payload = vec![self.next_action as u8; bytes.into()];
         let query = Query::new("lab").payload(payload.clone()).timeout(timeout);
-        let Some(Ok(started)) = self.world.command(node, |full, cx| full.query(cx, query)) else {
+        let Some(Ok(started)) = self.world.command(node, |stack, cx| stack.query(cx, query)) else {
             return;
         };
         let has_recovered = self.converged_after.is_some();

@@ -74,8 +74,8 @@ impl Run<'_> {
         self.disks[node as usize].unsynced.clear();
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
-            self.world.command(node, |full, cx| {
-                full.in_state(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits"))
+            self.world.command(node, |stack, cx| {
+                stack.in_state(cx, |state, cx| state.set(cx, &key, "1").expect("within the limits"))
             });
         }
     }

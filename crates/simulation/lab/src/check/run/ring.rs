@@ -101,7 +101,7 @@ impl Run<'_> {
         };
         rings.last_command.insert(node, self.world.now());
         // A node that is leaving the cluster refuses the command.
-        _ = self.world.command(node, |full, cx| full.command_ring(cx, next, None));
+        _ = self.world.command(node, |stack, cx| stack.command_ring(cx, next, None));
     }
 
     /// Returns the ring snapshot of a running node, and checks that equal owners always produce the

@@ -56,9 +56,9 @@ impl Run<'_> {
         let port = (self.services.by_port.len() + 1) as u16;
         let status = if failing { Status::Failing } else { Status::Passing };
         let service = bytes.and_then(|bytes| Some(describe(&id, port, bytes)?.with_status(status)));
-        let is_accepted = self.world.command(node, |full, cx| match &service {
-            Some(service) => full.register_service(cx, service).is_ok(),
-            None => bytes.is_none() && full.deregister_service(cx, &id).is_ok(),
+        let is_accepted = self.world.command(node, |stack, cx| match &service {
+            Some(service) => stack.register_service(cx, service).is_ok(),
+            None => bytes.is_none() && stack.deregister_service(cx, &id).is_ok(),
         });
         if !is_accepted {
             return;

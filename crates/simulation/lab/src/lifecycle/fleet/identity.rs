@@ -9,7 +9,7 @@ use crate::lifecycle::run::{Run, Step};
 use crate::lifecycle::scenario::{SeedList, Stop};
 use crate::lifecycle::truth::{Dns, Origin};
 use crate::lifecycle::writes::Write;
-use bruit_stacks::Full;
+use bruit_stacks::Stack;
 use bruit_stacks::events::Filter;
 use std::sync::mpsc::channel;
 use std::time::Duration;
@@ -25,7 +25,7 @@ impl Run {
         for node in 0..MIN_SIZE {
             let sender = sender.clone();
             let listener = Box::new(move |outcome| _ = sender.send(outcome));
-            self.hosts.command(node, |full, cx| full.init(cx, false, listener));
+            self.hosts.command(node, |stack, cx| stack.init(cx, false, listener));
         }
         self.wait(self.truth.setup.paced(Duration::from_secs(8)))?;
         let outcomes: Vec<_> = outcomes.try_iter().collect();
@@ -107,8 +107,8 @@ impl Fleet<'_> {
             self.run.hosts.start_foreign(node, address, &all);
         }
         for _ in 0..COEXISTENCE_S {
-            _ = self.run.hosts.world.command(foreign[0], |full, cx| {
-                full.event(cx, FOREIGN_EVENT, &[], Filter::default())
+            _ = self.run.hosts.world.command(foreign[0], |stack, cx| {
+                stack.event(cx, FOREIGN_EVENT, &[], Filter::default())
             });
             self.run.wait(Duration::from_secs(1))?;
             for node in self.run.truth.running() {
@@ -132,8 +132,8 @@ impl Fleet<'_> {
 }
 
 /// Returns what has passed between two nodes of different clusters, if anything.
-fn leak(ours: &Full, theirs: &Full) -> Option<&'static str> {
-    let lists = |a: &Full, b: &Full| {
+fn leak(ours: &Stack, theirs: &Stack) -> Option<&'static str> {
+    let lists = |a: &Stack, b: &Stack| {
         a.swim().members().any(|member| member.record.session() == b.swim().me().record.session())
     };
     let leaks = [

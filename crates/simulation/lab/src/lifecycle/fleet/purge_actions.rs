@@ -193,7 +193,7 @@ impl Fleet<'_> {
         self.run.spawn(node, self.run.new_process(Origin::Stray));
         self.run.wait(Duration::from_secs(5))?;
         self.run.record_change(|| format!("the operator merges the databases on n{merger}"));
-        self.run.hosts.command(merger, |full, cx| full.merge_kv(cx));
+        self.run.hosts.command(merger, |stack, cx| stack.merge_kv(cx));
         self.run.truth.writes.push(imported);
         self.run.eventually(|run| {
             if run.truth.is_in_service(node) {

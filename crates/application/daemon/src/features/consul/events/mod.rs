@@ -15,7 +15,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use bruit::{Delivered, EventId, Full, Node, Stopped};
+use bruit::stacks::Stack;
+use bruit::{Delivered, EventId, Node, Stopped};
 use bruit_http::{Caller, Path, Problem, ProblemCode, Rendered, Room, abridge, body_bytes};
 use event::{Content, Event};
 use filters::Filters;
@@ -132,8 +133,8 @@ pub(super) async fn fire(
 /// Waits until the node has sent its event, which gives it a time.
 async fn lamport_time(node: &Node, id: EventId) -> Result<u64, Stopped> {
     let mut activity = node.events();
-    let find = move |full: &Full| {
-        full.events().store().stamps().rfind(|stamp| stamp.id == id).map(|stamp| stamp.ltime)
+    let find = move |stack: &Stack| {
+        stack.events().store().stamps().rfind(|stamp| stamp.id == id).map(|stamp| stamp.ltime)
     };
     loop {
         if let Some(ltime) = node.handle().inspect(find).await? {

@@ -8,8 +8,9 @@ use super::counter::{MAX_INDEX, random_start};
 use super::deletions::Deletions;
 use crate::features::consul::interest::{END, Interest, Subscriptions};
 use bruit::kv::{Cursor, PAGE};
+use bruit::stacks::Stack;
 use bruit::stacks::kv::{Change, Row};
-use bruit::{CallError, Full, Node};
+use bruit::{CallError, Node};
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -71,8 +72,8 @@ struct Page {
 
 impl Position {
     /// Reads the whole rest of the journal, so that writers cannot outrun the mirror.
-    fn read(self, full: &Full) -> Result<Update, CallError> {
-        let kv = full.kv().ok_or(CallError::NoKv)?;
+    fn read(self, stack: &Stack) -> Result<Update, CallError> {
+        let kv = stack.kv().ok_or(CallError::NoKv)?;
         kv.check_readable()?;
         let end = kv.table().cursor();
         let mut cursor = self.cursor;
@@ -162,7 +163,7 @@ impl Mirror {
     ) -> Result<(), CallError> {
         loop {
             let position = self.position.clone();
-            let update = node.handle().inspect(move |full| position.read(full)).await??;
+            let update = node.handle().inspect(move |stack| position.read(stack)).await??;
             if self.latest as usize + update.changes.len() >= MAX_INDEX as usize {
                 *self = Mirror::new(random_start());
                 waiting.wake_all();

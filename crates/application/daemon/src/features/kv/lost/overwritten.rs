@@ -5,8 +5,8 @@ use super::file::Appender;
 use super::{OVERWRITTEN_FILE, append, batch, path};
 use crate::LOG;
 use crate::agent::Agent;
-use bruit::Full;
 use bruit::kv::LostWrite;
+use bruit::stacks::Stack;
 use tracing::{info, warn};
 
 #[derive(Default)]
@@ -16,8 +16,8 @@ pub(super) struct Saver {
     is_failing: bool,
 }
 
-pub(super) fn next_batch(full: &Full) -> Vec<LostWrite> {
-    full.kv().map(|kv| batch(kv.overwritten())).unwrap_or_default()
+pub(super) fn next_batch(stack: &Stack) -> Vec<LostWrite> {
+    stack.kv().map(|kv| batch(kv.overwritten())).unwrap_or_default()
 }
 
 impl Saver {

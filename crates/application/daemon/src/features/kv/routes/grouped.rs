@@ -2,8 +2,9 @@
 
 use super::read::{copy, describe, peers};
 use crate::agent::Agent;
+use bruit::CallError;
 use bruit::kv::{Entry, MAX_KEY, MAX_VALUE};
-use bruit::{CallError, Full};
+use bruit::stacks::Stack;
 use bruit_api::kv::{self as api, Page};
 use bruit_http::Problem;
 
@@ -40,7 +41,7 @@ impl Listing {
         }
         let cut = self.cut;
         let Found { entries, prefixes, last } =
-            agent.node.handle().inspect(move |full| self.read(full)).await??;
+            agent.node.handle().inspect(move |stack| self.read(stack)).await??;
         let ids = entries.iter().flat_map(|(entry, _)| peers(entry)).collect();
         let names = agent.names.find(&agent.node, ids).await?;
         let keys = entries
@@ -50,8 +51,8 @@ impl Listing {
         Ok(Page { keys, prefixes: Some(prefixes), next: last })
     }
 
-    fn read(&self, full: &Full) -> Result<Found, CallError> {
-        let kv = full.kv().ok_or(CallError::NoKv)?;
+    fn read(&self, stack: &Stack) -> Result<Found, CallError> {
+        let kv = stack.kv().ok_or(CallError::NoKv)?;
         kv.check_readable()?;
         let table = kv.table();
         let mut found = Found::default();

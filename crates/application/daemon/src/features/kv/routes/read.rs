@@ -8,8 +8,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::kv::{Entry, MAX_VALUE, PAGE, Refused};
+use bruit::stacks::Stack;
 use bruit::stacks::kv::{Kv, Row};
-use bruit::{CallError, Full, PeerId};
+use bruit::{CallError, PeerId};
 use bruit_api::bytes;
 use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
 use bruit_dashboard::Names;
@@ -112,8 +113,8 @@ pub(super) async fn get(
 
 /// Adds to the error for a missing key what its tombstone shows.
 async fn trace_deletion(agent: &Agent, key: String, problem: Problem) -> Result<Problem, Problem> {
-    let read = move |full: &Full| {
-        let kv = full.kv()?;
+    let read = move |stack: &Stack| {
+        let kv = stack.kv()?;
         kv.get(&key).ok()?;
         kv.table().last_write(&key).filter(|write| write.value.is_none()).map(|write| write.stamp)
     };
@@ -134,8 +135,8 @@ async fn trace_deletion(agent: &Agent, key: String, problem: Problem) -> Result<
 
 async fn find(agent: &Agent, key: &str, cut: usize) -> Result<Entry, CallError> {
     let key = key.to_owned();
-    let read = move |full: &Full| -> Result<Entry, CallError> {
-        let kv = full.kv().ok_or(CallError::NoKv)?;
+    let read = move |stack: &Stack| -> Result<Entry, CallError> {
+        let kv = stack.kv().ok_or(CallError::NoKv)?;
         let row = kv.get(&key)?.ok_or(Refused::Unknown(key))?;
         Ok(copy(kv, row, cut))
     };

@@ -10,9 +10,10 @@ use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use bruit::PeerId;
 use bruit::kv::{Cursor, MAX_VALUE, PURGE_WRITER, Version, Watch, WatchEvent};
+use bruit::stacks::Stack;
 use bruit::stacks::kv::{Change, Kv};
-use bruit::{Full, PeerId};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
 use bruit_dashboard::{Names, StreamPermit};
 use bruit_http::{Problem, ProblemCode, Query, Rendered, Room};
@@ -134,7 +135,7 @@ impl LargePut {
 
     async fn render(&self, agent: &Agent, room: Room) -> Result<Rendered, Problem> {
         let put = self.clone();
-        let found = agent.node.handle().inspect(move |full: &Full| put.read(full.kv()?)).await?;
+        let found = agent.node.handle().inspect(move |stack: &Stack| put.read(stack.kv()?)).await?;
         let mut frame = Vec::new();
         if let Some((event, cursor)) = found {
             let names = agent.names.find(&agent.node, named_in(&event)).await?;
@@ -216,7 +217,7 @@ mod tests {
         let read = async |cursor| {
             let version = entry.version;
             let put = LargePut { prefix: String::new(), key: "a".into(), version, cursor, cut: 9 };
-            let found = node.handle().inspect(move |full| put.read(full.kv()?)).await.unwrap();
+            let found = node.handle().inspect(move |stack| put.read(stack.kv()?)).await.unwrap();
             let frame = found.map(|(event, cursor)| encode(event, cursor, 9, &Names::default()));
             String::from_utf8(frame.unwrap_or_default()).unwrap()
         };

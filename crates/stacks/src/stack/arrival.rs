@@ -1,11 +1,10 @@
 //! Connects [`Arrivals`] to membership and endpoint state, and sends and answers its queries.
 
-use super::endpoint_state::EndpointState;
-use super::{Composite, Message};
-use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources, Stagger};
-use crate::extension::Extension;
-use crate::lifecycle::Lifecycle;
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, Protocol, Time, mix, mutant};
+use super::{Cx, Message, Protocols};
+use crate::arrival::{Arrival, Arrivals, Evidence, Runs, Sources, Stagger, endpoint};
+use crate::lifecycle::{self, Lifecycle};
+use bruit_proto::{Class, Duration, Origin, PeerId, Peers, Time, mix, mutant};
+use bruit_state::State;
 use bruit_swim::Swim;
 
 /// The first queries of all members are spread over this time for each of them, so a joiner
@@ -19,16 +18,16 @@ const VERIFIERS: u64 = 12;
 const STREAM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a stack that [`Arrivals`] reads.
-struct Parts<'a, R: Protocol> {
+struct Parts<'a> {
     swim: &'a Swim,
     lifecycle: &'a Lifecycle,
-    state: &'a dyn EndpointState<R>,
+    state: &'a State,
 }
 
-impl<R: Protocol> Sources for Parts<'_, R> {
+impl Sources for Parts<'_> {
     fn evidence(&self, peer: PeerId) -> Option<Evidence> {
         let member = self.swim.member(peer)?;
-        let received = self.state.received(member);
+        let received = endpoint::received(self.state, member);
         Some(Evidence { session: member.record.session(), is_live: member.is_live(), received })
     }
 
@@ -60,7 +59,7 @@ impl<R: Protocol> Sources for Parts<'_, R> {
     }
 }
 
-impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+impl Protocols {
     /// Makes the node track the arrival of endpoint state. Call this before it starts.
     pub(crate) fn track_arrivals(&mut self) {
         self.arrivals = Some(Arrivals::new());
@@ -71,7 +70,6 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         self.arrivals.as_ref().is_some_and(Arrivals::awaits_initial)
     }
 
-    #[cfg(feature = "state")]
     pub(crate) fn arrivals(&self) -> &Arrivals {
         self.arrivals.as_ref().expect("a feature that reads the tracker has enabled it")
     }
@@ -85,16 +83,12 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             .map_or(Arrival::Awaited, |(arrivals, parts)| arrivals.of(&parts, peer))
     }
 
-    fn parts(&self) -> Option<Parts<'_, R>> {
-        Some(Parts {
-            swim: self.core.swim(),
-            lifecycle: self.lifecycle.get()?,
-            state: self.endpoint_state()?,
-        })
+    fn parts(&self) -> Option<Parts<'_>> {
+        Some(Parts { swim: &self.swim, lifecycle: &self.lifecycle, state: self.state()? })
     }
 
     /// Runs `f` on the tracker, if the node has both a tracker and endpoint state.
-    fn with_arrivals<T>(&mut self, f: impl FnOnce(&mut Arrivals, &Parts<'_, R>) -> T) -> Option<T> {
+    fn with_arrivals<T>(&mut self, f: impl FnOnce(&mut Arrivals, &Parts<'_>) -> T) -> Option<T> {
         let mut arrivals = self.arrivals.take()?;
         let result = self.parts().map(|parts| f(&mut arrivals, &parts));
         self.arrivals = Some(arrivals);
@@ -103,14 +97,14 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Reports a change of a member or of its endpoint state to the tracker.
     pub(super) fn update_arrival(&mut self, peer: PeerId, now: Time) {
-        if peer != self.core.swim().me().id() {
+        if peer != self.swim.me().id() {
             self.with_arrivals(|arrivals, parts| arrivals.on_change(parts, peer, now));
         }
     }
 
     /// Updates the tracker, before the features read it at the end of a turn.
-    pub(super) fn advance_arrivals(&mut self, cx: &mut Context<'_, Self>) {
-        if self.core.swim().is_leaving() {
+    pub(super) fn advance_arrivals(&mut self, cx: Cx<'_, '_>) {
+        if self.swim.is_leaving() {
             return;
         }
         for peer in self
@@ -123,7 +117,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             if !is_searching && !mutant("awaited state is left to gossip") {
                 self.call_state(cx, |state, cx| state.request_state_of(cx, peer));
             }
-            let answered_at = cx.now + Peers::round_trip(self.core.swim(), peer) * 2;
+            let answered_at = cx.now + Peers::round_trip(&self.swim, peer) * 2;
             self.with_arrivals(|arrivals, _| arrivals.postpone_round(answered_at));
         }
         if let Some(arrivals) = self.arrivals.as_ref().filter(|_| self.aggregate.peers.includes_all)
@@ -140,16 +134,16 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Asks a member whether it has endpoint state. This is also done if it ignores a protocol that
     /// it has announced: it may have restarted without state, and then cannot withdraw that.
-    pub(super) fn query_state(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(super) fn query_state(&self, cx: Cx<'_, '_>, peer: PeerId) {
         if let Some(query) = self.state_query(peer).filter(|_| self.arrivals.is_some()) {
-            cx.send(peer, Message::Extension(query));
+            cx.send(peer, Message::Lifecycle(query));
         }
     }
 
     /// Asks a member that may have restarted whether the state held for it is still its own. A few
     /// nodes suffice, because the removal of a state spreads. A replica of the store is asked only
     /// if it stays silent.
-    pub(super) fn verify_state(&self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(super) fn verify_state(&self, cx: Cx<'_, '_>, peer: PeerId) {
         let (Some(arrivals), Some(parts)) = (&self.arrivals, self.parts()) else { return };
         let with_state = (parts.swim.len() as usize).saturating_sub(arrivals.count_without_state());
         let is_verifier =
@@ -161,7 +155,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
 
     /// Returns what a member runs, if it has said that it has no endpoint state.
     pub(super) fn without_state(&self, peer: PeerId) -> Option<Runs> {
-        let session = self.core.swim().member(peer)?.record.session();
+        let session = self.swim.member(peer)?.record.session();
         match self.arrivals.as_ref()?.verdict(peer, session)? {
             Arrival::PublishesNone(runs) => Some(runs),
             _ => None,
@@ -169,17 +163,17 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Tells endpoint state whether to gossip with a member.
-    pub(super) fn update_state_partner(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(super) fn update_state_partner(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         let runs_state = self.without_state(peer).is_none();
         self.call_state(cx, |state, cx| state.set_runs_state(cx, peer, runs_state));
     }
 
     /// Asks a member that datagrams do not reach whether it has endpoint state, if that is awaited.
-    pub(crate) fn query_state_over_tcp(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(crate) fn query_state_over_tcp(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         if self.with_arrivals(|arrivals, parts| arrivals.of(parts, peer)) == Some(Arrival::Awaited)
             && let Some(query) = self.state_query(peer)
         {
-            self.call_extensions(cx, |_, cx| {
+            self.call_lifecycle(cx, |_, cx| {
                 let stream = cx.open(peer, Class::Ask, STREAM_TIMEOUT);
                 cx.label(stream, "query for endpoint state");
                 // If this fails, the next probe leads to another attempt.
@@ -188,25 +182,19 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    fn state_query(&self, peer: PeerId) -> Option<Extension> {
-        self.core
-            .swim()
+    fn state_query(&self, peer: PeerId) -> Option<lifecycle::Message> {
+        self.swim
             .member(peer)
-            .filter(|_| peer != self.core.swim().me().id())
-            .map(|member| Extension::StateQuery { session: member.record.session() })
+            .filter(|_| peer != self.swim.me().id())
+            .map(|member| lifecycle::Message::StateQuery { session: member.record.session() })
     }
 
     /// Answers a query, unless this node has endpoint state, which is its own answer.
-    pub(super) fn on_state_query(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        session: u64,
-    ) {
-        if self.optional.get().is_none() && session == self.core.swim().me().record.session() {
+    pub(super) fn on_state_query(&mut self, cx: Cx<'_, '_>, from: Origin, session: u64) {
+        if self.state.is_none() && session == self.swim.me().record.session() {
             cx.reply(
                 from.path,
-                Message::Extension(Extension::NoState {
+                Message::Lifecycle(lifecycle::Message::NoState {
                     session,
                     runs_kv: self.kv.get().is_some(),
                     runs_aggregation: self.aggregate.get().is_some(),
@@ -215,15 +203,9 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
     }
 
-    pub(super) fn on_no_state(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        session: u64,
-        runs: Runs,
-    ) {
+    pub(super) fn on_no_state(&mut self, cx: Cx<'_, '_>, from: Origin, session: u64, runs: Runs) {
         if let Some(stream) = from.path.stream() {
-            self.call_extensions(cx, |_, cx| cx.close(stream));
+            self.call_lifecycle(cx, |_, cx| cx.close(stream));
         }
         let Some(peer) = from.peer else { return };
         self.with_arrivals(|arrivals, parts| arrivals.on_no_state(parts, peer, session, runs));

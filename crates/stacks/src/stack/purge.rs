@@ -1,21 +1,22 @@
 //! Starts a purge of the key-value store, after the checks that need membership.
 
-use super::Composite;
+use super::shared::path;
+use super::{Cx, Protocols, Stack};
 use bruit_kv::{PurgeError, PurgeOptions};
-use bruit_proto::{Context, Peers, Protocol};
+use bruit_proto::Peers;
 use bruit_swim::{Member, Status};
 
-impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+impl Stack {
     /// Starts a [purge](bruit_kv::Kv::purge) and returns its id. Returns `None` if the store is not
     /// enabled.
     ///
     /// # Errors
-    /// Fails if members are [lost](Composite::lost_members) or the node is cut off from its seeds,
+    /// Fails if members are [lost](Protocols::lost_members) or the node is cut off from its seeds,
     /// unless the purge is forced. Also fails if the node does not know yet which members are
     /// replicas, or if the store refuses.
     pub fn purge_kv(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         options: PurgeOptions,
     ) -> Option<Result<u32, PurgeError>> {
         self.kv()?;
@@ -25,37 +26,37 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         let published = self.published_shared_keys();
         self.in_kv(cx, |kv, cx| kv.purge_except(cx, options, &published))
     }
+}
 
+impl Protocols {
     /// Returns the store keys of the shared keys that some node's endpoint state still has. A purge
     /// keeps their tombstones, because a member with another database takes such a value as its own,
     /// and a merge would bring it back.
     pub fn published_shared_keys(&self) -> Vec<String> {
-        self.endpoint_state().map(|state| state.published_keys()).unwrap_or_default()
+        let keys = self.state().into_iter().flat_map(|state| state.published_shared_keys());
+        keys.map(path::encode).collect()
     }
 
     /// Returns the sorted names of the members that have failed and were not force-left, including
     /// those that are too old to be listed.
     pub fn lost_members(&self) -> Vec<String> {
         let mut names: Vec<_> =
-            self.core.swim().missing_members().map(|member| member.name().to_owned()).collect();
+            self.swim.missing_members().map(|member| member.name().to_owned()).collect();
         names.sort_unstable();
         names
     }
 
     fn check_members_for_purge(&self, options: PurgeOptions) -> Result<(), PurgeError> {
-        let swim = self.core.swim();
+        let swim = &self.swim;
         let lost: Vec<_> = swim.missing_members().map(Member::id).collect();
         if !options.force && !lost.is_empty() {
             return Err(PurgeError::LostMembers(lost));
         }
-        if let Some(lifecycle) = self.lifecycle.get()
-            && (lifecycle.is_joining(swim) || (!options.force && lifecycle.awaits_missing_list()))
-        {
+        let lifecycle = &self.lifecycle;
+        if lifecycle.is_joining(swim) || (!options.force && lifecycle.awaits_missing_list()) {
             return Err(PurgeError::NotSynced);
         }
-        let has_unreached_seed = self.lifecycle.get().is_some_and(|lifecycle| {
-            !lifecycle.has_reached_seeds() || lifecycle.has_unknown_seed()
-        });
+        let has_unreached_seed = !lifecycle.has_reached_seeds() || lifecycle.has_unknown_seed();
         if !options.force && swim.is_empty() && has_unreached_seed {
             return Err(PurgeError::UnreachedSeed);
         }

@@ -5,10 +5,10 @@
 //! part are only the members with the same announcement. Every node runs membership, events and the
 //! history, so these need none.
 
-use super::Composite;
+use super::{Cx, Protocols};
 use crate::participants::{Capability, Participants};
-use bruit_proto::reserved::STATE_REVISION_MARKER_KEY;
-use bruit_proto::{Change, Context, PeerId, Peers, Protocol};
+use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol};
+use bruit_state::{self as state, REVISION_KEY, REVISION_MARKER_KEY};
 use bruit_swim::Member;
 use bruit_wire::REVISION;
 
@@ -16,67 +16,79 @@ use bruit_wire::REVISION;
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
 pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
-/// The key under which a node announces its wire revision. A node without other announcements uses
-/// an unlisted key instead, so that its endpoint state shows only the application's keys.
-pub(crate) const REVISION_KEY: &str = bruit_proto::reserved::STATE_REVISION_KEY;
 
 /// The wire revision of 0.7.0, the oldest release that can share a cluster with this one.
 const OLDEST_REVISION: u8 = 7;
 
-const KEYS: [&str; 5] =
-    [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, STATE_REVISION_MARKER_KEY];
+const KEYS: [&str; 5] = [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, REVISION_MARKER_KEY];
 
-/// A protocol of the stack `W` whose peers are the members that announce it.
-struct Announced<W: Protocol> {
-    peers: fn(&mut W) -> &mut Participants,
-    on_peer: fn(&mut W, &mut Context<'_, W>, PeerId, Change),
+/// A protocol whose peers are the members that announce it.
+#[derive(Clone, Copy)]
+enum Announced {
+    Custom,
+    Aggregate,
+    Kv,
 }
 
-/// Builds an [`Announced`] from the slot and the accessor in a row of the stack's table.
-macro_rules! announced {
-    ($slot:ident, $call:ident) => {
-        Announced {
-            peers: |stack| &mut stack.$slot.peers,
-            on_peer: |stack, cx, peer, change| {
-                _ = stack.$call(cx, |protocol, cx| protocol.on_peer(cx, peer, change))
-            },
+const ANNOUNCED: [Announced; 3] = [Announced::Custom, Announced::Aggregate, Announced::Kv];
+
+impl Protocols {
+    fn participants(&mut self, protocol: Announced) -> &mut Participants {
+        match protocol {
+            Announced::Custom => &mut self.custom.peers,
+            Announced::Aggregate => &mut self.aggregate.peers,
+            Announced::Kv => &mut self.kv.peers,
         }
-    };
-}
-
-impl<Q: Protocol, R: Protocol> Composite<Q, R> {
-    const ANNOUNCED: [Announced<Self>; 3] = [
-        announced!(custom, call_custom),
-        announced!(aggregate, call_aggregate),
-        announced!(kv, call_kv),
-    ];
+    }
 
     /// Publishes this node's announcements in its first turn.
-    pub(super) fn announce_capabilities(&mut self, cx: &mut Context<'_, Self>) {
+    pub(super) fn announce_capabilities(&mut self, cx: Cx<'_, '_>) {
         if std::mem::replace(&mut self.has_announced, true) {
             return;
         }
-        let mut capabilities: Vec<_> = Self::ANNOUNCED
-            .iter()
-            .filter_map(|it| (it.peers)(self).capability().cloned())
+        let mut capabilities: Vec<_> = ANNOUNCED
+            .into_iter()
+            .filter_map(|protocol| self.participants(protocol).capability().cloned())
             .collect();
         if !capabilities.is_empty() {
-            // The revision goes first, so that peers have it when they learn of a protocol.
+            // The revision goes first, so that peers have it when they learn of a protocol. A node
+            // without one uses an unlisted key, so that its state shows only the application's keys.
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
         } else if self.announces_revision {
             self.call_state(cx, |state, cx| state.announce_revision(cx, REVISION));
         }
-        for capability in capabilities {
-            self.call_state(cx, |state, cx| state.announce(cx, &capability));
+        for (key, value) in capabilities {
+            self.call_state(cx, |state, cx| state.advertise(cx, key, &value));
+        }
+    }
+
+    /// Passes a message to endpoint state. To a node without it, the message is unknown instead of
+    /// an error, because members send theirs until they have learnt that it has none.
+    pub(super) fn on_state_message(
+        &mut self,
+        cx: Cx<'_, '_>,
+        from: Origin,
+        message: state::Message,
+    ) {
+        if self.call_state(cx, |state, cx| state.on_message(cx, from, message)).is_none() {
+            cx.reject(from, Malformed::UNKNOWN.0);
+            if let Some(stream) = from.path.stream() {
+                cx.close(stream);
+            }
         }
     }
 
     /// Updates the participants when the endpoint state of a peer may have added or withdrawn an
     /// announcement.
-    pub(super) fn on_state_event(&mut self, cx: &mut Context<'_, Self>, event: &R::Event) {
-        let Some(peer) = self.endpoint_state().and_then(|state| state.affected_peer(event, &KEYS))
-        else {
-            return;
+    pub(super) fn on_state_event(&mut self, cx: Cx<'_, '_>, event: &state::Event) {
+        let peer = match event {
+            state::Event::Changed { node, key, .. }
+                if !key.is_shared() && KEYS.contains(&&*key.name) =>
+            {
+                *node
+            }
+            state::Event::Restarted(node) | state::Event::Removed(node) => *node,
+            _ => return,
         };
         self.invalidate_outlook();
         self.update_arrival(peer, cx.now);
@@ -84,8 +96,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Adds a member to the protocols that it runs, and removes it from the others.
-    pub(super) fn update_participation(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        for protocol in &Self::ANNOUNCED {
+    pub(super) fn update_participation(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+        for protocol in ANNOUNCED {
             let change = if self.participates(protocol, peer) { Change::Up } else { Change::Left };
             self.notify_announced(cx, protocol, peer, change);
         }
@@ -94,11 +106,11 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// Passes a membership change to the protocols that the member runs.
     pub(super) fn notify_announced_protocols(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx<'_, '_>,
         peer: PeerId,
         change: Change,
     ) {
-        for protocol in &Self::ANNOUNCED {
+        for protocol in ANNOUNCED {
             self.notify_announced(cx, protocol, peer, change);
             if change == Change::Changed {
                 // An earlier process may have said that it does not run the protocol.
@@ -111,27 +123,32 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// of them.
     fn notify_announced(
         &mut self,
-        cx: &mut Context<'_, Self>,
-        protocol: &Announced<Self>,
+        cx: Cx<'_, '_>,
+        protocol: Announced,
         peer: PeerId,
         change: Change,
     ) {
         let is_relevant = match change {
             Change::Up => {
-                self.core.swim().contains(peer)
+                self.swim.contains(peer)
                     && self.participates(protocol, peer)
-                    && (protocol.peers)(self).add(peer)
+                    && self.participants(protocol).add(peer)
             }
-            Change::Down | Change::Left => (protocol.peers)(self).remove(peer),
-            Change::Changed | Change::Suspected => (protocol.peers)(self).contains(peer),
+            Change::Down | Change::Left => self.participants(protocol).remove(peer),
+            Change::Changed | Change::Suspected => self.participants(protocol).contains(peer),
         };
-        if is_relevant {
-            (protocol.on_peer)(self, cx, peer, change);
+        if !is_relevant {
+            return;
         }
+        match protocol {
+            Announced::Custom => self.call_custom(cx, |it, cx| it.on_peer(cx, peer, change)),
+            Announced::Aggregate => self.call_aggregate(cx, |it, cx| it.on_peer(cx, peer, change)),
+            Announced::Kv => self.call_kv(cx, |it, cx| it.on_peer(cx, peer, change)),
+        };
     }
 
-    fn participates(&mut self, protocol: &Announced<Self>, peer: PeerId) -> bool {
-        let peers = (protocol.peers)(self);
+    fn participates(&mut self, protocol: Announced, peer: PeerId) -> bool {
+        let peers = self.participants(protocol);
         let includes_all = peers.includes_all;
         peers.capability().cloned().is_some_and(|capability| {
             (includes_all && !self.knows_capabilities(peer))
@@ -146,23 +163,30 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
             Some(runs) => {
                 (*key == KV_KEY && runs.kv) || (*key == AGGREGATE_KEY && runs.aggregation)
             }
-            None => self.endpoint_state().is_none_or(|state| state.value(peer, key) == Some(value)),
+            None => self
+                .state()
+                .is_none_or(|state| state.get(peer, key).is_some_and(|held| held.value == *value)),
         }
     }
 
     /// Returns the sorted names of the live members that announce a release before 0.7.0. The first
     /// releases announce only the key-value store, or nothing.
     pub fn outdated_members(&self) -> Vec<String> {
-        let Some(state) = self.endpoint_state() else { return Vec::new() };
+        let Some(state) = self.state() else { return Vec::new() };
         let is_outdated = |member: &&Member| match state.revision(member.id()) {
             Some(revision) => revision < OLDEST_REVISION,
-            None => state.value(member.id(), KV_KEY) == Some("1"),
+            None => state.get(member.id(), KV_KEY).is_some_and(|held| &*held.value == "1"),
         };
-        let live = self.core.swim().members().filter(|member| member.is_live());
+        let live = self.swim.members().filter(|member| member.is_live());
         let mut names: Vec<String> =
             live.filter(is_outdated).map(|member| member.name().to_owned()).collect();
         names.sort_unstable();
         names
+    }
+
+    /// Returns whether `peer` is the local node or a member that is known to run aggregation.
+    pub fn runs_aggregation(&self, peer: PeerId) -> bool {
+        peer == self.swim.me().id() || self.aggregate.peers.contains(peer)
     }
 
     /// Returns whether a member has said that it does not run aggregation, which this node runs.

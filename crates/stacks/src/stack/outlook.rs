@@ -1,10 +1,10 @@
 //! Computes the key-value store's [`Outlook`] from membership and endpoint state: whether members
 //! that are not among its replicas may hold data.
 
-use super::Composite;
+use super::{Cx, Protocols, Stack};
 use crate::arrival::Arrival;
 use bruit_kv::Outlook;
-use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
+use bruit_proto::{Duration, PeerId, Peers, Time};
 use bruit_swim::Status;
 
 /// Computing the outlook scans all members. Above this many it is refreshed at intervals instead of
@@ -12,12 +12,18 @@ use bruit_swim::Status;
 pub(super) const SMALL_CLUSTER: u32 = 64;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
-impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+impl Stack {
     /// Calls [`Kv::hand_over`](bruit_kv::Kv::hand_over), taking failed members into account. Does
     /// nothing without the store.
-    pub fn hand_over_kv(&mut self, cx: &mut Context<'_, Self>, timeout: Duration) {
+    pub fn hand_over_kv(&mut self, cx: Cx<'_, '_>, timeout: Duration) {
+        self.command(cx, |protocols, cx| protocols.start_kv_handover(cx, timeout));
+    }
+}
+
+impl Protocols {
+    pub(crate) fn start_kv_handover(&mut self, cx: Cx<'_, '_>, timeout: Duration) {
         let outlook = self.outlook();
-        self.in_kv(cx, |kv, cx| {
+        self.call_kv(cx, |kv, cx| {
             kv.set_outlook(outlook);
             kv.hand_over(cx, timeout);
         });
@@ -27,18 +33,16 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     /// store and never become live members here, so neither the seeds nor the members known to an
     /// earlier process are worth waiting for.
     pub(crate) fn has_partial_neighbours(&self) -> bool {
-        self.core.swim().has_partial_neighbours()
+        self.swim.has_partial_neighbours()
     }
 
     fn outlook(&self) -> Outlook {
-        let swim = self.core.swim();
+        let swim = &self.swim;
         let mut outlook = Outlook::default();
         outlook.members = swim.len();
-        if !self.has_partial_neighbours()
-            && let Some(lifecycle) = self.lifecycle.get()
-        {
-            outlook.joining = lifecycle.is_joining(swim);
-            outlook.unreached_seeds = !lifecycle.has_reached_seeds();
+        if !self.has_partial_neighbours() {
+            outlook.joining = self.lifecycle.is_joining(swim);
+            outlook.unreached_seeds = !self.lifecycle.has_reached_seeds();
         }
         for (_, status) in self.possible_replicas() {
             if status == Status::Dead {
@@ -62,10 +66,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         // A member whose UDP is blocked may be unable to publish. In a large cluster, probing all
         // members would take too long.
         let needs_round_trip =
-            self.core.swim().len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
-        let live = self.core.swim().members().skip(1).filter(|member| member.is_live());
+            self.swim.len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
+        let live = self.swim.members().skip(1).filter(|member| member.is_live());
         let others = live
-            .chain(self.core.swim().missing_members())
+            .chain(self.swim.missing_members())
             .filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
             let peer = member.id();
@@ -97,18 +101,18 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if let Some(kv) = self.kv.get_mut() {
             let mut outlook = kv.outlook();
             outlook.unknown_members = true;
-            outlook.members = self.core.swim().len();
+            outlook.members = self.swim.len();
             kv.set_outlook(outlook);
         }
     }
 
     /// Keeps the outlook current while the store depends on it. Returns whether the store was
     /// polled.
-    pub(super) fn refresh_outlook(&mut self, cx: &mut Context<'_, Self>) -> bool {
+    pub(super) fn refresh_outlook(&mut self, cx: Cx<'_, '_>) -> bool {
         let Some(old) = self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else {
             return false;
         };
-        if self.core.swim().len() > SMALL_CLUSTER && cx.now < self.next_outlook {
+        if self.swim.len() > SMALL_CLUSTER && cx.now < self.next_outlook {
             return false;
         }
         self.next_outlook = cx.now + REFRESH_INTERVAL;
@@ -123,7 +127,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Notifies the store that the node has joined a cluster, whose members may hold data.
-    pub(super) fn notify_kv_of_join(&mut self, cx: &mut Context<'_, Self>) {
+    pub(super) fn notify_kv_of_join(&mut self, cx: Cx<'_, '_>) {
         if self.kv.get().is_some() {
             let outlook = self.outlook();
             self.call_kv(cx, |kv, cx| {

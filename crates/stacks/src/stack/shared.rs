@@ -4,10 +4,10 @@
 //!
 //! The keys are also published in endpoint state only while some member lacks the store.
 
-use super::Composite;
-use super::endpoint_state::StoreStatus;
+use super::{Cx, KV_KEY, Protocols};
 use bruit_kv::{Change, Cursor, Kv, LastWrite, SHARED_PREFIX};
-use bruit_proto::{Context, Duration, PeerId, Peers, Protocol, Time};
+use bruit_proto::{Duration, PeerId, Peers, Time};
+use bruit_state::StoreStatus;
 
 /// How long some member must lack the store before shared keys are also published in endpoint
 /// state. The delay gives a joining member time to become a replica.
@@ -34,10 +34,10 @@ pub(crate) struct SharedKeySync {
     coverage: (bool, Time),
 }
 
-impl<Q: Protocol, R: Protocol> Composite<Q, R> {
+impl Protocols {
     /// Synchronises shared keys in both directions. Called at the end of each turn.
-    pub(crate) fn sync_shared_keys(&mut self, cx: &mut Context<'_, Self>) {
-        if self.kv.get().is_none() || self.as_state.is_none() {
+    pub(crate) fn sync_shared_keys(&mut self, cx: Cx<'_, '_>) {
+        if self.kv.get().is_none() || self.state.is_none() {
             return;
         }
         if self.submit_shared_writes(cx) {
@@ -47,7 +47,7 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if let Some((changes, is_reload)) =
             self.kv.get().and_then(|kv| self.shared.next_changes(kv))
         {
-            self.call_state(cx, |state, cx| state.apply_changes(cx, changes, is_reload));
+            self.apply_store_changes(cx, changes, is_reload);
         }
         if self.shared.last_report.is_none_or(|at| cx.now.since(at) >= STATUS_INTERVAL) {
             self.report_store_status(cx);
@@ -55,10 +55,10 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
     }
 
     /// Passes new writes to the store. Returns `true` if it has answered with later versions.
-    fn submit_shared_writes(&mut self, cx: &mut Context<'_, Self>) -> bool {
-        let Some(state) = self.endpoint_state_mut() else { return false };
-        let (written, needs_reload) = state.take_writes();
-        if needs_reload {
+    fn submit_shared_writes(&mut self, cx: Cx<'_, '_>) -> bool {
+        let Some(state) = &mut self.state else { return false };
+        let written: Vec<_> = state.take_shared_writes().into_iter().map(path::to_store).collect();
+        if state.take_reload_request() {
             self.shared.change_count = None;
         }
         if written.is_empty() && !self.kv.get().is_some_and(Kv::has_deferred_writes) {
@@ -68,22 +68,28 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         if newer.is_empty() {
             return false;
         }
-        self.call_state(cx, |state, cx| state.apply_changes(cx, newer, false));
+        self.apply_store_changes(cx, newer, false);
         true
+    }
+
+    /// Applies changes from the store. In a reload, the keys that are not listed were deleted.
+    fn apply_store_changes(&mut self, cx: Cx<'_, '_>, writes: Vec<LastWrite>, is_reload: bool) {
+        let writes = writes.into_iter().filter_map(path::from_store);
+        self.call_state(cx, |state, cx| state.apply_store_changes(cx, writes, is_reload));
     }
 
     /// Passes the store's purge horizon to endpoint state. Call this after the store's last work in
     /// a turn, because the next turn may begin with a write.
     pub(super) fn share_horizon(&mut self) {
         let horizon = self.kv.get().map(Kv::version_floor);
-        if let Some((state, horizon)) = self.endpoint_state_mut().zip(horizon) {
-            state.set_horizon(horizon);
+        if let Some((state, horizon)) = self.state.as_mut().zip(horizon) {
+            state.set_store_horizon(horizon);
         }
     }
 
-    fn report_store_status(&mut self, cx: &mut Context<'_, Self>) {
+    fn report_store_status(&mut self, cx: Cx<'_, '_>) {
         self.shared.last_report = Some(cx.now);
-        let (Some(kv), members) = (self.kv.get(), self.core.swim()) else { return };
+        let (Some(kv), members) = (self.kv.get(), &self.swim) else { return };
         let is_replica = |peer: &PeerId| kv.replicas().binary_search(peer).is_ok();
         let mut without: Vec<PeerId> = (0..members.len())
             .map(|i| members.get(i))
@@ -96,7 +102,8 @@ impl<Q: Protocol, R: Protocol> Composite<Q, R> {
         }
         let settled =
             kv.state().is_readable() && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
-        let status = StoreStatus { without, full: kv.table().bytes() >= kv.max(), settled };
+        let status =
+            StoreStatus { without, mark: KV_KEY, full: kv.table().bytes() >= kv.max(), settled };
         self.call_state(cx, |state, cx| state.set_store_status(cx, status));
     }
 }
@@ -146,7 +153,6 @@ impl SharedKeySync {
 }
 
 /// Conversions between shared keys and the keys of the key-value store.
-#[cfg(feature = "state")]
 pub(crate) mod path {
     use super::{LastWrite, SHARED_PREFIX};
     use bruit_kv::Version;

@@ -1,14 +1,14 @@
-//! Tests of `Core`: events are sent to the members that SWIM reports, and are piggybacked on its
+//! Tests that events are sent to the members that SWIM reports, and are piggybacked on its
 //! packets.
 
 use crate::cluster::{Cluster, Conformance, Process, SECOND, id, lossy};
 use bruit_proto::conformance::round_trips;
 use bruit_proto::{Change, Reader, Tags, Wire};
 use bruit_stacks::events::{self, Filter};
-use bruit_stacks::{Core, Event, Message, swim};
+use bruit_stacks::{Event, Message, Stack, swim};
 
-fn core(process: Process) -> Core {
-    Process { seed: u64::from(process.index) ^ process.session, ..process }.web_every(2).core()
+fn core(process: Process) -> Stack {
+    Process { seed: u64::from(process.index) ^ process.session, ..process }.web_every(2).full()
 }
 
 #[test]
@@ -76,8 +76,8 @@ fn messages_are_decoded_by_tag() {
 fn samples() -> Vec<Message> {
     let swim = [
         swim::Message::Ping { seq: 1, digest: 2 },
-        swim::Message::Who,
-        swim::Message::Sent { digest: 1, clock: 9 },
+        swim::Message::RecordRequest,
+        swim::Message::SyncEnd { digest: 1, clock: 9 },
     ];
     let hello = events::Hello {
         clock: 7,
