@@ -112,7 +112,7 @@ pub struct Request {
     pub deadline: Deadline,
 }
 
-/// The payload of a direct message to [`PORT`](crate::PORT). `docs/internals/wire.md` gives the
+/// The payload of a direct message for queries. `docs/internals/wire.md` gives the
 /// layouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Direct {
