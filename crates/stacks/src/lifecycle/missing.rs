@@ -110,6 +110,8 @@ impl MissingLists {
             // The list says nothing to a node about the members that it still takes for live.
             if !swim.is_surveying() {
                 refresh.probes_left -= 1;
+                // A list that arrived too early is worth fetching again.
+                self.fetched.clear();
                 if let Some(peer) = refresh
                     .peer
                     .filter(|peer| swim.contains(*peer))
