@@ -9,6 +9,7 @@
 
 use crate::delta::Delta;
 use crate::digest::Digest;
+use crate::endpoint::Endpoint;
 use crate::exchange::{Difference, MAX_ID, MIN_ID};
 use crate::message::{Ack, Message, Syn};
 use crate::state::State;
@@ -109,6 +110,9 @@ impl State {
         let mut wants = Vec::new();
         let mut is_new = false;
         for delta in deltas {
+            if self.may_complete_too_early(delta) {
+                continue;
+            }
             let has_advanced = self.apply_delta(cx, from, delta, push, &mut wants)
                 && self.missing_above(delta.node, delta.generation) >= delta.digest();
             is_new |= has_advanced;
@@ -128,6 +132,18 @@ impl State {
             }
         }
         is_new
+    }
+
+    /// Returns whether `delta` would complete a copy whose rest has been requested. It may be older
+    /// than the parts that have arrived, which lack the keys that were written again since. The
+    /// copy would then seem complete without them, so only the reply may complete it.
+    fn may_complete_too_early(&self, delta: &Delta) -> bool {
+        let is_continued =
+            |held: &Endpoint| held.is_partial() && held.heart_beat.generation == delta.generation;
+        delta.above > 0
+            && delta.heartbeat > 0
+            && self.fetches.requested.contains_key(&delta.node)
+            && self.endpoint(delta.node).is_some_and(is_continued)
     }
 
     /// Returns the digest above which the state of `node` is missing, in `generation` or later.
