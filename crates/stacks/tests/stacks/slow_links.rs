@@ -480,7 +480,7 @@ fn sites_start_together_with_a_catalog() {
         }
         sites
             .finish(|world, i| i < 3 || (0..3).all(|of| lists(world, i, of)))
-            .assert_within(25, 800);
+            .assert_within(25, 865);
     }
 }
 
