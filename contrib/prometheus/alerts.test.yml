@@ -33,9 +33,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - { series: 'process_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
       - { series: 'bruit_start_time_seconds{job="bruit", instance="a"}', values: 0+60x10 }
-      - { series: 'process_start_time_seconds{job="bruit", instance="b"}', values: 0 60x10 }
+      - { series: 'bruit_start_time_seconds{job="bruit", instance="b"}', values: 0 60x10 }
     alert_rule_test:
       - { alertname: BruitAgentRestarting, eval_time: 3m }
       - alertname: BruitAgentRestarting

@@ -14,11 +14,8 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "Check that the agent is running and that its --metrics address is reachable."
 
-      # A library node has only the first metric, and an older agent only the second.
       - alert: BruitAgentRestarting
-        expr: |
-          changes(bruit_start_time_seconds[30m]) > 3
-          or changes(process_start_time_seconds{job=~"bruit.*"}[30m]) > 3
+        expr: changes(bruit_start_time_seconds[30m]) > 3
         labels:
           severity: warning
         annotations:

@@ -56,7 +56,7 @@ use std::ops::Deref;
 /// The protocols of a node, and the features that act on several of them.
 ///
 /// A driver reads the protocols through [`Deref`], and changes them with the stack's commands, each
-/// of which ends a turn.
+/// of which ends a turn. [`into_agent`](Stack::into_agent) lists the optional parts of an agent.
 pub struct Stack {
     pub(crate) protocols: Protocols,
     pub(crate) features: Features,
@@ -86,6 +86,7 @@ pub struct Protocols {
     queries: Slot<Queries>,
     pub(crate) lifecycle: Lifecycle,
     alarm: Alarm,
+
     rngs: Rngs,
     wiring: Wiring<PartEvent>,
     /// Whether a feature has made a change that the others have not seen.
@@ -119,6 +120,7 @@ struct Rngs {
 /// The features, which act on the [`Protocols`] at the end of each turn.
 #[derive(Default)]
 pub(crate) struct Features {
+    /// Feeds the protocol [`Lifecycle`], and carries out a graceful leave.
     pub(crate) lifecycle: LifecycleFeature,
     removals: RecordedRemovals,
     queries: Option<QueryFeature>,
@@ -128,6 +130,7 @@ pub(crate) struct Features {
 
 // Generates `Message`, `Timer` and `PartEvent` with a variant for each part, decoding by tag, and the
 // forwarding of each callback to the parts in this order. Every callback ends in `Stack::drain`.
+// An index is a part's prefix on disk, so the indices keep their numbers in any order.
 compose! {
     impl [] Stack;
     event: Event;

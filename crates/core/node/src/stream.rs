@@ -202,7 +202,7 @@ impl Stream {
     }
 
     /// Adds the mark to the first frame, once that can be sent. It follows the first message, by
-    /// which earlier releases assign the stream to a protocol.
+    /// which the receiver assigns the stream to a protocol.
     pub(crate) fn mark(&mut self, mark: Option<Mark>) {
         let is_due = self.open && !self.body.is_empty() && !self.is_marked;
         self.is_marked |= is_due;

@@ -9,7 +9,7 @@
 //!     <─ Answer ──────────────────────────────────
 //! ```
 //!
-//! Requests and answers are direct messages to [`PORT`]. The enclosing stack sends them and the
+//! Requests and answers are direct messages to their own port. The enclosing stack sends them and the
 //! probes; see [`Event`].
 //!
 //! **Versions.** The probe is a message that every release understands. A member without queries
@@ -234,7 +234,7 @@ impl Queries {
         self.asker.on_unsupported(cx, &mut self.counters, member);
     }
 
-    /// Handles a direct message to [`PORT`], and returns whether it is accepted.
+    /// Handles a direct message for queries, and returns whether it is accepted.
     pub fn on_direct_message(
         &mut self,
         cx: &mut Context<'_, Self>,

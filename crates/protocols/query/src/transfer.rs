@@ -23,7 +23,7 @@ pub(crate) fn retry_delay(attempts: u32) -> Duration {
     Backoff::new(Duration::from_millis(10), Duration::from_secs(1)).delay(attempts / 2)
 }
 
-/// A direct message to [`PORT`](crate::PORT).
+/// A direct message for queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
     /// Identifies the message in [`Queries::on_sent`](crate::Queries::on_sent).

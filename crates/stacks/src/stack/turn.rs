@@ -1,7 +1,7 @@
 //! Ends each turn: passes the events of the protocols on, and runs the features.
 //!
-//! A protocol or feature never calls another. It queues an event, or changes a protocol, which then
-//! queues events. The stack repeats [`Stack::run_pass`] until nothing is left to do.
+//! Protocols never call each other: they queue events. Features may change protocols, but never call
+//! each other either. The stack repeats [`Stack::run_pass`] until nothing is left to do.
 
 use super::{Cx, PartEvent, Protocols, Stack};
 use crate::catch_up;
@@ -42,19 +42,23 @@ impl Stack {
 
     /// Lets everything that connects the protocols act once, in this order.
     fn run_pass(&mut self, cx: Cx<'_, '_>) {
+        // 1. The protocols get what they need from each other.
         self.protocols.synchronise_membership(cx);
         self.protocols.announce_capabilities(cx);
         self.protocols.synchronise_kv(cx);
         self.protocols.synchronise_aggregate();
+
+        // 2. Their events are passed on. Queries and removals react only to those.
         self.dispatch(cx);
 
-        // The store's outlook depends on the arrivals, and the features on both.
+        // 3. The store learns which members' state has arrived, and so who may hold data.
         self.protocols.advance_arrivals(cx);
         if self.protocols.refresh_outlook(cx) {
             self.dispatch(cx);
         }
         self.protocols.share_horizon();
 
+        // 4. The other features act on the result.
         let Stack { protocols, features } = self;
         features.lifecycle.advance(protocols, cx);
         catch_up::advance(protocols, cx);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 const N: u32 = 4;
 
-/// Returns a node with endpoint state and no key-value store, like an agent of version 0.1.0.
+/// Returns a node with endpoint state and no key-value store, as a library node can be.
 fn legacy_node(process: Process) -> Stack {
     process.stateful()
 }
@@ -362,8 +362,7 @@ fn last_write_wins_in_random_scenarios() {
     }
 }
 
-/// Programs built against earlier releases can run the store without endpoint state, and so cannot
-/// announce it.
+/// A stack can run the store without endpoint state, and so cannot announce it.
 #[test]
 fn a_replica_without_endpoint_state_shares_the_database() {
     let mut cluster = joined(|process| {

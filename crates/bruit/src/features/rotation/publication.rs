@@ -1,5 +1,5 @@
 //! The status that a member publishes if it has endpoint state. It spares `bruit keys ls` a
-//! request, and coordinators of earlier releases ask only the members that publish it.
+//! request.
 
 use bruit_node::rotation::Status;
 use bruit_proto::{Context, PeerId};

@@ -40,8 +40,7 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
              wrong clock"
         ),
         PurgeRefusal::Unanswered(_) => format!(
-            "no answer from {names}; a silent member is paused or unreachable (see `bruit why`), \
-             or runs an older release, which needs an upgrade"
+            "no answer from {names}; a silent member is paused or unreachable (see `bruit why`)"
         ),
         PurgeRefusal::Differing(_) => format!(
             "the data on {names} has diverged, is not synced with this agent's, or cannot be \
