@@ -103,11 +103,8 @@ impl AckRepair {
         let stream = &node.streams[i];
         let lost = stream.present().filter(|seq| !received.has(*seq));
         let neighbour = self.acks(key).neighbours.entry(child);
-        let repairs = neighbour.select_repairs(received, lost, stream.highest());
-
-        // After the tree has changed, the child may have items that this node lacks.
-        if !is_reply && stream.missing().any(|seq| received.has(seq)) {
-            let ack = Message::Ack { key, received: stream.report(), is_reply: true };
+        let repairs = neighbour.repairs_within_credit(received, lost, stream.highest());
+        if !is_reply && let Some(ack) = reverse_ack(stream, received) {
             node.reply_control(cx, from, ack);
         }
         for seq in node.not_queued(child, key, repairs) {
@@ -156,13 +153,12 @@ impl AckRepair {
 
         let mut is_waiting = false;
         for neighbour in &mut neighbours.entries {
-            if neighbour.next > highest || neighbour.silent > tries {
+            if neighbour.has_acked(highest) || neighbour.is_unresponsive(tries) {
                 continue;
             }
-            neighbour.silent += 1;
+            neighbour.note_silent_interval();
             is_waiting = true;
-            // The neighbour has had one interval to acknowledge without being polled.
-            if neighbour.silent > 1 && !neighbour.temporary {
+            if neighbour.needs_poll() {
                 let poll = Message::Session { key, highest, round: 0, hop: 1 };
                 node.send_control(cx, neighbour.peer, poll);
             }
@@ -195,6 +191,17 @@ impl AckRepair {
 /// Returns an ACK that lists the items received of `stream`.
 pub(super) fn ack_for<Id: Copy, Item>(stream: &Stream<Id>) -> Message<Item> {
     Message::Ack { key: stream.key, received: stream.report(), is_reply: false }
+}
+
+/// Returns an ACK from parent to child, if the child has `received` items that the parent lacks,
+/// as it may after the tree has changed. The child then retransmits them.
+fn reverse_ack<Id: Copy, Item>(stream: &Stream<Id>, received: &Report) -> Option<Message<Item>> {
+    let child_has_more = stream.missing().any(|seq| received.has(seq));
+    child_has_more.then(|| Message::Ack {
+        key: stream.key,
+        received: stream.report(),
+        is_reply: true,
+    })
 }
 
 // Construction and accessors.

@@ -14,7 +14,7 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Returns `true` if the current neighbours have acknowledged all items up to `highest`.
     pub(super) fn have_all(&self, highest: u64) -> bool {
-        let has_all = |neighbour: &Neighbour| !neighbour.temporary && neighbour.next > highest;
+        let has_all = |neighbour: &Neighbour| !neighbour.temporary && neighbour.has_acked(highest);
         self.is_current && self.entries.iter().all(has_all)
     }
 
@@ -47,7 +47,8 @@ impl Neighbours {
             let neighbour = known.map_or(Neighbour::new(peer), |i| previous.remove(i));
             self.entries.push(Neighbour { temporary: false, ..neighbour });
         }
-        previous.retain(|neighbour| neighbour.next <= highest && neighbour.silent <= tries);
+        previous
+            .retain(|neighbour| !neighbour.has_acked(highest) && !neighbour.is_unresponsive(tries));
         self.entries.extend(
             previous.into_iter().map(|neighbour| Neighbour { temporary: true, ..neighbour }),
         );
@@ -75,11 +76,11 @@ pub(super) struct Neighbour {
     pub(super) peer: PeerId,
     /// Whether the peer is a neighbour only according to its own, different peer table. It is
     /// served as long as it reports.
-    pub(super) temporary: bool,
+    temporary: bool,
     /// The peer's first missing sequence number.
-    pub(super) next: u64,
+    next: u64,
     /// The number of intervals without a report while the peer lacked items.
-    pub(super) silent: u32,
+    silent: u32,
     /// The sequence number up to which missing items have been retransmitted.
     repaired: u64,
     /// The first sequence number sent after the last repairs. Once the peer reports it, any repairs
@@ -114,10 +115,31 @@ impl Neighbour {
         }
     }
 
+    /// Returns whether the peer has acknowledged all items up to `highest`.
+    pub(super) fn has_acked(&self, highest: u64) -> bool {
+        self.next > highest
+    }
+
+    /// Returns whether the peer has been silent for more than `tries` intervals.
+    pub(super) fn is_unresponsive(&self, tries: u32) -> bool {
+        self.silent > tries
+    }
+
+    /// Counts an interval in which the peer lacked items and sent no report.
+    pub(super) fn note_silent_interval(&mut self) {
+        self.silent += 1;
+    }
+
+    /// Returns whether the peer is a neighbour in this node's tree, and has had one interval to
+    /// acknowledge without being polled.
+    pub(super) fn needs_poll(&self) -> bool {
+        self.silent > 1 && !self.temporary
+    }
+
     /// Processes the peer's `report`, and returns which of its `lost` items to retransmit now: as
     /// many as its credit allows, and none whose last repair may still be in flight. `highest` is
     /// the end of the stream.
-    pub(super) fn select_repairs(
+    pub(super) fn repairs_within_credit(
         &mut self,
         report: &Report,
         lost: impl Iterator<Item = u64>,
