@@ -1,19 +1,13 @@
 //! Gossip-based averaging, without a tree.
 //!
-//! The simplest protocol is Push-Sum ([`Mass`]):
-//!
-//! 1. Each node has a *sum*, which starts as its value, and a *weight*, which starts as 1
-//!    ([`Method::new`]).
-//! 2. Once per cycle it sends half of both to a random peer ([`Method::open`], called by
-//!    [`Averaging::contact`]).
-//! 3. The peer adds both halves to its own ([`Method::hear`]).
-//! 4. A node's estimate is its sum divided by its weight ([`Method::estimate`]). An exchange does
-//!    not change the totals over all nodes, so every estimate converges to the average.
+//! Once per cycle, [`Averaging`] exchanges messages with one peer, and every node's estimate
+//! converges to the average of all values. The simplest protocol is Push-Sum, in
+//! `averaging/push_sum.rs`.
 //!
 //! Agents use [`Aggregate`](crate::Aggregate) instead, which computes exact sums, averages and
 //! maxima along a tree.
 //!
-//! Push-Sum and two more protocols, in `averaging/`, differ only in their [`Method`]:
+//! The three protocols differ only in their [`Method`]:
 //!
 //! | protocol | message content | effect of a lost message |
 //! |---|---|---|
@@ -27,74 +21,13 @@ mod push_sum;
 
 pub use flow_updating::{Flow, Flows};
 pub use push_pull::{Exchange, Half};
+pub use push_sum::Mass;
 
 use bruit_data_structures::Invalid;
 use bruit_proto::{
     Change, Context, Duration, Malformed, Origin, PeerId, Peers, Protocol, Reader, Rng, Wire,
 };
 use std::fmt::Debug;
-
-/// The minimum weight that a node still splits, reached after 332 cycles without receiving
-/// anything. Far below it, the sum and weight would lose precision.
-const MIN_WEIGHT: f64 = 1e-100;
-
-/// The state and the message of Push-Sum: a share of the sum of all values, and the weight of that
-/// share.
-///
-/// Following Kempe, Dobra, Gehrke 2003, a node starts with its value and a weight of 1. Each round
-/// it keeps half of both and sends the other half to a random node, which adds them to its own. The
-/// estimate is the sum divided by the weight. The total mass on the nodes and in flight is
-/// conserved, unless a message is lost.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Mass {
-    /// The share of the sum of all values.
-    pub sum: f64,
-    /// The share of the node count. Always positive.
-    pub weight: f64,
-}
-
-/// Push-Sum. [`Averaging`] calls `open` once per cycle, and `hear` for each message that arrives.
-///
-/// `_value` is the node's own value, which Flow Updating needs in every step. Push-Sum ignores it,
-/// because `new` has already put it into the sum.
-impl Method for Mass {
-    type Message = Mass;
-
-    /// Over all nodes, the sums add up to the total of the values, and the weights to the number of
-    /// nodes.
-    fn new(value: f64) -> Mass {
-        Mass { sum: value, weight: 1.0 }
-    }
-
-    /// Keeps half of the mass, and returns the other half with the random peer to send it to.
-    fn open(&mut self, _value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Mass)> {
-        if self.weight < MIN_WEIGHT {
-            return None;
-        }
-        let skip_nobody = |_| false;
-        let peer = peers.one(rng, &skip_nobody)?;
-        let half = Mass { sum: self.sum / 2.0, weight: self.weight / 2.0 };
-        *self = half;
-        Some((peer, half))
-    }
-
-    /// Adds the half that a peer has sent, so both totals stay the same. There is no reply.
-    fn hear(
-        &mut self,
-        _value: f64,
-        _from: Option<PeerId>,
-        received: Mass,
-    ) -> Result<Option<Mass>, &'static str> {
-        self.sum += received.sum;
-        self.weight += received.weight;
-        Ok(None)
-    }
-
-    /// As the shares mix, this ratio approaches the ratio of the two totals, which is the average.
-    fn estimate(&self, _value: f64) -> f64 {
-        self.sum / self.weight
-    }
-}
 
 /// An averaging algorithm: the state behind a node's estimate, and the rule by which two nodes
 /// update theirs.
@@ -108,7 +41,7 @@ pub trait Method: Debug + Sized {
     fn estimate(&self, value: f64) -> f64;
     /// Starts an exchange. Returns the peer and the message to send, or `None` if there is no peer
     /// or nothing to send.
-    fn open(
+    fn start_exchange(
         &mut self,
         value: f64,
         peers: &dyn Peers,
@@ -118,7 +51,7 @@ pub trait Method: Debug + Sized {
     ///
     /// # Errors
     /// Returns the reason why the message was rejected. The state is unchanged.
-    fn hear(
+    fn on_message(
         &mut self,
         value: f64,
         from: Option<PeerId>,
@@ -199,7 +132,7 @@ impl<M: Method> Averaging<M> {
 
     /// Starts an exchange with a peer now. The timer does this once per cycle.
     pub fn contact(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some((peer, message)) = self.method.open(self.value, cx.peers, cx.rng) {
+        if let Some((peer, message)) = self.method.start_exchange(self.value, cx.peers, cx.rng) {
             self.sent += 1;
             cx.send(peer, message);
         }
@@ -219,7 +152,7 @@ impl<M: Method> Protocol for Averaging<M> {
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: M::Message) {
-        match self.method.hear(self.value, from.peer, message) {
+        match self.method.on_message(self.value, from.peer, message) {
             Ok(None) => {}
             Ok(Some(reply)) => {
                 self.sent += 1;

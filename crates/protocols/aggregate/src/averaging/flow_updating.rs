@@ -79,7 +79,12 @@ impl Method for Flows {
         value - self.links.iter().map(|link| link.flow).sum::<f64>()
     }
 
-    fn open(&mut self, value: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Flow)> {
+    fn start_exchange(
+        &mut self,
+        value: f64,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+    ) -> Option<(PeerId, Flow)> {
         self.links.retain(|link| link.unanswered < MAX_UNANSWERED);
         let estimate = self.estimate(value);
         let links = &self.links;
@@ -99,7 +104,7 @@ impl Method for Flows {
         Some((peer, Flow::Request { flow, estimate }))
     }
 
-    fn hear(
+    fn on_message(
         &mut self,
         value: f64,
         from: Option<PeerId>,

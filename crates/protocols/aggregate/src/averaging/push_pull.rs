@@ -40,11 +40,16 @@ impl Method for Exchange {
         self.0
     }
 
-    fn open(&mut self, _: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Half)> {
+    fn start_exchange(
+        &mut self,
+        _: f64,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+    ) -> Option<(PeerId, Half)> {
         Some((peers.one(rng, &|_| false)?, Half::Push { estimate: self.0 }))
     }
 
-    fn hear(
+    fn on_message(
         &mut self,
         _: f64,
         _: Option<PeerId>,

@@ -38,11 +38,16 @@ impl Method for Maximum {
         self.0
     }
 
-    fn open(&mut self, _: f64, peers: &dyn Peers, rng: &mut Rng) -> Option<(PeerId, Maximum)> {
+    fn start_exchange(
+        &mut self,
+        _: f64,
+        peers: &dyn Peers,
+        rng: &mut Rng,
+    ) -> Option<(PeerId, Maximum)> {
         Some((peers.one(rng, &|_| false)?, *self))
     }
 
-    fn hear(
+    fn on_message(
         &mut self,
         _: f64,
         _: Option<PeerId>,
