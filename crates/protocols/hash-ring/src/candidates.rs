@@ -1,6 +1,65 @@
-use crate::ring::{Member, Offer, SLOTS};
+//! Lists a slot's members by weight, with a cache of the heaviest ones.
+
+use crate::ring::{Member, Offer, SLOTS, heaviest};
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The members in each slot's order of weight.
+pub(crate) struct Ranking<'a> {
+    /// The members, sorted by zone.
+    pub(crate) members: &'a [Member],
+    /// The range of member indices in each zone.
+    pub(crate) zones: Vec<Range<u16>>,
+    candidates: &'a Candidates,
+}
+
+impl<'a> Ranking<'a> {
+    /// Ranks `members`, which must be sorted by zone. `candidates` must have been built for them.
+    pub(crate) fn new(members: &'a [Member], candidates: &'a Candidates) -> Ranking<'a> {
+        Ranking { members, zones: zone_ranges(members), candidates }
+    }
+
+    /// Returns the offers for `slot` that pass both filters, heaviest first.
+    ///
+    /// The first ones come from the cache. Each further one takes a pass over the zones that
+    /// `in_zone` admits, which is why the filters are applied here and not by the caller.
+    pub(crate) fn heaviest_first(
+        &self,
+        slot: u16,
+        in_zone: impl Fn(u16) -> bool,
+        accepts: impl Fn(Offer) -> bool,
+    ) -> impl Iterator<Item = Offer> {
+        let mut cached = self.candidates.for_slot(slot).iter();
+        let mut previous: Option<Offer> = None;
+        std::iter::from_fn(move || {
+            for &index in cached.by_ref() {
+                let member = self.members[usize::from(index)];
+                let offer = (member.weight(slot), index);
+                if accepts(offer) && in_zone(member.zone) {
+                    previous = Some(offer);
+                    return previous;
+                }
+            }
+            let zones = (0..).zip(&self.zones).filter(|(zone, _)| in_zone(*zone));
+            let among = zones.flat_map(|(_, indices)| indices.clone());
+            let may_be_next = |offer| previous.is_none_or(|last| offer < last) && accepts(offer);
+            let offer = heaviest(slot, self.members, among, may_be_next)?;
+            previous = Some(offer);
+            previous
+        })
+    }
+}
+
+/// Returns the range of indices that each zone has in `members`, which must be sorted by zone.
+fn zone_ranges(members: &[Member]) -> Vec<Range<u16>> {
+    let mut zones: Vec<Range<u16>> = Vec::new();
+    for zone in members.chunk_by(|a, b| a.zone == b.zone) {
+        let start = zones.last().map_or(0, |before| before.end);
+        zones.push(start..start + zone.len() as u16);
+    }
+    zones
+}
 
 /// The average number of candidates listed per slot. Most slots propose to only one member for each
 /// rank.
@@ -67,7 +126,7 @@ impl Candidates {
     }
 
     /// Returns the indices of a slot's heaviest members, heaviest first.
-    pub(crate) fn for_slot(&self, slot: u16) -> &[u16] {
+    fn for_slot(&self, slot: u16) -> &[u16] {
         let start = usize::from(slot).checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.listed[start..self.ends[usize::from(slot)]]
     }

@@ -28,6 +28,7 @@
 //! vectors.
 
 pub mod agreement;
+mod balance;
 mod candidates;
 pub mod control;
 mod moves;

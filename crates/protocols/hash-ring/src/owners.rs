@@ -1,6 +1,6 @@
 //! Lists all owners of a slot: first those in the ring's table, and then the others by weight.
 
-use crate::ring::Ring;
+use crate::ring::{Ring, heaviest};
 use bruit_proto::PeerId;
 
 /// An iterator over the owners of a slot in rank order, returned by [`Ring::owners`].
@@ -30,9 +30,8 @@ impl Owners<'_> {
                         && members[usize::from(*t)].zone == members[usize::from(*index)].zone)
             })
         };
-        (0..members.len() as u16)
-            .filter(is_free)
-            .max_by_key(|index| members[usize::from(*index)].weight(self.slot))
+        let among = 0..members.len() as u16;
+        heaviest(self.slot, members, among, |(_, index)| is_free(&index)).map(|(_, index)| index)
     }
 }
 
