@@ -5,7 +5,7 @@ mod eviction;
 
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
-use crate::requests::Request;
+use crate::requests::{Eviction, Request};
 use crate::{Cx, Event, HyParView, MAX_LOST, Timer};
 use bruit_data_structures::Backoff;
 use bruit_proto::{Change, CloseReason, Context, Origin, Path, PeerId, Time, mutant};
@@ -291,10 +291,9 @@ impl HyParView {
         Message::Neighbour { sender: self.descriptor.clone(), priority, referral: None }
     }
 
-    /// Holds a slot for `peer` until it answers or times out. With `may_evict`, a neighbour may be
-    /// evicted to make room for it.
-    pub(crate) fn await_answer(&mut self, cx: Cx<'_, '_>, peer: PeerId, may_evict: bool) {
-        self.track_request(cx, peer, may_evict, None);
+    /// Holds a slot for `peer` until it answers or times out.
+    pub(crate) fn await_answer(&mut self, cx: Cx<'_, '_>, peer: PeerId, eviction: Eviction) {
+        self.track_request(cx, peer, eviction == Eviction::Allowed, None);
     }
 
     /// Returns whether `descriptor` is the sender's own, and then records its address. Otherwise

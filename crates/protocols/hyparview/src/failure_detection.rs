@@ -4,6 +4,7 @@
 use crate::active_view::INITIAL_SWAPS;
 use crate::census::is_after;
 use crate::message::{Message, Status};
+use crate::requests::Eviction;
 use crate::{Cx, Event, HyParView, MAX_SEEDS, Timer};
 use bruit_proto::{CloseReason, Origin, PeerId, Time, mutant};
 
@@ -248,7 +249,7 @@ impl HyParView {
         if let Some(descriptor) = recovered.or_else(|| self.passive.get(peer).cloned()) {
             self.insert_passive(cx, descriptor.clone(), true, &[]);
             if self.links.len() < self.config.active {
-                self.request_link(cx, &descriptor, false);
+                self.request_link(cx, &descriptor, Eviction::Forbidden);
             }
         }
         if status.epoch != self.census.epoch {

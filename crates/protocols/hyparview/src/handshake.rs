@@ -8,10 +8,10 @@
 //!
 //! * **Slots.** The active view is `links`, with `config.active` slots. A handshake holds a slot
 //!   until it ends. The two sides count separately, or two nodes that ask each other for their last
-//!   slot would both refuse: `may_ask` counts the requests that this node has sent, and
-//!   `may_accept` those that it has accepted. If both succeed, `link` resolves the conflict.
+//!   slot would both refuse: `has_unrequested_slot` counts the requests that this node has sent,
+//!   and `may_accept` those that it has accepted. If both succeed, `link` resolves the conflict.
 //! * **Evictions.** Either side may have to evict a neighbour. The requester decides that for
-//!   itself, as `may_evict`. It also sends a `Priority`, by which the receiver decides it. Each
+//!   itself, as an `Eviction`. It also sends a `Priority`, by which the receiver decides it. Each
 //!   keeps its decision in a `Request`, until `link` carries it out.
 //! * **Referrals.** An evicted neighbour is told which node to ask next. That is normally the new
 //!   neighbour, which as a joiner has free slots.
@@ -20,6 +20,7 @@
 
 use crate::descriptor::PeerDescriptor;
 use crate::message::{Message, Priority};
+use crate::requests::Eviction;
 use crate::requests::Request;
 use crate::{Cx, HyParView};
 use bruit_proto::{Origin, PeerId};
@@ -32,16 +33,17 @@ impl HyParView {
 
     /// Asks a joiner to become a neighbour, even if this node must evict another for it.
     pub(crate) fn invite_joiner(&mut self, cx: Cx<'_, '_>, joiner: PeerDescriptor) {
-        let must_evict = self.is_full();
-        if must_evict && !self.admit_walk_eviction() {
-            self.add_to_passive_view(cx, joiner);
+        if !self.is_full() {
+            self.request_link(cx, &joiner, Eviction::Forbidden);
+        } else if self.admit_walk_eviction() {
+            self.request_link(cx, &joiner, Eviction::Allowed);
         } else {
-            self.request_link(cx, &joiner, must_evict);
+            self.add_to_passive_view(cx, joiner);
         }
     }
 
-    /// Asks `to` to become a neighbour. With `may_evict`, this node will make room for it.
-    pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, to: &PeerDescriptor, may_evict: bool) {
+    /// Asks `to` to become a neighbour.
+    pub(crate) fn request_link(&mut self, cx: Cx<'_, '_>, to: &PeerDescriptor, eviction: Eviction) {
         if to.id() == self.id() || self.is_linked(to.id()) || self.has_request_to(to.id()) {
             return;
         }
@@ -49,7 +51,7 @@ impl HyParView {
         // A receiver whose active view is full makes room for a node that has no neighbours.
         let priority = if self.links.is_empty() { Priority::High } else { Priority::Low };
         cx.send(to.id(), self.neighbour_request(priority));
-        self.await_answer(cx, to.id(), may_evict);
+        self.await_answer(cx, to.id(), eviction);
     }
 
     /// Accepts a request if a slot is free or its priority is high, and otherwise refuses it.
@@ -181,7 +183,7 @@ impl HyParView {
         self.accepted.retain(|accepted| accepted.descriptor.id() != peer);
         if self.move_to_passive_view(cx, peer) {
             if let Some(referral) = referral {
-                self.request_link(cx, &referral, false);
+                self.request_link(cx, &referral, Eviction::Forbidden);
             }
             self.refill(cx);
         }
@@ -199,7 +201,7 @@ impl HyParView {
     }
 
     /// Returns whether the active view has a slot that is neither filled nor held by a request.
-    pub(crate) fn may_ask(&self) -> bool {
+    pub(crate) fn has_unrequested_slot(&self) -> bool {
         self.links.len() + self.requests.awaited().len() < self.config.active
     }
 }

@@ -7,6 +7,8 @@
 //! Quotations are from the paper (Leitão, Pereira, Rodrigues 2007).
 
 use crate::active_view::Neighbour;
+use crate::descriptor::PeerDescriptor;
+use crate::requests::Eviction;
 use crate::{Cx, HyParView};
 use bruit_proto::{Change, PeerId};
 
@@ -66,17 +68,24 @@ impl HyParView {
         if cx.now < self.retry_at {
             return; // The node backs off after many failed requests.
         }
-        while self.may_ask() {
-            let mut candidate = self.random_candidate(cx);
-            if candidate.is_none() && self.links.is_empty() {
-                candidate = self.lost.pop(); // An isolated node retries failed peers.
-            }
+        while self.has_unrequested_slot() {
+            let candidate = self.random_candidate(cx).or_else(|| self.take_lost_peer_if_isolated());
             let Some(candidate) = candidate else { break };
-            self.request_link(cx, &candidate, false); // The slot is free, so nobody is evicted.
+            self.request_link(cx, &candidate, Eviction::Forbidden);
         }
+        self.seek_candidates_if_needed(cx);
+    }
+
+    /// Returns a failed peer to try again, if this node has no neighbours.
+    fn take_lost_peer_if_isolated(&mut self) -> Option<PeerDescriptor> {
+        if self.links.is_empty() { self.lost.pop() } else { None }
+    }
+
+    /// Looks for more nodes to ask, if the passive view had too few for the free slots.
+    fn seek_candidates_if_needed(&mut self, cx: Cx<'_, '_>) {
         if self.links.is_empty() && self.requests.awaited().is_empty() {
             self.send_join(cx); // Nobody is left to ask, so the node joins again.
-        } else if self.may_ask() && self.shuffled.is_empty() {
+        } else if self.has_unrequested_slot() && self.shuffled.is_empty() {
             // A shuffle finds more candidates. A small cluster has none, so back off.
             self.back_off(cx);
             self.start_shuffle(cx);

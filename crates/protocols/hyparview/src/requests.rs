@@ -12,6 +12,13 @@ use bruit_proto::{PeerId, Time};
 /// in each of the five timeouts for which it is kept.
 const MAX_OVERDUE: usize = 25;
 
+/// Whether a node will evict a neighbour to make room for the receiver of its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Eviction {
+    Allowed,
+    Forbidden,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request {
     /// The receiver. A contact id if the request is a join.

@@ -1,6 +1,7 @@
 //! The seeds: the contacts through which a node joins.
 
 use crate::message::Message;
+use crate::requests::Eviction;
 use crate::{Cx, HyParView, MAX_SEEDS};
 use bruit_proto::{Context, PeerId};
 
@@ -43,7 +44,7 @@ impl HyParView {
         self.seeds.push_back(contact);
         if self.requests.awaited().iter().all(|request| request.id != contact) {
             cx.send(contact, Message::Join(self.descriptor.clone()));
-            self.await_answer(cx, contact, false); // Holds a slot, and evicts nobody for it.
+            self.await_answer(cx, contact, Eviction::Forbidden);
         }
     }
 }
