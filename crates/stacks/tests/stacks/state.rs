@@ -121,7 +121,7 @@ fn state_checksum_is_always_piggybacked() {
     net.record();
     net.run(60 * SECOND);
     let trace = net.take_trace_lines();
-    assert!(trace.iter().any(|line| line.contains("Also(Checksum {")));
+    assert!(trace.iter().any(|line| line.contains("State(Checksum {")));
     let (timers, packets): (Vec<_>, Vec<_>) = trace
         .iter()
         .filter(|line| line.contains("Also(") && !line.contains("Swim("))

@@ -70,7 +70,7 @@ fn membership_events_are_forwarded() {
 fn messages_are_decoded_by_tag() {
     round_trips(&samples());
     assert!(Message::decode(&mut Reader::new(&[])).is_err());
-    assert!(Message::decode(&mut Reader::new(&[200])).is_err());
+    assert!(Message::decode(&mut Reader::new(&[79])).is_err());
 }
 
 fn samples() -> Vec<Message> {
