@@ -98,7 +98,7 @@ fn history_digest_is_always_piggybacked() {
     net.record();
     net.run(60 * SECOND);
     let trace = net.take_trace_lines();
-    let packets = trace.iter().filter(|line| line.contains("Own(Digest {"));
+    let packets = trace.iter().filter(|line| line.contains("History(Digest {"));
     let alone: Vec<_> = packets.filter(|line| !line.contains("Swim(")).collect();
     assert!(alone.is_empty(), "{alone:?}");
     for (i, before) in (1..=N).zip(before) {

@@ -124,7 +124,7 @@ fn state_checksum_is_always_piggybacked() {
     assert!(trace.iter().any(|line| line.contains("State(Checksum {")));
     let (timers, packets): (Vec<_>, Vec<_>) = trace
         .iter()
-        .filter(|line| line.contains("Also(") && !line.contains("Swim("))
+        .filter(|line| line.contains("State(") && !line.contains("Swim("))
         .partition(|line| line.contains("timer"));
     assert!(packets.is_empty(), "{packets:?}");
     assert!(timers.len() <= N as usize, "only the expiry timer fires, once per node: {timers:?}");
