@@ -102,7 +102,7 @@ fn change_at_random(seed: u64) {
 /// `SERVICE_SEEDS` selects other seeds, separated by commas.
 #[test]
 fn readers_never_see_a_mixed_description_or_a_gap() {
-    for seed in std::env::var("SERVICE_SEEDS").as_deref().unwrap_or("0,1,9,20,23").split(',') {
+    for seed in std::env::var("SERVICE_SEEDS").as_deref().unwrap_or("0,1,2,3,9,20").split(',') {
         change_at_random(seed.parse().expect("a seed"));
     }
 }
