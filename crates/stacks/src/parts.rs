@@ -104,8 +104,8 @@ pub struct KvPart {
 }
 
 impl KvPart {
-    /// Builds the replica from the rows of [`Stack::take_kv`], without a watcher. That takes seconds
-    /// for millions of keys.
+    /// Builds the replica from the rows of [`Stack::take_kv`], without a watcher. That takes
+    /// seconds for millions of keys.
     ///
     /// # Panics
     /// Panics if `config` is invalid.

@@ -177,8 +177,8 @@ impl Protocols {
 
 impl Stack {
     /// Marks the member `name` as left; `prune` also removes it from the member list and from
-    /// endpoint state. A member that [has left](Protocols::has_left) can be pruned even if it is not
-    /// listed.
+    /// endpoint state. A member that [has left](Protocols::has_left) can be pruned even if it is
+    /// not listed.
     ///
     /// # Errors
     /// Fails if no member has this name, or if this node is leaving.

@@ -164,8 +164,8 @@ impl Stack {
         Ok(status)
     }
 
-    /// Sets the ring that this node uses, and [compares](Protocols::agreement) its version with those of
-    /// the other members.
+    /// Sets the ring that this node uses, and [compares](Protocols::agreement) its version with
+    /// those of the other members.
     pub fn compare_ring(&mut self, snapshot: &RingSnapshot, config: &Config) {
         let me = self.swim().me().id();
         let live = snapshot

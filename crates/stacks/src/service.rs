@@ -135,8 +135,8 @@ impl Stack {
     /// Adds service discovery. Call this before the node starts and after
     /// [`with_state`](Stack::with_state).
     ///
-    /// `services` must pass [`check_capacity`]. They are published in the first turn, so peers never
-    /// see the state of a restarted node without them.
+    /// `services` must pass [`check_capacity`]. They are published in the first turn, so peers
+    /// never see the state of a restarted node without them.
     #[must_use]
     pub fn with_services(
         self,

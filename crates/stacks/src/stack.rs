@@ -128,9 +128,10 @@ pub(crate) struct Features {
     pub(crate) services: Option<Box<ServiceFeature>>,
 }
 
-// Generates `Message`, `Timer` and `PartEvent` with a variant for each part, decoding by tag, and the
-// forwarding of each callback to the parts in this order. Every callback ends in `Stack::drain`.
-// An index is a part's prefix on disk, so the indices keep their numbers in any order.
+// Generates `Message`, `Timer` and `PartEvent` with a variant for each part, decoding by tag, and
+// the forwarding of each callback to the parts in this order. Every callback ends in
+// `Stack::drain`. An index is a part's prefix on disk, so the indices keep their numbers in any
+// order.
 compose! {
     impl [] Stack;
     event: Event;

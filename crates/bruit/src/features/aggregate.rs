@@ -14,8 +14,8 @@
 //! let node = Node::bind("127.0.0.1:0").aggregate(AggregateConfig::default()).start().await?;
 //! node.aggregate().set("load", 0.7).await?;
 //!
-//! let summary = node.aggregate().query(AggregateQuery::of("load")?, Duration::from_secs(2)).await?;
-//! assert_eq!((summary.count, summary.average), (1, Some(0.7)));
+//! let summary = node.aggregate().query(AggregateQuery::of("load")?,
+//! Duration::from_secs(2)).await?; assert_eq!((summary.count, summary.average), (1, Some(0.7)));
 //! # Ok(()) }
 //! ```
 

@@ -38,21 +38,21 @@ pub trait Part {
 /// [`compose!`](crate::compose!) does.
 ///
 /// The arguments are the marker, the composition, the part's protocol, the variant name and the
-/// part's index. The composition's enums `Message`, `Timer` and `PartEvent` (the parts' events) must be
-/// in scope, each with a variant of that name.
+/// part's index. The composition's enums `Message`, `Timer` and `PartEvent` (the parts' events)
+/// must be in scope, each with a variant of that name.
 ///
-/// For a generic composition, pass the generic parameters first and the full type of `PartEvent` last:
-/// `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, PartEvent<F::Event>)`.
+/// For a generic composition, pass the generic parameters first and the full type of `PartEvent`
+/// last: `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, PartEvent<F::Event>)`.
 #[macro_export]
 macro_rules! part {
     (
-        [$($bound:tt)*], $marker:ty, $outer:ty, $inner:ty, $variant:ident, $index:expr, $part_event:ty
+        [$($bound:tt)*], $marker:ty, $outer:ty, $inner:ty, $variant:ident, $index:expr, $queued:ty
         $(, $key_prefix:expr)?
     ) => {
         impl<$($bound)*> $crate::Part for $marker {
             type Outer = $outer;
             type Inner = $inner;
-            type PartEvent = $part_event;
+            type PartEvent = $queued;
             const INDEX: u8 = $index;
             $(const KEY_PREFIX: &'static [u8] = &$key_prefix;)?
             fn message(
@@ -70,7 +70,7 @@ macro_rules! part {
             ) -> <$outer as $crate::Protocol>::Timer {
                 Timer::$variant(timer)
             }
-            fn event(event: <$inner as $crate::Protocol>::Event) -> $part_event {
+            fn event(event: <$inner as $crate::Protocol>::Event) -> $queued {
                 PartEvent::$variant(event)
             }
         }

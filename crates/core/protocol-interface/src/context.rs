@@ -193,8 +193,8 @@ impl<'a, P: Protocol> Context<'a, P> {
     }
 
     /// Reports an invalid message from a peer. The node counts it under `reason`; it is never
-    /// treated as a local error. With the reason of [`Malformed::UNKNOWN`](crate::Malformed::UNKNOWN),
-    /// the message counts as skipped instead.
+    /// treated as a local error. With the reason of
+    /// [`Malformed::UNKNOWN`](crate::Malformed::UNKNOWN), the message counts as skipped instead.
     pub fn reject(&mut self, from: Origin, reason: &'static str) {
         self.sink.reject(from, reason);
     }

@@ -2,9 +2,9 @@
 
 /// Generates a composition from a table of parts.
 ///
-/// The macro defines the enums `Message`, `Timer` and `PartEvent` (the parts' events), a marker type and
-/// an accessor method for each part, and a [`Protocol`](crate::Protocol) implementation that
-/// forwards each callback to the parts.
+/// The macro defines the enums `Message`, `Timer` and `PartEvent` (the parts' events), a marker
+/// type and an accessor method for each part, and a [`Protocol`](crate::Protocol) implementation
+/// that forwards each callback to the parts.
 ///
 /// ```text
 /// compose! {
@@ -99,7 +99,8 @@ macro_rules! compose {
         }
 
         $crate::compose! {
-            @markers [$($bound)*] $outer, PartEvent<$($(<$given as $crate::Protocol>::Event),*)?>, $markers,
+            @markers [$($bound)*] $outer, PartEvent<$($(<$given as $crate::Protocol>::Event),*)?>,
+            $markers,
             $($part: $($inner)? $($open_of)? = $index $(; $key_prefix)?),+
         }
 
@@ -174,7 +175,7 @@ macro_rules! compose {
             ) {
                 match self.parts().wiring.stream(stream, event) {
                     $(Some($index) => {
-                        _ = self.parts().$accessor(cx, |part, cx| part.on_stream(cx, stream, event));
+                        _ = self.parts().$accessor(cx, |it, cx| it.on_stream(cx, stream, event));
                     })+
                     _ => {}
                 }
@@ -189,7 +190,7 @@ macro_rules! compose {
             ) {
                 match self.parts().wiring.receipt(receipt) {
                     $(Some($index) => {
-                        _ = self.parts().$accessor(cx, |part, cx| part.on_stored(cx, receipt, outcome));
+                        _ = self.parts().$accessor(cx, |it, cx| it.on_stored(cx, receipt, outcome));
                     })+
                     _ => {}
                 }
@@ -262,11 +263,11 @@ macro_rules! compose {
     };
 
     (
-        @markers $bound:tt $outer:ty, $part_event:ty, $markers:ident,
+        @markers $bound:tt $outer:ty, $queued:ty, $markers:ident,
         $($part:ident: $inner:ty = $index:literal $(; $key_prefix:tt)?),+
     ) => {
         $($crate::part!(
-            $bound, $markers::$part<$outer>, $outer, $inner, $part, $index, $part_event $(, $key_prefix)?
+            $bound, $markers::$part<$outer>, $outer, $inner, $part, $index, $queued $(, $key_prefix)?
         );)+
     };
 

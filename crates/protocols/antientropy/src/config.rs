@@ -36,8 +36,8 @@ pub enum Compare {
     /// the cost depends only on the size of the difference.
     ///
     /// If the sketch cannot be decoded, the exchange falls back to `Merkle`, or to a full transfer
-    /// if one side lacks most items. With a [`Ledger`](bruit_data_structures::Ledger) that keeps no sketch,
-    /// this behaves like `Merkle`.
+    /// if one side lacks most items. With a [`Ledger`](bruit_data_structures::Ledger) that keeps no
+    /// sketch, this behaves like `Merkle`.
     Sketch,
 }
 

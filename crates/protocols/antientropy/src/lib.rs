@@ -18,8 +18,8 @@
 //!
 //! Lists contain versions, not items. Only the items that a side lacks are sent in full.
 //!
-//! The application supplies the data as a [`Ledger`](bruit_data_structures::Ledger). [`Database`] is an
-//! in-memory ledger with death certificates. Items are ordered and divided into ranges by the
+//! The application supplies the data as a [`Ledger`](bruit_data_structures::Ledger). [`Database`]
+//! is an in-memory ledger with death certificates. Items are ordered and divided into ranges by the
 //! 64-bit hash of their key.
 //!
 //! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers.

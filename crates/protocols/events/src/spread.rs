@@ -31,9 +31,9 @@ pub(crate) struct Carried {
 /// The default strategy: gossip to the ring neighbours and random peers, followed by piggybacking.
 ///
 /// A new event is sent immediately to both ring neighbours and a few random peers
-/// ([`bruit_data_structures::targets`]). It is then piggybacked on other packets until the copies sent and
-/// received reach a transmit limit that grows with log n. Under load, events are forwarded in
-/// batches instead.
+/// ([`bruit_data_structures::targets`]). It is then piggybacked on other packets until the copies
+/// sent and received reach a transmit limit that grows with log n. Under load, events are forwarded
+/// in batches instead.
 ///
 /// The table shows the cost and latency of one 64-byte event, including checks and repair, with
 /// link delays of 0.5-2 ms and 20 bytes of envelope per packet. `tests/stories/spread.txt` has the

@@ -9,8 +9,8 @@
 //!     <─ Answer ──────────────────────────────────
 //! ```
 //!
-//! Requests and answers are direct messages to their own port. The enclosing stack sends them and the
-//! probes; see [`Event`].
+//! Requests and answers are direct messages to their own port. The enclosing stack sends them and
+//! the probes; see [`Event`].
 //!
 //! **Versions.** The probe is a message that every release understands. A member without queries
 //! replies to it differently, and is sent nothing else. A member that does not reply occupies no

@@ -77,7 +77,8 @@ pub struct Config {
     /// but needs no extra packets.
     pub gossip: bool,
     /// The number of random peers that are sent an update immediately, in addition to the two
-    /// neighbours on the ring of ids. Default: 2; [`targets`](bruit_data_structures::targets) explains why.
+    /// neighbours on the ring of ids. Default: 2; [`targets`](bruit_data_structures::targets)
+    /// explains why.
     pub relay: u32,
     /// The retransmit multiplier: a node sends an update in at most
     /// `retransmit * ceil(log10(n + 1))` packets. Default: 4; 2 on one machine.

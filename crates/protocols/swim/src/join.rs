@@ -468,8 +468,8 @@ impl Swim {
         cx.set(Timer::Join, backoff);
     }
 
-    /// Handles `StaleIncarnation`: the cluster has the local name at `incarnation`, so the join is repeated
-    /// with a higher one.
+    /// Handles `StaleIncarnation`: the cluster has the local name at `incarnation`, so the join is
+    /// repeated with a higher one.
     pub(crate) fn on_stale_incarnation(
         &mut self,
         cx: &mut Context<'_, Self>,

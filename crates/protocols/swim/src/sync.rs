@@ -14,11 +14,11 @@
 //!   SyncEnd, close                         ->  close
 //! ```
 //!
-//! In the full sync that follows a join, the responder sends all members without a `MemberRequest`, and then
-//! `SyncEnd`. A returning node also receives the tombstones of members that left. A node that is sent
-//! a member that it lists as dead or left replies with the tombstone. Only members seen within half
-//! the tombstone time are sent, so a sync cannot resurrect a member whose tombstone has just
-//! expired elsewhere.
+//! In the full sync that follows a join, the responder sends all members without a `MemberRequest`,
+//! and then `SyncEnd`. A returning node also receives the tombstones of members that left. A node
+//! that is sent a member that it lists as dead or left replies with the tombstone. Only members
+//! seen within half the tombstone time are sent, so a sync cannot resurrect a member whose
+//! tombstone has just expired elsewhere.
 //!
 //! A fingerprint is four bytes. With about four members per bucket, the sums take 4 B x 2^d, or
 //! about n bytes, and each differing bucket takes 16 B. Ten differing members out of 1,000 cost
@@ -312,8 +312,8 @@ impl Swim {
         self.enqueue(cx, stream, next);
     }
 
-    /// Handles `SyncEnd`: finishes the sync, or starts a bucket comparison if the digests differ and
-    /// none has run yet.
+    /// Handles `SyncEnd`: finishes the sync, or starts a bucket comparison if the digests differ
+    /// and none has run yet.
     pub(crate) fn on_sync_end(
         &mut self,
         cx: &mut Context<'_, Self>,

@@ -157,8 +157,9 @@ impl Swim {
         }
     }
 
-    /// Answers a ping over TCP with `RecordRequest` if its sender is unknown, as [`compare`](Swim::compare)
-    /// does for a datagram. A rebuilt node may have no other way to find its cluster.
+    /// Answers a ping over TCP with `RecordRequest` if its sender is unknown, as
+    /// [`compare`](Swim::compare) does for a datagram. A rebuilt node may have no other way to find
+    /// its cluster.
     pub(crate) fn ask_unknown_peer_over_tcp(&self, cx: &mut Context<'_, Self>, from: Origin) {
         let is_unknown = from.peer.is_some_and(|peer| self.members.get(peer).is_none());
         if is_unknown && self.catches_up_over_tcp() {
@@ -166,7 +167,8 @@ impl Swim {
         }
     }
 
-    /// Handles `RecordRequest` on the stream of a ping. That stream is closing, so a sync carries the answer.
+    /// Handles `RecordRequest` on the stream of a ping. That stream is closing, so a sync carries
+    /// the answer.
     pub(crate) fn on_stream_record_request(&mut self, cx: &mut Context<'_, Self>, from: Origin) {
         if let Some(peer) = from.peer.filter(|peer| self.contains(*peer)) {
             self.start_delta(cx, peer);

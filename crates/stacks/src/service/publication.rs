@@ -119,8 +119,8 @@ impl Stack {
         names
     }
 
-    /// Makes [`are_services_published`](Stack::are_services_published) wait for the services as they
-    /// are now, if they have changed since the start. An agent calls this once, when its first
+    /// Makes [`are_services_published`](Stack::are_services_published) wait for the services as
+    /// they are now, if they have changed since the start. An agent calls this once, when its first
     /// health checks have ended.
     pub fn confirm_services(&mut self, cx: Cx<'_, '_>) {
         let version = self.last_instance_version();

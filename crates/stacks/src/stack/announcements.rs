@@ -52,7 +52,8 @@ impl Protocols {
             .collect();
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol. A node
-            // without one uses an unlisted key, so that its state shows only the application's keys.
+            // without one uses an unlisted key, so that its state shows only the application's
+            // keys.
             capabilities.insert(0, (REVISION_KEY, REVISION.to_string().into()));
         } else if self.announces_revision {
             self.call_state(cx, |state, cx| state.announce_revision(cx, REVISION));

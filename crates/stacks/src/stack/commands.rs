@@ -155,8 +155,8 @@ impl Stack {
         self.in_events(cx, |events, cx| events.event(cx, name, payload, filter))
     }
 
-    /// Sends a direct message with [`Unicast::send`](bruit_unicast::Unicast::send). Returns `None` if the stack has no
-    /// [mailbox](Stack::with_mailbox).
+    /// Sends a direct message with [`Unicast::send`](bruit_unicast::Unicast::send). Returns `None`
+    /// if the stack has no [mailbox](Stack::with_mailbox).
     pub fn send(
         &mut self,
         cx: Cx<'_, '_>,

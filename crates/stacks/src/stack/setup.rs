@@ -39,8 +39,8 @@ impl Stack {
     /// The key of the row that marks the log of the key-value store as damaged. A replica that
     /// finds it is degraded.
     pub const KV_DAMAGE_MARKER: [u8; 2] = [Stack::KV_KEY_PREFIX, kv::DAMAGE_KEY];
-    /// The key of the row that holds the generation of a purged key-value store. A log that has it is
-    /// in format 2.
+    /// The key of the row that holds the generation of a purged key-value store. A log that has it
+    /// is in format 2.
     pub const KV_GENERATION_ROW: [u8; 2] = [Stack::KV_KEY_PREFIX, kv::GENERATION_KEY];
 
     /// Creates the stack for the node described by `record`, with membership, user events, the

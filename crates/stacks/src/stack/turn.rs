@@ -1,7 +1,7 @@
 //! Ends each turn: passes the events of the protocols on, and runs the features.
 //!
-//! Protocols never call each other: they queue events. Features may change protocols, but never call
-//! each other either. The stack repeats [`Stack::run_pass`] until nothing is left to do.
+//! Protocols never call each other: they queue events. Features may change protocols, but never
+//! call each other either. The stack repeats [`Stack::run_pass`] until nothing is left to do.
 
 use super::{Cx, PartEvent, Protocols, Stack};
 use crate::catch_up;
