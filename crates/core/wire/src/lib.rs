@@ -56,6 +56,6 @@ pub use packer::{DEFAULT_PACKET, MAX_PACKET, MIN_PACKET, Packer, TooLarge};
 pub use session_discovery::MAX_WAITING;
 pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED};
 
-/// The revision of wire format 1 that this release understands. See
-/// [`Peers::supports`](bruit_proto::Peers::supports).
+/// The revision of wire format 1 that this release understands. A node announces it in endpoint
+/// state.
 pub const REVISION: u8 = 7;

@@ -89,8 +89,9 @@ impl Stack {
         Some(())
     }
 
-    /// Starts a graceful leave. It ends with [`Phase::Left`], or with the earlier phase if the node
-    /// stays after a failed handover. [`Status::handover_failed`] has the outcome.
+    /// Starts a graceful leave. It ends with [`Phase::Left`](super::Phase::Left), or with the
+    /// earlier phase if the node stays after a failed handover. The [`Status`](super::Status) has
+    /// the outcome.
     pub fn depart(&mut self, cx: Cx<'_, '_>, request: Departure) {
         self.features.lifecycle.departing.start(&mut self.protocols, cx, request);
         self.drain(cx);
