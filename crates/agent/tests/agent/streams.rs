@@ -166,8 +166,8 @@ Content-Length: 60000
             );
         }
         idle.push(connection);
-        // A command times out after 2.5 s, long before idle connections are closed after ten
-        // seconds. Running it often ensures that it never queues behind more connections than a
+        // A command times out after 2.5 s, long before idle connections are closed.
+        // Running it often ensures that it never queues behind more connections than a
         // slow machine accepts in that time.
         if i % 100 == 0 {
             assert_exit(&machine.bruit(&["info"]), 0);

@@ -2,6 +2,7 @@
 //! been idle longest.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -10,6 +11,8 @@ use tokio::time::{Instant, timeout};
 /// Under overload, a connection is closed for a new one only after this much idle time. Its request
 /// may be in transit.
 const MIN_IDLE: Duration = Duration::from_secs(1);
+/// How often a new connection looks for an idle one while all are busy.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A limit on the number of concurrently open connections.
 pub struct ConnectionLimit {
@@ -40,14 +43,16 @@ impl ConnectionLimit {
         Arc::new(ConnectionLimit { free: Arc::new(Semaphore::new(max)), idle: Mutex::default() })
     }
 
-    /// Acquires a permit, evicting an idle connection if necessary. Waits if all connections are
-    /// busy.
+    /// Acquires a permit, evicting an idle connection if necessary. If all connections are busy,
+    /// waits until one closes or becomes idle.
     pub async fn acquire(self: &Arc<Self>) -> Arc<Permit> {
-        let slot = match Arc::clone(&self.free).try_acquire_owned() {
-            Ok(slot) => slot,
-            Err(_) => {
+        let mut freed = pin!(Arc::clone(&self.free).acquire_owned());
+        let slot = loop {
+            if self.free.available_permits() == 0 {
                 self.evict_oldest_idle();
-                Arc::clone(&self.free).acquire_owned().await.expect("the semaphore is never closed")
+            }
+            if let Ok(slot) = timeout(EVICTION_INTERVAL, &mut freed).await {
+                break slot.expect("the semaphore is never closed");
             }
         };
         let permit = Permit {
@@ -166,5 +171,17 @@ mod tests {
         drop((a, guard));
         next.await;
         assert!(lock(&limit.idle).connections.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiter_evicts_a_connection_that_becomes_idle_later() {
+        let limit = ConnectionLimit::new(1);
+        let a = limit.acquire().await;
+        let guard = a.begin_request();
+        let mut next = Box::pin(limit.acquire());
+        assert!(timeout(Duration::from_secs(5), &mut next).await.is_err());
+        drop(guard);
+        let close = async move { a.evicted().await };
+        timeout(Duration::from_secs(2), async { tokio::join!(next, close) }).await.unwrap();
     }
 }

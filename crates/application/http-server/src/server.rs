@@ -38,7 +38,11 @@ use tracing::{debug, warn};
 /// The requests that do not queue behind others.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
 /// A connection is closed if the headers of its next request do not arrive within this time.
-const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
+///
+/// A request that crosses the close is lost, so the client must give up first: Go's does after
+/// 90 s. This is also no common period of heartbeats. The [`ConnectionLimit`] evicts a connection
+/// earlier if its place is needed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(125);
 /// A connection is closed if its TLS handshake takes longer than this.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection is closed if the client reads nothing for this long.
@@ -372,7 +376,7 @@ async fn handle_connection(
         }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(buffer);
+    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(buffer);
     http.title_case_headers(app.header_case == HeaderCase::Title);
     let mut connection =
         pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
@@ -417,6 +421,7 @@ impl hyper::body::Body for GuardedBody {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     /// The bytes that a connection accepts before a write to a client that reads nothing would
     /// block.
@@ -435,5 +440,25 @@ mod tests {
             capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await
                 > capacity(Purpose::Api).await
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_connection_outlives_the_limits_of_clients_and_is_then_closed() {
+        let (mut client, stream) = tokio::io::duplex(BUFFER_SIZE);
+        let permit = ConnectionLimit::new(1).acquire().await;
+        let caller = Caller::Process { user: 0, pid: None, trusted: true };
+        let app = App { router: Router::new(), budget: None, header_case: HeaderCase::Lower };
+        let (_running, shutdown) = watch::channel(());
+        Throttle::new().spawn(|place| {
+            handle_connection(Box::new(stream), caller, permit, place, app, shutdown, Purpose::Api)
+        });
+        let mut response = [0; 1024];
+        for pause in [0, 10, 30, 60, 90, 120] {
+            sleep(Duration::from_secs(pause)).await;
+            client.write_all(b"PUT / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+            assert!(client.read(&mut response).await.unwrap() > 0, "closed within {pause} s");
+        }
+        let closed = timeout(Duration::from_secs(130), client.read_to_end(&mut Vec::new())).await;
+        assert!(closed.is_ok());
     }
 }
