@@ -7,7 +7,7 @@ use super::service::require_support;
 use super::{Failure, Request};
 use crate::cli::ScriptOptions;
 use bruit_api::check::{CheckReport, CheckStatus, LocalChecks, MAX_OUTPUT_BYTES};
-use bruit_daemon::{BAD_CONFIG, mask_arguments};
+use bruit_daemon::{BAD_CONFIG, Schedule, mask_arguments};
 use futures_util::FutureExt;
 use humantime::format_duration;
 use std::ffi::OsString;
@@ -30,6 +30,7 @@ struct Reporter<'a> {
     ttl: Option<Duration>,
     /// The last line that was logged.
     logged: String,
+    schedule: Schedule,
 }
 
 /// Runs until a signal arrives. The reports go to `path`.
@@ -51,8 +52,14 @@ pub(super) async fn run(
         timeout: options.timeout,
         capture: Some(CAPTURED_BYTES),
     };
-    let mut reporter =
-        Reporter { options, agent: Followed::new(agent), path, ttl: None, logged: String::new() };
+    let mut reporter = Reporter {
+        options,
+        agent: Followed::new(agent),
+        path,
+        ttl: None,
+        logged: String::new(),
+        schedule: Schedule::default(),
+    };
     loop {
         let started = Instant::now();
         let (outcome, captured) = invocation.run(stop.clone()).await;
@@ -102,7 +109,8 @@ impl Reporter<'_> {
             }
             sleep(RESEND_INTERVAL).await;
         }
-        sleep(self.interval().saturating_sub(started.elapsed())).await;
+        let has_passed = report.status != CheckStatus::Failing;
+        sleep(self.schedule.pause(has_passed, self.interval(), started.elapsed())).await;
         Ok(())
     }
 

@@ -50,7 +50,7 @@ pub(crate) mod exports {
     pub use super::consul::routes as consul_routes;
     pub use super::events::Dissemination;
     pub use super::kv::change as kv;
-    pub use super::service::mask_arguments;
+    pub use super::service::{Schedule, mask_arguments};
 }
 
 /// All features. Hooks run in this order, which is also the order of the metrics and of the

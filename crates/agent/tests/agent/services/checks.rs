@@ -70,15 +70,17 @@ fn redirects_are_limited_and_each_obeys_the_rule_for_targets() {
         run(&machine, &format!("service add {name} --port 80 --check-http {url} {options}"), 0);
         wait_for(&machine, name, expected);
     };
-    let credentials = |server: &Server| {
+    let credentials = |heads: &[Vec<String>]| {
         let is_credential = |line: &&String| line.starts_with("X-Key") || line.contains("Basic");
-        server.heads().concat().iter().filter(is_credential).count()
+        heads.concat().iter().filter(is_credential).count()
     };
     check("loop", "/again", "failing: more than 9 redirects");
-    assert_eq!((first.requests().len(), credentials(&first)), (10, 20));
+    // A retry may follow.
+    let run_length = 1 + first.requests()[1..].iter().take_while(|x| x.contains("/again")).count();
+    assert_eq!((run_length, credentials(&first.heads()[..run_length])), (10, 20));
     check("moved", &format!("http://{}/Up", second.at), "passing");
-    assert_eq!(second.requests(), ["GET /Up HTTP/1.1"]);
-    assert_eq!(credentials(&second), 0);
+    assert!(second.requests().iter().all(|line| line == "GET /Up HTTP/1.1"));
+    assert_eq!(credentials(&second.heads()), 0);
     check(
         "agent",
         &format!("http://{http}/livez"),

@@ -28,6 +28,7 @@ mod request;
 mod restore;
 mod running;
 mod saved;
+mod schedule;
 mod settings;
 mod table;
 mod target;
@@ -39,6 +40,7 @@ pub(super) use local::{InstanceOverview, Local, Overview};
 pub(super) use registry::Registry;
 pub(super) use rendering::render;
 pub(super) use restore::Restored;
+pub use schedule::Schedule;
 pub(super) use table::{OtherChecks, Removable, is_due_to};
 
 use super::{

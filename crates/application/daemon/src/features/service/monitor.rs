@@ -4,13 +4,14 @@ use super::LOG;
 use super::check::{Kind, Probe};
 use super::check_state::{CheckState, Now, Outcome, Verdict};
 use super::probe;
+use super::schedule::Schedule;
 use super::target::{Reach, Resolver};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{info, warn};
 
 /// The shortest time between two writes that only extend the expiries of TTL checks. Each covers
@@ -186,11 +187,14 @@ impl Shared {
     async fn run_probes(self: Arc<Self>, probe: Probe, reach: Reach) {
         let mut resolver = Resolver::new(reach);
         let mut has_synced = self.signals.has_synced.subscribe();
+        let mut schedule = Schedule::default();
         loop {
-            let next = Instant::now() + probe.interval;
+            let started = Instant::now();
+            let mut has_passed = false;
             let is_early = !*has_synced.borrow_and_update();
             let report = |Outcome { verdict, output }| {
-                self.signals.count(!verdict.is_failing());
+                has_passed = !verdict.is_failing();
+                self.signals.count(has_passed);
                 self.update(|state| {
                     state.is_provisional = is_early && verdict.is_failing();
                     state.output = output.into();
@@ -199,10 +203,11 @@ impl Shared {
             };
             // The box keeps the state of a connection out of a task that mostly sleeps.
             Box::pin(probe::run(&probe, &mut resolver, report)).await;
+            let pause = schedule.pause(has_passed, probe.interval, started.elapsed());
             if self.state.borrow().is_provisional {
-                _ = timeout_at(next, has_synced.changed()).await;
+                _ = timeout(pause, has_synced.changed()).await;
             } else {
-                sleep_until(next).await;
+                sleep(pause).await;
             }
         }
     }
@@ -252,5 +257,23 @@ mod tests {
         }
         assert!((3..=12).contains(&writes), "{writes}");
         assert!(signals.unpublished.notified().now_or_never().is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_probe_that_has_never_passed_is_retried_long_before_its_interval() {
+        // A port that is bound, but on which nothing listens.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let tcp = Some(socket.local_addr().unwrap().to_string());
+        let given =
+            bruit_api::check::Check { tcp, interval_ms: Some(300_000), ..Default::default() };
+        let check = super::super::check::Check::new(&given).unwrap();
+        let subject = Subject { service: None, check: "tcp".into(), target: None };
+        let signals = Arc::new(Signals::default());
+        let state = CheckState::default();
+        let _monitor = Monitor::start(subject, &check.kind, Reach::Anywhere, state, &signals);
+        sleep(Duration::from_secs(60)).await;
+        let runs = signals.failed.load(Ordering::Relaxed);
+        assert!((4..=7).contains(&runs), "{runs}");
     }
 }
