@@ -38,7 +38,15 @@ const AGENT_OPTIONS: &[(&str, &[&str])] = &[
     ("Hash ring", &["ring", "ring-crash", "forward", "upstream", "key-header"]),
     (
         "Services and DNS",
-        &["services-dir", "check-network", "dns", "dns-domain", "dns-ttl", "dns-prefer-zone"],
+        &[
+            "services-dir",
+            "check-network",
+            "dns",
+            "dns-domain",
+            "dns-ttl",
+            "dns-max-addresses",
+            "dns-prefer-zone",
+        ],
     ),
     ("Consul API", &["consul", "consul-datacenter", "consul-host-name", "consul-trusted-network"]),
     ("Logs and metrics", &["log", "log-format", "metrics"]),

@@ -1,18 +1,17 @@
 //! Computes the response to a request, without I/O.
 
-use super::directory::{Addresses, Directory, Endpoint};
+use super::directory::{Directory, Endpoint};
 use super::request::Request;
 use super::response::{ExtendedError, Response, Summary, Transport};
+use super::selection::{Selection, Source, Sources};
 use super::targets::Targets;
 use super::zone::{Entry, Zone};
 use bruit::proto::Rng;
-use bruit::service::Selector;
 use hickory_proto::op::{Header, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder};
 use std::collections::HashSet;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 
 /// The reason that a message gets no response.
@@ -81,13 +80,13 @@ pub(super) fn answer<D: Directory>(
     Ok(match &entry {
         // HAProxy ignores the truncation flag, and would replace servers whenever it got another
         // random selection.
-        Some(Entry::Service(selector))
+        Some(Entry::Service(selection))
             if summary.is_truncated
                 && records.wanted == RecordType::SRV
-                && records.any(selector) =>
+                && !records.healthy(selection).is_empty() =>
         {
             respond(status, &mut |response| {
-                records.add_locations(response, records.in_stable_order(selector))
+                records.add_locations(response, selection, records.healthy(selection).iter())
             })
         }
         _ => summary,
@@ -132,100 +131,78 @@ impl<'a, D: Directory> Records<'a, D> {
                 response.add_answer(&RData::NS(NS(zone.name_server())));
                 response.add_additional(&zone.name_server(), &zone.server.into());
             }
-            (Entry::Host(addresses), _) => {
-                add_addresses(response, None, self.wanted_of(*addresses))
-            }
-            (Entry::Service(selector), RecordType::SRV) => {
-                self.add_locations(response, self.in_random_order(selector, rng))
+            (Entry::Host(addresses), _) => add_addresses(
+                response,
+                None,
+                addresses.iter().flatten().copied(),
+                self.wanted,
+                None,
+            ),
+            (Entry::Service(selection), RecordType::SRV) => {
+                self.add_locations(response, selection, shuffled(self.healthy(selection), rng))
             }
             (
-                Entry::Service(selector),
+                Entry::Service(selection),
                 RecordType::A | RecordType::AAAA | RecordType::ANY | RecordType::CNAME,
-            ) => self.add_service(response, selector, rng),
+            ) => self.add_service(response, selection, rng),
             _ => {}
         }
     }
 
     /// Adds the addresses of the selected instances, or an alias for one of them.
-    fn add_service(&self, response: &mut Response<'_>, selector: &'a Selector, rng: &mut Rng) {
-        // Most clients ask for both address families. For the one that is absent, a scan is cheaper
-        // than a shuffle.
-        let Some(first) = self.endpoints(selector).find(|endpoint| {
-            endpoint.host_name.is_some() || self.wanted_of(endpoint.addresses).next().is_some()
-        }) else {
-            return;
-        };
+    fn add_service(&self, response: &mut Response<'_>, selection: &Selection, rng: &mut Rng) {
+        let Sources { all, host_names } = selection.sources(self.directory);
         if self.allows_alias
-            && first.host_name.is_some()
-            && let Some(endpoint) = self.choose_alias(selector, rng)
+            && host_names.len() == all.len()
+            && let Some(endpoint) = self.choose_alias(selection, rng)
         {
             return self.add_alias(response, endpoint, rng);
         }
-        let endpoints = self.in_random_order(selector, rng);
-        add_addresses(response, None, endpoints.flat_map(|endpoint| self.resolve(endpoint)));
-    }
-
-    /// Returns an instance's addresses of the wanted type.
-    fn resolve(&self, endpoint: Endpoint<'a>) -> impl Iterator<Item = IpAddr> {
-        self.targets.addresses(endpoint).filter(|address| is_wanted(*address, self.wanted))
-    }
-
-    fn wanted_of(&self, addresses: Addresses) -> impl Iterator<Item = IpAddr> {
-        addresses.into_iter().flatten().filter(|address| is_wanted(*address, self.wanted))
-    }
-
-    /// Returns the selected healthy instances.
-    fn endpoints(&self, selector: &'a Selector) -> impl Iterator<Item = Endpoint<'a>> {
-        let is_selected = self.directory.predicate(selector);
-        self.directory
-            .instances(selector.service())
-            .iter()
-            .filter(move |instance| is_selected(instance))
-            .filter_map(|instance| self.directory.endpoint(instance))
-    }
-
-    fn any(&self, selector: &'a Selector) -> bool {
-        self.endpoints(selector).next().is_some()
-    }
-
-    fn in_random_order(
-        &self,
-        selector: &'a Selector,
-        rng: &mut Rng,
-    ) -> impl Iterator<Item = Endpoint<'a>> {
-        let is_selected = self.directory.predicate(selector);
-        let instances = shuffled(self.directory.instances(selector.service()), rng);
-        instances
-            .filter(move |instance| is_selected(instance))
-            .filter_map(|instance| self.directory.endpoint(instance))
-    }
-
-    /// The order differs between agents, and a change of one instance does not move the others.
-    fn in_stable_order(&self, selector: &'a Selector) -> impl Iterator<Item = Endpoint<'a>> {
-        let mut endpoints: Vec<Endpoint<'a>> = self.endpoints(selector).collect();
-        endpoints.sort_by_cached_key(|endpoint| {
-            let mut hasher = DefaultHasher::new();
-            (self.zone.seed, Endpoint { weight: 0, ..*endpoint }).hash(&mut hasher);
-            hasher.finish()
+        let sources = match self.wanted {
+            RecordType::A => &all[..host_names.end],
+            RecordType::AAAA => &all[host_names.start..],
+            RecordType::ANY => all,
+            _ => return,
+        };
+        let addresses = shuffled(sources, rng).flat_map(|source| {
+            let own = if let Source::Address(address) = source { Some(*address) } else { None };
+            let named = self.with_host_name(selection, source);
+            own.into_iter().chain(named.into_iter().flat_map(|one| self.targets.addresses(one)))
         });
-        endpoints.into_iter()
+        add_addresses(response, None, addresses, self.wanted, self.zone.max_addresses);
     }
 
-    /// Chooses an instance if all have host names, and prefers one that resolves. A name that has
-    /// an alias can have no other record, nor a second alias.
-    fn choose_alias(&self, selector: &'a Selector, rng: &mut Rng) -> Option<Endpoint<'a>> {
-        if !self.endpoints(selector).all(|endpoint| endpoint.host_name.is_some()) {
-            return None;
+    fn with_host_name(&self, selection: &Selection, source: &Source) -> Option<Endpoint<'a>> {
+        let Source::HostName(index) = source else { return None };
+        selection.endpoint(*index, self.directory)
+    }
+
+    /// Returns the indexes of the selected healthy instances.
+    fn healthy<'s>(&self, selection: &'s Selection) -> &'s [u32] {
+        selection.in_stable_order(self.zone.seed, self.directory)
+    }
+
+    /// Chooses one of instances that all have host names, and prefers one that resolves. A name
+    /// that has an alias can have no other record, nor a second alias.
+    fn choose_alias(&self, selection: &Selection, rng: &mut Rng) -> Option<Endpoint<'a>> {
+        let mut unresolved = None;
+        let mut resolved = None;
+        for source in shuffled(&selection.sources(self.directory).all, rng) {
+            let endpoint = self.with_host_name(selection, source)?;
+            let mut addresses = self.targets.addresses(endpoint).peekable();
+            if addresses.peek().is_none() {
+                unresolved = Some(endpoint);
+                continue;
+            }
+            resolved = Some(endpoint);
+            if addresses.any(|address| is_wanted(address, self.wanted)) {
+                break;
+            }
         }
-        let all: Vec<Endpoint<'a>> = self.in_random_order(selector, rng).collect();
-        let resolved = (all.iter().find(|endpoint| self.resolve(**endpoint).next().is_some()))
-            .or_else(|| {
-                all.iter().find(|endpoint| self.targets.addresses(**endpoint).next().is_some())
-            });
         match resolved {
             // Resolvers apply no search domain to an alias.
-            Some(endpoint) => self.targets.is_qualified(endpoint.host_name?).then_some(*endpoint),
-            None => all.first().copied(),
+            Some(endpoint) => self.targets.is_qualified(endpoint.host_name?).then_some(endpoint),
+            None => unresolved,
         }
     }
 
@@ -233,21 +210,23 @@ impl<'a, D: Directory> Records<'a, D> {
     fn add_alias(&self, response: &mut Response<'_>, endpoint: Endpoint<'a>, rng: &mut Rng) {
         let target = self.zone.target(endpoint, self.directory);
         if response.add_answer(&RData::CNAME(CNAME(target.clone()))) {
-            let addresses: Vec<IpAddr> = self.resolve(endpoint).collect();
-            add_addresses(response, Some(&target), shuffled(&addresses, rng).copied());
+            let addresses: Vec<IpAddr> = self.targets.addresses(endpoint).collect();
+            let addresses = shuffled(&addresses, rng).copied();
+            add_addresses(response, Some(&target), addresses, self.wanted, self.zone.max_addresses);
         }
     }
 
     /// Adds distinct SRV records until the response is full, and then the addresses of their
     /// targets if there is room.
-    fn add_locations(
+    fn add_locations<'s>(
         &self,
         response: &mut Response<'_>,
-        endpoints: impl Iterator<Item = Endpoint<'a>>,
+        selection: &Selection,
+        indexes: impl Iterator<Item = &'s u32>,
     ) {
         let mut seen = HashSet::new();
         let mut glue = Vec::new();
-        for endpoint in endpoints {
+        for endpoint in indexes.filter_map(|index| selection.endpoint(*index, self.directory)) {
             let target = self.zone.target(endpoint, self.directory);
             if !seen.insert((target.clone(), endpoint.port)) {
                 continue;
@@ -279,17 +258,24 @@ fn is_wanted(address: IpAddr, wanted: RecordType) -> bool {
     )
 }
 
-/// Adds distinct address records until the response is full.
+/// Adds the distinct addresses of the wanted type until the response is full. With a `limit`, they
+/// are a sample of at most that many, which is never truncated.
 fn add_addresses(
     response: &mut Response<'_>,
     target: Option<&Name>,
     addresses: impl Iterator<Item = IpAddr>,
+    wanted: RecordType,
+    limit: Option<usize>,
 ) {
     let mut seen = HashSet::new();
-    for address in addresses {
-        if seen.insert(address) && !response.add_answer_for(target, &address.into()) {
+    let distinct = addresses.filter(|address| is_wanted(*address, wanted) && seen.insert(*address));
+    for address in distinct.take(limit.unwrap_or(usize::MAX)) {
+        if !response.add_answer_for(target, &address.into()) {
             break;
         }
+    }
+    if limit.is_some() {
+        response.accept_sample();
     }
 }
 

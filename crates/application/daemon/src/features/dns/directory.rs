@@ -30,6 +30,10 @@ pub(super) trait Directory {
     type Instance;
 
     fn is_stale(&self) -> bool;
+    /// Returns the agent's own zone.
+    fn zone(&self) -> Option<&str>;
+    /// Returns a number that changes with the instances of a service.
+    fn version(&self, service: &str) -> u64;
     /// Returns all instances of a service, healthy or not.
     fn instances(&self, service: &str) -> &[Self::Instance];
     /// Returns `None` if the instance is not healthy, or has an address that DNS cannot carry.
@@ -62,6 +66,14 @@ impl Directory for Snapshot<'_> {
 
     fn is_stale(&self) -> bool {
         self.catalog.is_stale()
+    }
+
+    fn zone(&self) -> Option<&str> {
+        self.catalog.zone()
+    }
+
+    fn version(&self, service: &str) -> u64 {
+        self.catalog.service_version(service)
     }
 
     fn instances(&self, service: &str) -> &[Instance] {

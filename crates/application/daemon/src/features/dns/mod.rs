@@ -9,6 +9,7 @@ mod hosts;
 mod metrics;
 mod request;
 mod response;
+mod selection;
 mod server;
 mod settings;
 mod targets;

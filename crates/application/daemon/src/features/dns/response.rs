@@ -138,6 +138,11 @@ impl<'a> Response<'a> {
         fits
     }
 
+    /// Declares the answers so far a sample, so that a client need not ask for those left out.
+    pub(super) fn accept_sample(&mut self) {
+        self.summary.is_truncated = false;
+    }
+
     /// Adds an authority record. If it does not fit, marks the response as truncated.
     pub(super) fn add_authority(&mut self, owner: &Name, data: &RData) {
         let fits = self.add(Some(owner), data);

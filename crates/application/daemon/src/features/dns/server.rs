@@ -116,6 +116,8 @@ impl DnsServer {
             prefers_zone: settings.prefers_zone,
             is_passing_only: settings.is_passing_only,
             seed: 0,
+            max_addresses: settings.max_addresses,
+            selections: Arc::default(),
         };
         let zone = Mutex::new(Arc::new(zone));
         let counters = Arc::new(Counters::default());
@@ -179,6 +181,8 @@ impl DnsServer {
         zone.ttl = settings.ttl;
         zone.prefers_zone = settings.prefers_zone;
         zone.is_passing_only = settings.is_passing_only;
+        zone.max_addresses = settings.max_addresses;
+        zone.selections = Arc::default();
     }
 
     fn zone(&self) -> MutexGuard<'_, Arc<Zone>> {

@@ -1,8 +1,8 @@
 //! The settings of the DNS server.
 
 use super::zone::is_host_label;
-use crate::settings::Shape::{List, Text, Word};
-use crate::settings::value::{choice, first_text, parse_duration};
+use crate::settings::Shape::{List, Number, Text, Word};
+use crate::settings::value::{choice, first_text, number, parse_duration};
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, read};
 use bruit::Membership;
 use hickory_proto::rr::Name;
@@ -32,6 +32,16 @@ pub(super) const SETTINGS: &[Setting] = &[
         .takes("whole seconds, up to `1d`")
         .reloads(|s, new| s.edit::<DnsSettings>().ttl = new.get::<DnsSettings>().ttl)
         .help("How long resolvers may cache a DNS answer, including a negative one"),
+    Setting::new("dns.max_addresses", Number, |s, v| {
+        let limit: usize = number(v, "a whole number")?;
+        s.edit::<DnsSettings>().max_addresses = (limit > 0).then_some(limit);
+        Ok(())
+    })
+    .flag("--dns-max-addresses", "COUNT")
+    .default("0")
+    .takes("a number, or `0` for all")
+    .reloads(|s, new| s.edit::<DnsSettings>().max_addresses = new.get::<DnsSettings>().max_addresses)
+    .help("Answer an A or AAAA query for a service with a random sample of at most this many addresses"),
     Setting::new("dns.prefer_zone", Word, |s, v| {
         choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x)
     })
@@ -65,6 +75,7 @@ const MAX_TTL: Duration = Duration::from_secs(86_400);
 pub(crate) struct DnsSettings {
     /// The addresses to listen on. Without one, the server does not run.
     pub(crate) addresses: Vec<String>,
+    pub(super) max_addresses: Option<usize>,
     pub(super) prefers_zone: bool,
     pub(super) is_passing_only: bool,
     /// The domain, fully qualified and in lower case.

@@ -1,6 +1,7 @@
 //! Follows the host names of instances to their addresses.
 
 use super::directory::{Directory, Endpoint};
+use super::selection::Source;
 use super::zone::{Entry, Zone};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,16 +71,17 @@ impl<'a, D: Directory> Targets<'a, D> {
             }
             match own_name.and_then(|name| self.zone.find(&name, self.directory)) {
                 Some(Entry::Host(found)) => addresses.extend(found.into_iter().flatten()),
-                Some(Entry::Service(selector)) if self.services_read.get() < MAX_SERVICES => {
+                Some(Entry::Service(selection)) if self.services_read.get() < MAX_SERVICES => {
                     self.services_read.set(self.services_read.get() + 1);
-                    let is_selected = self.directory.predicate(&selector);
-                    let instances = self.directory.instances(selector.service()).iter();
-                    for endpoint in instances
-                        .filter(|x| is_selected(x))
-                        .filter_map(|instance| self.directory.endpoint(instance))
-                    {
-                        addresses.extend(endpoint.addresses.into_iter().flatten());
-                        remaining.extend(endpoint.host_name.filter(|name| seen.insert(*name)));
+                    for source in &selection.sources(self.directory).all {
+                        match *source {
+                            Source::Address(address) => _ = addresses.insert(address),
+                            Source::HostName(index) => {
+                                let endpoint = selection.endpoint(index, self.directory);
+                                let name = endpoint.and_then(|endpoint| endpoint.host_name);
+                                remaining.extend(name.filter(|name| seen.insert(*name)));
+                            }
+                        }
                     }
                 }
                 _ => {}

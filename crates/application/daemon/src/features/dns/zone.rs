@@ -1,10 +1,11 @@
 //! The names in the agent's domain.
 
 use super::directory::{Addresses, Directory, Endpoint};
-use bruit::service::Selector;
+use super::selection::{Presence, Selection, Selections};
 use hickory_proto::rr::rdata::SOA;
 use hickory_proto::rr::{Name, RData};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 /// The maximum length of a label (RFC 1035, section 2.3.4).
 const MAX_LABEL: usize = 63;
@@ -23,6 +24,10 @@ pub(super) struct Zone {
     pub(super) is_passing_only: bool,
     /// Decides which instances this agent keeps in an answer that has no room for all.
     pub(super) seed: u64,
+    /// The maximum number of addresses of a service in an answer.
+    pub(super) max_addresses: Option<usize>,
+    /// They depend on the fields above, and must be replaced when one changes.
+    pub(super) selections: Arc<Selections>,
 }
 
 /// What a name in the zone stands for.
@@ -30,7 +35,7 @@ pub(super) enum Entry {
     /// The domain itself.
     Apex,
     /// A selection of at least one instance, which need not be healthy.
-    Service(Selector),
+    Service(Arc<Selection>),
     Host(Addresses),
     /// A name without records that has other names below it. NXDOMAIN would deny those too (RFC
     /// 8020).
@@ -75,19 +80,14 @@ impl Zone {
         }
     }
 
-    /// Looks up a service, and a tag unless that is empty. If an instance has the tag `v1.2`, then
-    /// `2` exists too.
-    fn find_service<D: Directory>(&self, name: &str, tag: &str, directory: &D) -> Option<Entry> {
-        let mut selector = Selector::new(name).prefer_zone(self.prefers_zone);
-        if !tag.is_empty() {
-            selector = selector.tag(tag);
+    /// Looks up a service, and a tag unless that is empty.
+    fn find_service(&self, name: &str, tag: &str, directory: &impl Directory) -> Option<Entry> {
+        let selection = self.selections.get((name, tag), self.prefers_zone, directory);
+        match selection.presence {
+            Presence::Instances => Some(Entry::Service(selection)),
+            Presence::NamesBelow => Some(Entry::EmptyNonTerminal),
+            Presence::Nothing => None,
         }
-        let instances = directory.instances(name);
-        if instances.iter().any(directory.predicate(&selector)) {
-            return Some(Entry::Service(selector));
-        }
-        let mut tags = instances.iter().flat_map(D::tags);
-        tags.any(|other| is_below(&other, tag)).then_some(Entry::EmptyNonTerminal)
     }
 
     /// Returns a host name that resolves to the endpoint's addresses: its own, `NODE.node.DOMAIN`
@@ -159,7 +159,7 @@ fn find_node(name: &str, directory: &impl Directory) -> Option<Entry> {
 }
 
 /// Returns whether `name` ends with a dot and `parent`, in any case.
-fn is_below(name: &str, parent: &str) -> bool {
+pub(super) fn is_below(name: &str, parent: &str) -> bool {
     let split = name.len().checked_sub(parent.len()).map(|at| name.as_bytes().split_at(at));
     split.is_some_and(|(head, tail)| {
         head.ends_with(b".") && tail.eq_ignore_ascii_case(parent.as_bytes())

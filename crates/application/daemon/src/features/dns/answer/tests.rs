@@ -1,8 +1,11 @@
 mod host_names;
+mod large;
 
 use super::*;
+use crate::features::dns::directory::Addresses;
 use crate::features::dns::hosts::Host;
 use crate::features::dns::zone::is_host_label;
+use bruit::service::Selector;
 use hickory_proto::op::{Edns, Message, Query};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption};
 use hickory_proto::rr::{Name, Record};
@@ -27,6 +30,7 @@ struct TestInstance {
 struct TestDirectory {
     is_client_remote: bool,
     is_stale: bool,
+    version: u64,
     services: BTreeMap<&'static str, Vec<TestInstance>>,
     /// Keyed by the name in lower case.
     nodes: BTreeMap<String, Addresses>,
@@ -39,6 +43,14 @@ impl Directory for TestDirectory {
 
     fn is_stale(&self) -> bool {
         self.is_stale
+    }
+
+    fn zone(&self) -> Option<&str> {
+        None
+    }
+
+    fn version(&self, _: &str) -> u64 {
+        self.version
     }
 
     fn instances(&self, service: &str) -> &[TestInstance] {
@@ -149,6 +161,8 @@ fn zone(domain: &str) -> Zone {
         prefers_zone: false,
         is_passing_only: false,
         seed: 1,
+        max_addresses: None,
+        selections: Arc::default(),
     }
 }
 
@@ -514,14 +528,6 @@ fn glue_is_dropped_before_answers() {
         (12, 2, false),
         "{size} bytes"
     );
-}
-
-#[test]
-fn only_the_instances_in_the_answer_are_read() {
-    let directory = TestDirectory::large(5_000);
-    let answers = directory.ask("web.service.bruit", RecordType::A).answers.len();
-    let reads: u32 = directory.services["web"].iter().map(|instance| instance.reads.get()).sum();
-    assert!(reads as usize <= answers + 2, "{reads} reads for {answers} answers");
 }
 
 #[test]
