@@ -19,7 +19,7 @@ use bruit::KeyFileError;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::AgentOptions;
 use bruit_observe::cassandra::BindError;
-use bruit_terminal::{exit, files, output, text};
+use bruit_terminal::{exit, files, output, signals, text};
 use cli::{Client, Command, Config, Keys};
 use std::io::Write;
 use std::process::ExitCode;
@@ -30,6 +30,13 @@ pub fn run() -> ExitCode {
         return client::supervisor::run();
     }
     let cli = cli::parse();
+    // The agent has handlers of its own from its start.
+    if !matches!(cli.command, Command::Agent(_))
+        && let Err(error) = signals::exit_by_default()
+    {
+        eprintln!("bruit: cannot handle signals: {error}");
+        return ExitCode::FAILURE;
+    }
     let lines = cli.output.lines();
     client::credentials::configure(cli.credentials);
     let done = match cli.command {

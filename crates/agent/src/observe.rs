@@ -12,11 +12,12 @@ use crate::{exit, output};
 use anyhow::Result;
 use bruit_observe::cassandra::{BindError, Exchange};
 use bruit_observe::{Denied, Observation, Report, Source};
+use bruit_terminal::signals::signal;
 use changes::ChangeLog;
 use setup::{Client, Cluster};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 

@@ -25,7 +25,7 @@ use supervisor::{Job, Report, to_line};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, pipe};
-use tokio::signal::unix::{self, SignalKind};
+use tokio::signal::unix::SignalKind;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -268,7 +268,7 @@ impl fmt::Display for Outcome {
 /// its runs.
 pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
     let listen = |kind| {
-        unix::signal(kind)
+        bruit_terminal::signals::signal(kind)
             .map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")))
     };
     let mut interrupt = listen(SignalKind::interrupt())?;

@@ -8,6 +8,7 @@ use crate::exit;
 use crate::output;
 use bruit::query::MAX_PAYLOAD;
 use bruit_api::query::{NewQuery, Outcome, QueryEvent, QueryStart};
+use bruit_terminal::signals::signal;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use std::process::ExitCode;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 /// The status that a shell reports for a process that SIGINT ended.
 const INTERRUPTED: u8 = 130;

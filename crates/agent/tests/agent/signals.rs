@@ -1,7 +1,11 @@
 //! Signals during a graceful leave, the leave timeout, and reporting of unresponsive members.
 
-use crate::machine::{Machine, assert_exit, assert_has_line, start_three, text};
+use crate::debian::require_root;
+use crate::machine::{
+    Agent, Machine, assert_exit, assert_has_line, kill, start_one, start_three, text,
+};
 use crate::wait;
+use std::process::Command;
 
 /// In this profile a leave that no peer acknowledges takes six seconds, which leaves time for more
 /// signals.
@@ -75,4 +79,44 @@ fn reachability_lists_unresponsive_members() {
     assert_exit(&machine.bruit(&["ping", "b", "--agent", "a"]), 8);
     assert_exit(&machine.bruit(&["reachability", "--agent", "a"]), 0);
     b.signal("-CONT");
+}
+
+#[test]
+fn user_signals_do_not_stop_the_agent() {
+    let (machine, agent) = start_one(&[]);
+    agent.signal("-USR1");
+    agent.signal("-USR2");
+    machine.wait_until_ready(&["a"]);
+    agent.terminate();
+}
+
+#[test]
+#[ignore = "needs root"]
+fn commands_stop_on_sigterm_as_process_1() {
+    require_root();
+    let (machine, _agent) = start_one(&[]);
+    // The bits of SIGTERM and SIGHUP. A command with handlers of its own installs the second last.
+    let [term, hup] = [1 << 14, 1];
+    for (line, signals, code) in [
+        ("wait --members 2 --timeout 1h", term, 143),
+        ("monitor", term, 143),
+        ("kv watch", term, 143),
+        ("watch members -- true", term | hup, 0),
+    ] {
+        let mut command = Command::new("unshare");
+        command.args(["--pid", "--kill-child", "env", "--default-signal=HUP"]);
+        command.arg(env!("CARGO_BIN_EXE_bruit")).args(line.split(' '));
+        let parent = Agent::spawn_silent(command.env("XDG_RUNTIME_DIR", &machine.0));
+        let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
+        let child = || read(format!("/proc/{0}/task/{0}/children", parent.child.id()));
+        wait::until("the command catches SIGTERM", || {
+            let status = read(format!("/proc/{}/status", child().trim()));
+            let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+            caught.is_some_and(|mask| {
+                u64::from_str_radix(mask.trim(), 16).unwrap() & signals == signals
+            })
+        });
+        assert!(kill("-TERM", child().trim()));
+        assert_eq!(parent.wait().0.code(), Some(code), "{line}");
+    }
 }

@@ -1,5 +1,6 @@
 //! Signal handling. The first SIGTERM or SIGINT starts a graceful leave, the second logs a warning,
-//! and the third exits immediately. SIGHUP reloads the settings.
+//! and the third exits immediately. SIGHUP reloads the settings. SIGUSR1 and SIGUSR2 are ignored:
+//! scripts for Consul and for log rotation send them.
 
 use super::reload::reload;
 use crate::agent::{Agent, Phase};
@@ -15,6 +16,8 @@ pub(super) struct Signals {
     term: Signal,
     int: Signal,
     hup: Signal,
+    usr1: Signal,
+    usr2: Signal,
 }
 
 impl Signals {
@@ -23,6 +26,8 @@ impl Signals {
             term: signal(SignalKind::terminate())?,
             int: signal(SignalKind::interrupt())?,
             hup: signal(SignalKind::hangup())?,
+            usr1: signal(SignalKind::user_defined1())?,
+            usr2: signal(SignalKind::user_defined2())?,
         })
     }
 
@@ -46,6 +51,14 @@ impl Signals {
                     // leave.
                     let agent = Arc::clone(&agent);
                     tokio::spawn(async move { drop(reload(&agent).await) });
+                    continue;
+                }
+                Some(()) = self.usr1.recv() => {
+                    info!(target: LOG, "SIGUSR1 is ignored");
+                    continue;
+                }
+                Some(()) = self.usr2.recv() => {
+                    info!(target: LOG, "SIGUSR2 is ignored");
                     continue;
                 }
                 else => return,

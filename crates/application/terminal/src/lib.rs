@@ -1,4 +1,4 @@
-//! What all commands of `bruit` share: exit codes, output, text tables, progress bars and files.
+//! What all commands of `bruit` share: exit codes, output, tables, progress bars, files, signals.
 //!
 //! Import it with `#[macro_use]`, so that its printing macros replace the standard ones.
 
@@ -8,4 +8,5 @@ pub mod output;
 
 pub mod exit;
 pub mod files;
+pub mod signals;
 pub mod text;

@@ -2,6 +2,7 @@
 
 use super::client::ApiClient;
 use anyhow::{Context, Result, bail};
+use bruit_terminal::signals::signal;
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
@@ -9,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use tempfile::TempDir;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 /// The ports for child processes. They are below the range from which the kernel picks, so no
 /// connection takes one.

@@ -13,10 +13,11 @@ use anyhow::{Context, Result};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::{get, post};
 use bruit_http::{Routes, Server};
+use bruit_terminal::signals::signal;
 use serde_json::json;
 use std::process::ExitCode;
 use std::sync::Arc;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 use tokio::sync::Semaphore;
 
 /// The maximum number of concurrent runs: three panes, plus an abandoned run that has not stopped
