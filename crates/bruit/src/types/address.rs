@@ -34,12 +34,13 @@ pub fn parse(text: &str) -> Result<HostPort, InvalidAddress> {
         }
         (true, None) => return Err(invalid_address(text)),
     };
+    // Templates enclose any host in brackets, so that they suit both address families.
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+    let host = bare.filter(|bare| !bare.contains(':')).unwrap_or(host);
     if host.is_empty() || port.is_none() && host.bytes().all(|b| b.is_ascii_digit()) {
         return Err(invalid_address(text));
     }
-    if host.starts_with('[') == host.ends_with(']')
-        && (host.starts_with('[') || !host.contains(':'))
-    {
+    if bare.is_some_and(is_v6) || !host.contains([':', '[', ']']) {
         return Ok((host.into(), port));
     }
     // In an IPv6 address without brackets, the digits after the last colon could be either a port

@@ -104,6 +104,8 @@ mod tests {
             ("[fe80::1%2]:1", "[fe80::1%2]:1"),
             ("_bruit._udp.example.org", "_bruit._udp.example.org"),
             ("2001:db8:1:2:3:4:5:6:7000", "[2001:db8:1:2:3:4:5:6]:7000"),
+            ("[127.0.0.1]:7000", "127.0.0.1:7000"),
+            ("[host]", "host:7946"),
             (" host ", "host:7946"),
             ("tcp://host:7000/", "host:7000"),
         ] {
@@ -130,6 +132,8 @@ mod tests {
             "http://host:1/path",
             "[::1",
             "[::1]x",
+            "[]:1",
+            "[::g]:1",
         ] {
             assert!(seed(invalid).is_err(), "{invalid}");
         }
