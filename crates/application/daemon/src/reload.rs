@@ -99,11 +99,12 @@ async fn read(agent: &Agent) -> Result<(OwnedMutexGuard<()>, Loaded), Faults> {
     if let Ok(Some((guard, loaded))) = timeout(READ_TIMEOUT, reading).await {
         return loaded.map(|loaded| (guard, loaded));
     }
-    let mut files: Vec<String> = settings::config_path(&agent.options)
-        .map(|path| path.display().to_string())
-        .into_iter()
-        .collect();
-    files.extend(agent.loaded().key_file().map(str::to_owned));
+    let loaded = agent.loaded();
+    let directory = loaded.values.iter().filter(|(setting, _)| setting.name == "services_dir");
+    let config = settings::config_path(&agent.options).map(|path| path.display().to_string());
+    let mut files = Vec::from_iter(config);
+    files.extend(loaded.key_file().map(str::to_owned));
+    files.extend(directory.flat_map(|(_, value)| value.texts.clone()));
     let mut faults = Faults::default();
     faults.add(Fault {
         message: format!(

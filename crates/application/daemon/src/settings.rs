@@ -216,7 +216,7 @@ impl Loaded {
     }
 }
 
-/// Loads all layers, and reports all errors at once. On a reload, `running` describes the running
+/// Loads all layers, and reports their errors together. On a reload, `running` describes the running
 /// agent.
 pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded, Faults> {
     let variables =

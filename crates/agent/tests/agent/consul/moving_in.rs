@@ -43,6 +43,10 @@ fn a_directory_takes_both_formats_and_a_refused_file_changes_nothing() {
         assert_eq!(api.column("agent/services", "/ID"), json!(["db", "web"]));
         std::fs::remove_file(file).unwrap();
     }
+    let pipe = machine.path("d/pipe.json");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    assert_contains_all(&text(&machine.run("reload").stderr), &["pipe.json", "not a regular file"]);
+    std::fs::remove_file(pipe).unwrap();
     assert_exit(&machine.run("reload"), 0);
     wait_for_column(&api, "agent/services", "/ID", json!(["web"]));
 }

@@ -6,6 +6,9 @@ use std::fmt;
 /// The maximum edit distance for a "did you mean" suggestion.
 const MAX_SUGGESTION_DISTANCE: usize = 2;
 
+/// The maximum number of errors that are reported.
+const MAX_FAULTS: usize = 20;
+
 /// An error or warning about a setting, with its location.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
@@ -89,7 +92,7 @@ impl Location {
         let end = floor(all, span.end.clamp(start, begin + text.len().max(start - begin)));
         Location::Span {
             path: path.into(),
-            line: all[..begin].matches('\n').count() + 1,
+            line: all[..begin].bytes().filter(|byte| *byte == b'\n').count() + 1,
             column: all[begin..start].chars().count() + 1,
             width: all[start..end].chars().count().max(1),
             text: text.into(),
@@ -135,29 +138,44 @@ impl fmt::Display for Fault {
     }
 }
 
-/// All errors found in the settings.
+/// The first errors found in the settings.
 #[derive(Debug, Default)]
-pub struct Faults(Vec<Fault>);
+pub struct Faults {
+    first: Vec<Fault>,
+    has_more: bool,
+}
 
 impl Faults {
     pub(crate) fn add(&mut self, fault: Fault) {
-        self.0.push(fault.redacted());
+        if self.first.len() < MAX_FAULTS {
+            self.first.push(fault.redacted());
+        } else {
+            self.has_more = true;
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.first.is_empty()
+    }
+
+    /// Returns whether further errors would make no difference.
+    pub(super) fn is_full(&self) -> bool {
+        self.has_more
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Fault> {
-        self.0.iter()
+        self.first.iter()
     }
 }
 
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|fault| writeln!(f, "{fault}"))?;
-        let s = if self.0.len() == 1 { "" } else { "s" };
-        write!(f, "{} error{s} in the settings", self.0.len())
+        self.first.iter().try_for_each(|fault| writeln!(f, "{fault}"))?;
+        if self.has_more {
+            return write!(f, "more than {MAX_FAULTS} errors in the settings; these are the first");
+        }
+        let s = if self.first.len() == 1 { "" } else { "s" };
+        write!(f, "{} error{s} in the settings", self.first.len())
     }
 }
 

@@ -52,6 +52,9 @@ fn parse(path: &str, text: &str, faults: &mut Faults) -> Layer {
         return Vec::new();
     }
     for error in &errors {
+        if faults.is_full() {
+            break;
+        }
         let span = error.span().unwrap_or(0..0);
         let help = remedy(shown, span.start);
         faults.add(Fault { message: error.message().replace('\n', ", "), at: locate(span), help });
@@ -104,7 +107,12 @@ impl Parser<'_> {
         }
     }
 
+    /// This takes time in proportion to the size of the file, so errors that are not reported get
+    /// no exact location.
     fn at(&self, span: Range<usize>) -> Location {
+        if self.faults.is_full() {
+            return Location::File(self.path.into());
+        }
         Location::span(self.path, self.shown, span)
     }
 
@@ -143,9 +151,8 @@ impl Parser<'_> {
     fn refuse_settings(&mut self, table: &str, value: &Spanned<DeValue<'_>>, fields: &[&str]) {
         let has_header = self.text.get(value.span()).is_some_and(|text| text.starts_with('['));
         for (word, value) in value.get_ref().as_table().into_iter().flatten() {
-            let at = self.at(word.span());
             match misplaced_entry(table, word.get_ref(), value.get_ref(), fields) {
-                Some(invalid) if has_header => self.faults.add(invalid.at(at)),
+                Some(invalid) if has_header => self.faults.add(invalid.at(self.at(word.span()))),
                 _ => self.refuse_settings(table, value, fields),
             }
         }
@@ -181,7 +188,8 @@ impl Parser<'_> {
     /// Reads each table as a separate value with its own location. It holds the name, then the
     /// fields as `field=value`.
     fn tables(&mut self, key: &'static Setting, tables: &Tables, all: &DeTable<'_>) {
-        for (name, value) in all {
+        // The setting refuses the first table beyond its limit.
+        for (name, value) in all.iter().take(tables.max.saturating_add(1)) {
             let Some(fields) = value.get_ref().as_table() else {
                 self.wrong_type(key.name, key.shape, value);
                 continue;
@@ -484,5 +492,18 @@ mod tests {
         assert_rejects(b"```toml\nlog = \"info\"\n```\n", &["remove this line"]);
         assert_rejects("log = “info”\n".as_bytes(), &["f.toml:1:", "typographic quotes"]);
         assert_rejects("log\u{a0}= \"info\"\n".as_bytes(), &["f.toml:1:", "a non-ASCII space"]);
+    }
+
+    #[test]
+    fn only_the_first_errors_and_one_table_beyond_a_limit_are_read() {
+        let unknown: String = (0..30_000).map(|i| format!("k{i} = 1\n")).collect();
+        let errors = read(unknown.as_bytes()).1;
+        assert_eq!(errors.matches("unknown key").count(), 20);
+        assert!(
+            errors.contains("f.toml:20:1") && errors.contains("more than 20 errors"),
+            "{errors}"
+        );
+        let checks: String = (0..30_000).map(|i| format!("[checks.c{i}]\nttl = '1s'\n")).collect();
+        assert_eq!(read(checks.as_bytes()).0.len(), 33);
     }
 }

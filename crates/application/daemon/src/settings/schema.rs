@@ -29,6 +29,7 @@ pub(crate) const fn tables(list: fn(&Settings) -> Map<String, serde_json::Value>
         field_shape: |_| Shape::Number,
         list,
         is_listed_if_empty: true,
+        max: bruit::Endpoint::MAX_VALUES,
     }
 }
 

@@ -47,6 +47,8 @@ pub(crate) struct Tables {
     pub(crate) list: fn(&Settings) -> Map<String, Value>,
     /// Whether the JSON listing has the setting even if there is no table.
     pub(crate) is_listed_if_empty: bool,
+    /// More tables than this are certain to be refused.
+    pub(crate) max: usize,
 }
 
 /// Parses a value into the settings, and rewrites its strings in canonical form.

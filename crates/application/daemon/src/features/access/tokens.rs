@@ -21,6 +21,7 @@ pub(super) const TABLES: Tables = Tables {
             .map(|(name, token)| (name.clone(), to_json(token)))
             .collect()
     },
+    max: usize::MAX,
     is_listed_if_empty: false,
 };
 

@@ -34,10 +34,10 @@ pub(super) fn read(settings: &mut Settings) -> Vec<Fault> {
     for (path, check) in checks {
         let id = check.id.clone();
         if let Err(why) = add_check(check, settings.edit()) {
-            faults.push(fault(path, format!("check `{id}`: {why}")));
+            return vec![fault(path, format!("check `{id}`: {why}"))];
         }
     }
-    faults
+    Vec::new()
 }
 
 /// Adds the services of a file, and returns its separate checks.
@@ -47,6 +47,10 @@ fn add_file(path: &Path, settings: &mut Settings) -> Result<Vec<SeparateCheck>, 
     };
     let is_blank = || read_text(path).is_ok_and(|text| text.trim().is_empty());
     match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
+        // Reading a pipe or a device could block for good.
+        Some("toml" | "json") if path.exists() && !path.is_file() => {
+            refusal("this is not a regular file", "move it out of services_dir")
+        }
         Some("toml" | "json") if is_blank() => refusal(
             "the file is empty",
             "delete it, or restore it if a full disk or a failed template has truncated it",

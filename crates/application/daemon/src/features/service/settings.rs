@@ -10,7 +10,7 @@ use crate::settings::Shape::{self, List, Text};
 use crate::settings::value::{parse_duration, same_name};
 use crate::settings::{Fault, Invalid, Setting, Settings, Tables, Values, fault, invalid, read};
 use bruit::Membership;
-use bruit::service::check_capacity;
+use bruit::service::{MAX_SERVICES_PER_NODE, check_capacity};
 use ipnet::IpNet;
 use serde_json::Map;
 use std::collections::BTreeMap;
@@ -86,6 +86,7 @@ const TABLES: Tables = Tables {
             .collect()
     },
     is_listed_if_empty: true,
+    max: MAX_SERVICES_PER_NODE,
 };
 
 /// The entries of a service's field `checks`.
@@ -96,6 +97,7 @@ const CHECK_TABLES: Tables = Tables {
     field_shape,
     list: |_| Map::new(),
     is_listed_if_empty: false,
+    max: MAX_CHECKS,
 };
 
 const NODE_CHECK_TABLES: Tables = Tables {
