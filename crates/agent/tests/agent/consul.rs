@@ -15,7 +15,7 @@ mod registration;
 use crate::machine::{Agent, Machine};
 use crate::share;
 use crate::wait::{TIMEOUT, poll};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -294,4 +294,19 @@ fn registering_again_without_checks_keeps_them_unless_they_are_replaced() {
     assert!(passing().contains("\"new\""));
     api.ok(r#"PUT /v1/agent/service/register?replace-existing-checks=true {"Name": "web", "Port": 80}"#);
     assert_eq!(api.send("PUT /v1/agent/check/pass/service:web").status, 404);
+}
+
+#[test]
+fn the_log_has_the_reason_of_each_refused_write_once_and_no_idle_heartbeat() {
+    let (_machine, api, agent) = start_api();
+    api.register(&json!({ "Name": "web", "Check": { "TTL": "1h", "Status": "passing" } }));
+    let remote = json!({ "Name": "db", "Check": { "TCP": "192.0.2.1:1", "Interval": "1s" } });
+    for _ in 0..3 {
+        api.ok("PUT /v1/agent/check/pass/service:web");
+        assert_eq!(api.send(&format!("PUT /v1/agent/service/register {remote}")).status, 403);
+    }
+    api.ok("PUT /v1/agent/check/fail/service:web");
+    let log = agent.terminate();
+    let counts = ["check_networks", "/check/pass/", "/check/fail/"].map(|x| log.matches(x).count());
+    assert_eq!(counts, [1, 0, 1], "{log}");
 }

@@ -1,11 +1,12 @@
 //! The levels and the wording of the agent's log.
 
-use crate::http::get;
-use crate::machine::{Agent, Machine, assert_exit};
+use crate::http::{get, post};
+use crate::machine::{Agent, Machine, assert_exit, assert_has_line, start_one};
 use crate::wait;
 use bruit::proto::PeerId;
 use bruit::stacks::state::Message;
 use bruit_wire::{Envelope, Packer};
+use serde_json::json;
 use std::fs::File;
 use std::net::UdpSocket;
 
@@ -56,4 +57,26 @@ fn a_seed_with_a_wrong_port_is_logged_from_the_first_attempt() {
         log.lines().find(|line| is_logged(line)).is_some_and(|first| !first.contains("suppressed")),
         "{log}"
     );
+}
+
+#[test]
+fn a_change_is_logged_with_its_keys_but_never_its_values() {
+    let (machine, agent) = start_one(&[]);
+    let changes = ["a", "b", "c", "d"].map(|key| json!({ "key": key, "value": "secret" }));
+    assert_exit(&machine.run("kv put flags/loyalty secret"), 0);
+    let batch = json!({ "changes": changes }).to_string();
+    assert_eq!(post(&machine, "POST", "/v1/kv", &batch).0, 200);
+    assert_eq!(post(&machine, "POST", "/v1/kv", r#"{"changes": ["secret"]}"#).0, 400);
+    assert_exit(&machine.run("kv del --prefix flags/"), 0);
+    for value in [1, 1, 2, 2] {
+        let gauge = json!({ "value": value }).to_string();
+        assert_eq!(post(&machine, "PUT", "/v1/aggregates/load", &gauge).0, 200);
+    }
+    let log = agent.terminate();
+    assert_has_line(&log, &["by=user", "flags/loyalty"]);
+    assert_has_line(&log, &["by=user", "changes=4", r#"keys="a, b, c""#]);
+    assert_has_line(&log, &["by=user", "DELETE", r#"prefix="flags/""#]);
+    assert_has_line(&log, &["by=user", "refused", "invalid request body"]);
+    assert_eq!(log.matches("/v1/aggregates/load").count(), 2, "{log}");
+    assert!(!log.contains("secret"), "{log}");
 }

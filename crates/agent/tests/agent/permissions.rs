@@ -126,7 +126,7 @@ fn a_client_without_a_token_administers_only_with_http_auth_off_on_loopback() {
             assert_stderr(&machine.run(&format!("{line} --agent {at}")), code, &[cause]);
         }
         let log = agent.terminate();
-        let warnings = log.lines().filter(|line| line.contains("API request denied"));
+        let warnings = log.lines().filter(|line| line.contains("API request refused"));
         let warnings: Vec<_> = warnings.map(|line| line.contains(refusal)).collect();
         assert_eq!(warnings, vec![true; usize::from(!refusal.is_empty())], "{log}");
     }

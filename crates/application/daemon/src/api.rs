@@ -8,13 +8,11 @@ use crate::features::FEATURES;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
-use axum::middleware::{Next, from_fn_with_state, map_response_with_state};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use bruit::{CallError, Membership};
 use bruit_api::access::Requirement;
-use bruit_http::{
-    AccessControl, Budget, Certificate, Listener, Problem, Routes, counted, guarded, listing,
-};
+use bruit_http::{AccessControl, Budget, Certificate, Listener, Problem, Routes, counted, listing};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
@@ -68,25 +66,43 @@ pub fn routes() -> Routes<Arc<Agent>> {
 }
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
-    let all = from_fn_with_state(Arc::clone(&agent), require_full_membership);
-    let budget = from_fn_with_state(agent.http.budget.clone(), apply_budget);
-    let observed = agent.observer.router();
-    let router = guarded(refuse_undeclared_parameters(
-        bruit_http::router(routes(), Arc::clone(&agent)).merge(observed).route_layer(budget),
-    ));
-    let gate = from_fn_with_state(Arc::clone(&agent), gate::gate);
-    let mark = map_response_with_state(Arc::clone(&agent), gate::mark_search);
-    agent.http.access.protect(router.layer(gate).layer(all).layer(mark), Requirement::of)
+    let router = bruit_http::router(routes(), Arc::clone(&agent)).merge(agent.observer.router());
+    let router = router.route_layer(from_fn_with_state(Arc::clone(&agent), handle));
+    agent.http.access.protect(router, Requirement::of)
+}
+
+/// The middleware of all routes. It is one layer, because each layer clones all those below it for
+/// every request.
+async fn handle(
+    State(agent): State<Arc<Agent>>,
+    route: MatchedPath,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let rules = rules(request.uri().path());
+    let checked = require_full_membership(&agent, &rules)
+        .and_then(|()| parameters::check(&route, &mut request));
+    let mut response = match checked {
+        Ok(()) => {
+            let is_get = request.method() == Method::GET;
+            let respond = apply_budget(&agent.http.budget, route, request, next);
+            gate::gate(&agent, &rules, is_get, respond).await
+        }
+        Err(problem) => problem.into_response(),
+    };
+    gate::mark_search(&agent, &mut response);
+    response
 }
 
 /// The probes, the metrics and the embedded page are exempt: an operator needs them most when the
 /// agent is overloaded.
 async fn apply_budget(
-    budget: State<Budget>,
+    budget: &Budget,
     route: MatchedPath,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
+    let budget = State(budget.clone());
     let is_listing = [Method::GET, Method::HEAD].contains(request.method())
         && FEATURES.iter().any(|feature| feature.listings().contains(&route.as_str()));
     if is_listing {
@@ -117,17 +133,13 @@ fn rules(path: &str) -> Vec<Rule> {
 }
 
 /// Rejects requests that require full membership if the agent uses partial membership.
-async fn require_full_membership(
-    State(agent): State<Arc<Agent>>,
-    request: Request,
-    next: Next,
-) -> Response {
-    if agent.loaded().settings.membership == Membership::Partial {
-        for rule in rules(request.uri().path()) {
-            if let Rule::FullMembership(subject) = rule {
-                return Problem::from(CallError::Partial(subject)).into_response();
-            }
+fn require_full_membership(agent: &Agent, rules: &[Rule]) -> Result<(), Problem> {
+    for rule in rules {
+        if let Rule::FullMembership(subject) = rule
+            && agent.loaded().settings.membership == Membership::Partial
+        {
+            return Err(CallError::Partial(subject).into());
         }
     }
-    next.run(request).await
+    Ok(())
 }

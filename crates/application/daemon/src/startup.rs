@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use bruit::Starting;
 use bruit_api::access::Requirement;
-use bruit_http::{AccessControl, Problem, ProblemCode, guarded};
+use bruit_http::{AccessControl, Problem, ProblemCode};
 use sd_notify::NotifyState;
 use std::future::{Ready, ready};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(super) fn router(access: &Arc<AccessControl>) -> (Router, watch::Sender<Opti
 fn refusals(access: &Arc<AccessControl>, reason: &str) -> Router {
     let starting = any(unavailable(ProblemCode::Starting, reason));
     let routes = probes(reason).route("/{*path}", starting.clone()).route("/", starting);
-    access.protect(guarded(routes), |_, _| Some(Requirement::Public))
+    access.protect(routes, |_, _| Some(Requirement::Public))
 }
 
 /// Returns the probes of an agent that has not started for this reason.

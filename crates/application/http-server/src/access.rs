@@ -8,32 +8,23 @@ use super::problem::Problem;
 use super::router::is_event_stream;
 use super::token::TokenHash;
 use axum::body::Body;
-use axum::extract::{MatchedPath, Request, State};
+use axum::extract::MatchedPath;
 use axum::http::{HeaderMap, Method, StatusCode, header, request::Parts};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use axum::{Extension, Router};
 use bruit_api::access::{Requirement, STREAM_DENIED, Scope};
 use bruit_api::problem::ProblemCode;
 use hyper::body::{Body as _, Bytes, Frame};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::Instant;
-use tracing::{debug, info, warn};
 
-const LOG: &str = "bruit::agent::api";
 const INTERRUPTED: &str = "the request was interrupted and may have taken effect";
-/// The minimum time between two warnings about clients without a token, who must not be able to
-/// fill the log.
-const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns what a route requires, given a method and the route's pattern.
-type Declarations = fn(&str, &str) -> Option<Requirement>;
+pub(super) type Declarations = fn(&str, &str) -> Option<Requirement>;
 
 /// The policy of a server, and the number of requests that it has refused.
 #[derive(Default)]
@@ -41,7 +32,6 @@ pub struct AccessControl {
     policy: watch::Sender<Policy>,
     unauthorized: AtomicU64,
     forbidden: AtomicU64,
-    warned_at: Mutex<Option<Instant>>,
 }
 
 impl AccessControl {
@@ -56,49 +46,38 @@ impl AccessControl {
             .map(|(status, count)| (status, count.load(Ordering::Relaxed)))
     }
 
-    /// Makes the routes of `router` require what `declarations` returns for them. A route without a
-    /// declaration is denied.
-    pub fn protect(self: &Arc<Self>, router: Router, declarations: Declarations) -> Router {
-        router.layer(from_fn_with_state((Arc::clone(self), declarations), check))
-    }
-
-    /// Counts and logs a request if its status is a refusal.
-    fn record(&self, status: StatusCode, reason: Option<&str>, caller: &Caller, route: &Route) {
+    /// Counts a response if its status is a refusal.
+    pub(super) fn count(&self, status: StatusCode) {
         match status {
             StatusCode::UNAUTHORIZED => self.unauthorized.fetch_add(1, Ordering::Relaxed),
             StatusCode::FORBIDDEN => self.forbidden.fetch_add(1, Ordering::Relaxed),
             _ => return,
         };
-        self.log_refusal(status, reason, caller, route);
     }
 
-    fn log_refusal(
+    /// Decides whether a request is allowed. A client on the network is identified, in `caller` and
+    /// in the request, and only its admission can be revoked.
+    pub(super) fn admit(
         &self,
-        status: StatusCode,
-        reason: Option<&str>,
-        caller: &Caller,
-        route: &Route,
-    ) {
-        let method = &route.method;
-        let route = route.pattern.as_ref().map(MatchedPath::as_str);
-        let status = status.as_u16();
-        let by = caller;
-        if !matches!(caller, Caller::Anonymous { .. }) {
-            info!(target: LOG, %method, route, status, %by, "API request denied");
-        } else if self.may_warn() {
-            warn!(target: LOG, %method, route, status, %by, reason, "API request denied");
-        } else {
-            debug!(target: LOG, %method, route, status, %by, reason, "API request denied");
+        caller: &mut Caller,
+        head: &mut Parts,
+        declarations: Declarations,
+    ) -> Result<Option<Admission>, Problem> {
+        if matches!(caller, Caller::Process { .. }) {
+            return Ok(None);
         }
-    }
-
-    fn may_warn(&self) -> bool {
-        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_due = warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
-        if is_due {
-            *warned_at = Some(Instant::now());
-        }
-        is_due
+        let route = Route::of(head, declarations);
+        let Caller::Network { at, loopback, tls } = *caller else {
+            return route.admit(caller).map(|()| None);
+        };
+        let connection = Connection { loopback, tls };
+        let attempt = Attempt { at, connection, presented: bearer(&head.headers), route };
+        let mut policies = self.policy.subscribe();
+        let admitted;
+        (*caller, admitted) = attempt.judge(&policies.borrow_and_update(), head);
+        admitted?;
+        head.extensions.insert(caller.clone());
+        Ok(Some(Admission { attempt, caller: caller.clone(), policies }))
     }
 }
 
@@ -107,19 +86,22 @@ struct Route {
     method: Method,
     /// `None` if no route matches the path.
     pattern: Option<MatchedPath>,
-    declarations: Declarations,
+    requirement: Option<Requirement>,
 }
 
 impl Route {
-    fn requirement(&self) -> Option<Requirement> {
-        (self.declarations)(self.method.as_str(), self.pattern.as_ref()?.as_str())
+    fn of(head: &Parts, declarations: Declarations) -> Route {
+        let pattern: Option<MatchedPath> = head.extensions.get().cloned();
+        let declared = |pattern: &MatchedPath| declarations(head.method.as_str(), pattern.as_str());
+        let requirement = pattern.as_ref().and_then(declared);
+        Route { method: head.method.clone(), pattern, requirement }
     }
 
     /// Checks the scopes of a caller.
     fn admit(&self, caller: &Caller) -> Result<(), Problem> {
-        match (self.requirement(), &self.pattern) {
+        match (&self.requirement, &self.pattern) {
             (Some(Requirement::Public), _) => Ok(()),
-            (Some(Requirement::Scope(scope)), _) => caller.require(&scope),
+            (Some(Requirement::Scope(scope)), _) => caller.require(scope),
             (Some(Requirement::PerKey), _) if key_scopes(caller).next().is_some() => Ok(()),
             (Some(Requirement::PerKey), _) => caller.require(&Scope::WriteKv(String::new())),
             // The response is 404.
@@ -136,47 +118,48 @@ impl Route {
     }
 }
 
-async fn check(
-    State((control, declarations)): State<(Arc<AccessControl>, Declarations)>,
-    Extension(peer): Extension<Caller>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let route = Route {
-        method: request.method().clone(),
-        pattern: request.extensions().get().cloned(),
-        declarations,
-    };
-    let Caller::Network { at, loopback, tls } = peer else {
-        let admitted = if peer.scopes().is_some() { route.admit(&peer) } else { Ok(()) };
-        return match admitted {
-            Ok(()) => next.run(request).await,
-            Err(problem) => {
-                control.log_refusal(StatusCode::FORBIDDEN, None, &peer, &route);
-                problem.into_response()
-            }
+/// An allowed request of a client on the network.
+pub(super) struct Admission {
+    attempt: Attempt,
+    caller: Caller,
+    policies: watch::Receiver<Policy>,
+}
+
+impl Admission {
+    /// Returns the response, unless a change of the policy disallows the request first. Such a
+    /// change also ends a streamed response.
+    pub(super) async fn until_revoked(
+        mut self,
+        respond: impl Future<Output = Response>,
+    ) -> Response {
+        let response = tokio::select! {
+            // A reload that revokes its own token still gets its response.
+            biased;
+            response = respond => response,
+            problem = self.revoked() => return problem.context(INTERRUPTED).into_response(),
         };
-    };
-    let (mut head, body) = request.into_parts();
-    let presented = bearer(&head.headers);
-    let connection = Connection { loopback, tls };
-    let attempt = Arc::new(Attempt { at, connection, presented, route });
-    let mut policies = control.policy.subscribe();
-    let (caller, admitted) = attempt.judge(&policies.borrow_and_update(), &head);
-    if let Err(problem) = admitted {
-        control.record(problem.status(), Some(problem.detail()), &caller, &attempt.route);
-        return problem.into_response();
+        if response.body().size_hint().exact().is_some() {
+            return response;
+        }
+        let is_event_stream = is_event_stream(&response);
+        let revoked: Revoked = Box::pin(async move { self.revoked().await });
+        response
+            .map(|body| Body::new(RevocableBody { open: Some((body, revoked)), is_event_stream }))
     }
-    head.extensions.insert(caller.clone());
-    let mut revoked = Box::pin(Arc::clone(&attempt).revoked(caller.clone(), policies));
-    let response = tokio::select! {
-        // A reload that revokes its own token still gets its response.
-        biased;
-        response = next.run(Request::from_parts(head, body)) => until_revoked(response, revoked),
-        problem = &mut revoked => problem.context(INTERRUPTED).into_response(),
-    };
-    control.record(response.status(), None, &caller, &attempt.route);
-    response
+
+    /// Completes when a change of the policy disallows the request.
+    async fn revoked(&mut self) -> Problem {
+        let Admission { attempt, caller: before, policies } = self;
+        while policies.changed().await.is_ok() {
+            let policy = policies.borrow_and_update();
+            let caller = attempt.identify(&policy);
+            let admitted = attempt.admit(&policy, &caller);
+            if let Err(problem) = admitted.and_then(|()| attempt.check_prefixes(before, &caller)) {
+                return problem;
+            }
+        }
+        std::future::pending().await
+    }
 }
 
 /// Returns the hash of the request's bearer token (RFC 6750 section 2.1).
@@ -230,14 +213,12 @@ impl Attempt {
     fn admit(&self, policy: &Policy, caller: &Caller) -> Result<(), Problem> {
         let admitted = self.route.admit(caller);
         let Caller::Anonymous { scopes, .. } = caller else { return admitted };
-        match self.route.requirement() {
+        match &self.route.requirement {
             Some(Requirement::Public) => Ok(()),
             _ if admitted.is_ok() && !scopes.is_empty() => Ok(()),
             // The response is 405.
             None if caller.may_write() => Ok(()),
-            requirement if scopes.is_empty() && policy.checks_tokens() => {
-                Err(self.unauthenticated(requirement))
-            }
+            _ if scopes.is_empty() && policy.checks_tokens() => Err(self.unauthenticated()),
             _ => Err(self.needs_token(policy, scopes)),
         }
     }
@@ -269,8 +250,8 @@ impl Attempt {
         Problem::new(StatusCode::FORBIDDEN, code, detail)
     }
 
-    fn unauthenticated(&self, requirement: Option<Requirement>) -> Problem {
-        let needed = match requirement {
+    fn unauthenticated(&self) -> Problem {
+        let needed = match &self.route.requirement {
             Some(Requirement::Scope(scope)) => {
                 format!("this request needs a token with the scope `{scope}`")
             }
@@ -297,30 +278,11 @@ impl Attempt {
         }
     }
 
-    /// Completes when a change of the policy disallows the request, for which `admitted` was
-    /// identified.
-    async fn revoked(
-        self: Arc<Self>,
-        admitted: Caller,
-        mut policies: watch::Receiver<Policy>,
-    ) -> Problem {
-        while policies.changed().await.is_ok() {
-            let policy = policies.borrow_and_update();
-            let caller = self.identify(&policy);
-            if let Err(problem) =
-                self.admit(&policy, &caller).and_then(|()| self.check_prefixes(&admitted, &caller))
-            {
-                return problem;
-            }
-        }
-        std::future::pending().await
-    }
-
     /// Only the handler knows which keys a request writes, so the token must keep all of its
     /// prefixes.
     fn check_prefixes(&self, before: &Caller, now: &Caller) -> Result<(), Problem> {
         if matches!(now, Caller::Token { .. })
-            && self.route.requirement() == Some(Requirement::PerKey)
+            && self.route.requirement == Some(Requirement::PerKey)
         {
             key_scopes(before).try_for_each(|scope| now.require(&scope))?;
         }
@@ -338,15 +300,6 @@ fn key_scopes(caller: &Caller) -> impl Iterator<Item = Scope> {
 }
 
 type Revoked = Pin<Box<dyn Future<Output = Problem> + Send>>;
-
-/// Ends a streamed response when `revoked` completes. Any other response is already complete.
-fn until_revoked(response: Response, revoked: Revoked) -> Response {
-    if response.body().size_hint().exact().is_some() {
-        return response;
-    }
-    let is_event_stream = is_event_stream(&response);
-    response.map(|body| Body::new(RevocableBody { open: Some((body, revoked)), is_event_stream }))
-}
 
 struct RevocableBody {
     /// `None` after the revocation.

@@ -72,6 +72,11 @@ impl Caller {
         Caller::Process { user: credentials.uid(), pid: credentials.pid(), trusted }
     }
 
+    /// Returns the caller that the server has attached to a request.
+    pub(super) fn of(head: &Parts) -> Caller {
+        head.extensions.get().cloned().expect("the server identifies the client of each request")
+    }
+
     /// Returns whether this caller may make any changes. Each request is still subject to the
     /// checks of its origin and scope.
     pub fn may_write(&self) -> bool {

@@ -44,7 +44,9 @@ pub type Body = Result<Bytes, BytesRejection>;
 /// Parses a request body as JSON.
 pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
     serde_json::from_slice(body_bytes(body)?).map_err(|e| {
+        // The parser's message may quote a value.
         Problem::bad_request(format!("invalid request body: {}", abridge(&e.to_string())))
+            .logged_as(format!("invalid request body at line {} column {}", e.line(), e.column()))
     })
 }
 

@@ -3,6 +3,7 @@
 //! ([`AccessControl`]), error responses ([`Problem`]), and static [`Files`] embedded in the binary.
 
 mod access;
+mod audit;
 mod browser;
 mod budget;
 mod caller;
@@ -21,6 +22,7 @@ mod tls;
 mod token;
 
 pub use access::AccessControl;
+pub use audit::Audit;
 pub use bruit_api::problem::ProblemCode;
 pub use budget::{Audience, Budget, BudgetStats, Rendered, Room, SMALL_BODY, counted, listing};
 pub use caller::Caller;
@@ -31,7 +33,7 @@ pub use files::Files;
 pub use keepalive::keep_alive;
 pub use policy::{Policy, WithoutToken};
 pub use problem::{JsonResult, Problem, abridge};
-pub use router::{MAX_BODY, Routes, guarded, restricted, router};
+pub use router::{MAX_BODY, Routes, guarded, router};
 pub use server::{HeaderCase, Listener, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};

@@ -43,10 +43,16 @@ pub struct Problem {
     code: ProblemCode,
     detail: String,
     deleted: Option<usize>,
-    errors: Option<Vec<SettingError>>,
+    errors: Option<Box<[SettingError]>>,
     /// The parameters of the Bearer challenge that follow its realm.
     challenge: Option<Box<str>>,
+    /// What the log shows in place of a detail that may quote a secret.
+    logged: Option<Box<str>>,
 }
+
+/// The reason for an error response, as the log shows it.
+#[derive(Clone)]
+pub(super) struct Reason(pub(super) String);
 
 impl Problem {
     /// Creates a problem with a machine-readable `code` and a human-readable `detail`.
@@ -58,11 +64,13 @@ impl Problem {
             deleted: None,
             errors: None,
             challenge: None,
+            logged: None,
         }
     }
 
-    pub(super) fn status(&self) -> StatusCode {
-        self.status
+    /// Gives the log this reason in place of the detail.
+    pub(super) fn logged_as(self, reason: String) -> Problem {
+        Problem { logged: Some(reason.into()), ..self }
     }
 
     /// Returns the machine-readable cause of the error.
@@ -111,7 +119,7 @@ impl Problem {
     /// Creates a problem for invalid settings. `errors` lists the individual errors.
     pub fn bad_settings(detail: String, errors: Vec<SettingError>) -> Problem {
         Problem {
-            errors: Some(errors),
+            errors: Some(errors.into()),
             ..Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::BadConfig, detail)
         }
     }
@@ -128,7 +136,8 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Problem { status, code, detail, deleted, errors, challenge } = self;
+        let Problem { status, code, detail, deleted, errors, challenge, logged } = self;
+        let reason = Reason(logged.map_or_else(|| detail.clone(), String::from));
         let uri = format!("urn:bruit:problem:{code}");
         let title = code.as_str().replace('-', " ");
         let body = ProblemDetails {
@@ -138,7 +147,7 @@ impl IntoResponse for Problem {
             code: code.clone(),
             detail,
             deleted,
-            errors,
+            errors: errors.map(Vec::from),
         };
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response =
@@ -156,6 +165,7 @@ impl IntoResponse for Problem {
             );
         }
         response.extensions_mut().insert(code);
+        response.extensions_mut().insert(reason);
         response
     }
 }

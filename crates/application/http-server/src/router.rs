@@ -1,17 +1,19 @@
 //! Router construction, and the middleware that applies to every route.
 
+use super::access::{AccessControl, Declarations};
+use super::audit::Entry;
 use super::caller::Caller;
 use super::problem::Problem;
-use axum::extract::{DefaultBodyLimit, Request};
-use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::{Next, from_fn, map_response};
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
-use axum::{Extension, Router};
 use bruit_api::problem::ProblemCode;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
-use tracing::info;
 
 /// The default request body limit in bytes. It easily fits 512 bytes of tags, a 900-byte event or a
 /// few hundred addresses.
@@ -32,10 +34,34 @@ pub fn router<S: Clone + Send + Sync + 'static>(routes: Routes<S>, state: S) -> 
         .with_state(state)
 }
 
-/// Adds the common middleware to `router`: access control, a body size limit and a response
-/// timeout.
+/// Adds the common middleware to `router`: access control without tokens, a body size limit, a
+/// response timeout and the log of changes.
 pub fn guarded(router: Router) -> Router {
-    let router = router
+    Guard { access: None, has_blocking_reads: false }.apply(with_fallbacks(router))
+}
+
+impl AccessControl {
+    /// Like [`guarded`], but the routes require what `declarations` returns for them. A route
+    /// without a declaration is denied.
+    pub fn protect(self: &Arc<Self>, router: Router, declarations: Declarations) -> Router {
+        let access = Some((Arc::clone(self), declarations));
+        Guard { access, has_blocking_reads: false }.apply(with_fallbacks(router))
+    }
+
+    /// Like [`protect`](Self::protect), for an API that has its own fallbacks, and whose reads may
+    /// wait for any time.
+    pub fn protect_blocking(
+        self: &Arc<Self>,
+        router: Router,
+        declarations: Declarations,
+    ) -> Router {
+        let access = Some((Arc::clone(self), declarations));
+        Guard { access, has_blocking_reads: true }.apply(router)
+    }
+}
+
+fn with_fallbacks(router: Router) -> Router {
+    router
         .fallback(|| async {
             Problem::new(
                 StatusCode::NOT_FOUND,
@@ -50,55 +76,59 @@ pub fn guarded(router: Router) -> Router {
                 "method not allowed for this path",
             )
         })
-        .layer(from_fn(enforce_timeout))
-        .layer(map_response(disable_proxy_buffering));
-    restricted(router)
 }
 
-/// Adds only the access control and the body size limit of [`guarded`], for routes whose responses
-/// may take long.
-pub fn restricted(router: Router) -> Router {
-    router.layer(DefaultBodyLimit::max(MAX_BODY)).layer(from_fn(check_access))
+/// The common middleware. It is one layer, because each layer clones all those below it for every
+/// request.
+#[derive(Clone)]
+struct Guard {
+    access: Option<(Arc<AccessControl>, Declarations)>,
+    has_blocking_reads: bool,
 }
 
-/// Rejects unauthorised requests, and logs each mutating request with its caller.
-async fn check_access(
-    Extension(caller): Extension<Caller>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let (parts, body) = request.into_parts();
-    if let Err(problem) = caller.authorize(&parts) {
-        return problem.into_response();
+impl Guard {
+    fn apply(self, router: Router) -> Router {
+        router.layer(from_fn_with_state(self, guard))
     }
-    if parts.method != Method::GET && parts.method != Method::HEAD {
-        info!(
-            target: "bruit::agent::api",
-            method = %parts.method,
-            path = parts.uri.path(),
-            by = %caller,
-            "API request"
-        );
+}
+
+async fn guard(State(guard): State<Guard>, mut request: Request, next: Next) -> Response {
+    DefaultBodyLimit::max(MAX_BODY).apply(&mut request);
+    let (mut head, body) = request.into_parts();
+    let may_block = guard.has_blocking_reads && head.method.is_safe();
+    let mut caller = Caller::of(&head);
+    let admitted = match &guard.access {
+        Some((control, declarations)) => control.admit(&mut caller, &mut head, *declarations),
+        None => Ok(None),
+    };
+    let admitted = admitted.and_then(|admission| caller.authorize(&head).map(|()| admission));
+    let is_counted = matches!(caller, Caller::Anonymous { .. } | Caller::Token { .. });
+    let entry = Entry::new(&mut head, caller);
+    let respond = async {
+        let limit = if may_block { Duration::MAX } else { RESPONSE_TIMEOUT };
+        let response = timeout(limit, next.run(Request::from_parts(head, body))).await;
+        response.unwrap_or_else(|_| timeout_problem().into_response())
+    };
+    let mut response = match admitted {
+        Ok(Some(admission)) => admission.until_revoked(respond).await,
+        Ok(None) => respond.await,
+        Err(problem) => problem.into_response(),
+    };
+    if let Some((control, _)) = &guard.access
+        && is_counted
+    {
+        control.count(response.status());
     }
-    next.run(Request::from_parts(parts, body)).await
-}
-
-pub(super) fn is_event_stream(response: &Response) -> bool {
-    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream")
-}
-
-/// By default, nginx holds a response back until its buffer is full.
-async fn disable_proxy_buffering(mut response: Response) -> Response {
+    entry.finish(&mut response);
+    // By default, nginx holds a response back until its buffer is full.
     if is_event_stream(&response) {
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
     response
 }
 
-async fn enforce_timeout(request: Request, next: Next) -> Response {
-    timeout(RESPONSE_TIMEOUT, next.run(request))
-        .await
-        .unwrap_or_else(|_| timeout_problem().into_response())
+pub(super) fn is_event_stream(response: &Response) -> bool {
+    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "text/event-stream")
 }
 
 /// Returns 504 rather than 408, because the request arrived in time (RFC 9110 section 15.5.9) and

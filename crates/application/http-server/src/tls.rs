@@ -2,8 +2,11 @@
 
 use super::problem::Problem;
 use super::server::Io;
+use super::{audit::Entry, caller::Caller};
 use axum::Router;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::IntoResponse;
 use bruit_api::problem::ProblemCode;
 use bruit_tls::{crypto_provider, pem_certificates, pem_private_key, validity};
 use rustls::pki_types::CertificateDer;
@@ -171,11 +174,12 @@ impl fmt::Debug for Certificate {
 
 /// Returns the router for a client that sends plain HTTP to a TLS port.
 pub(super) fn plaintext_refusal() -> Router {
-    Router::new().fallback(async || {
-        Problem::new(
-            StatusCode::BAD_REQUEST,
-            ProblemCode::TlsRequired,
-            "this port serves TLS: use https://",
-        )
+    Router::new().fallback(async |mut head: Parts| {
+        let detail = "this port serves TLS: use https://";
+        let mut response =
+            Problem::new(StatusCode::BAD_REQUEST, ProblemCode::TlsRequired, detail).into_response();
+        let caller = Caller::of(&head);
+        Entry::new(&mut head, caller).finish(&mut response);
+        response
     })
 }

@@ -1,18 +1,15 @@
 //! Keeps the API of an agent that has not found its cluster from giving false answers.
 
-use super::{Rule, rules};
+use super::Rule;
 use crate::agent::Agent;
 use crate::contact::Report;
 use axum::body::to_bytes;
-use axum::extract::{Request, State};
-use axum::http::{HeaderValue, Method, StatusCode};
-use axum::middleware::Next;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bruit::lifecycle::{Phase, Status, Wait};
 use bruit_api::health::SEARCHING_HEADER;
 use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_http::Problem;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -45,21 +42,21 @@ pub(crate) async fn await_start(agent: &Agent) {
 /// synced" while it has no contact with its cluster, and adds the cause and the remedy to every
 /// refusal that follows from that.
 pub(super) async fn gate(
-    State(agent): State<Arc<Agent>>,
-    request: Request,
-    next: Next,
+    agent: &Agent,
+    rules: &[Rule],
+    is_get: bool,
+    respond: impl Future<Output: IntoResponse>,
 ) -> Response {
-    let rules = rules(request.uri().path());
     if rules.contains(&Rule::WaitsForCluster) {
-        await_start(&agent).await;
+        await_start(agent).await;
     }
     let before = agent.node.lifecycle();
-    let is_read = request.method() == Method::GET || rules.contains(&Rule::ReadsLiveView);
+    let is_read = is_get || rules.contains(&Rule::ReadsLiveView);
     let reads_live_view = is_read && !rules.contains(&Rule::ReadsStore);
-    let response = next.run(request).await;
+    let response = respond.await.into_response();
     let is_explained = match response.extensions().get::<ProblemCode>() {
         Some(ProblemCode::ReplicaUnavailable | ProblemCode::Joining) => {
-            return explain_search(&agent, response).await;
+            return explain_search(agent, response).await;
         }
         Some(ProblemCode::NotSynced) => true,
         Some(ProblemCode::NoOwner) => before.wait.is_some(),
@@ -75,7 +72,7 @@ pub(super) async fn gate(
     if !is_explained || (before.wait.is_none() && agent.node.lifecycle().wait.is_none()) {
         return response;
     }
-    let detail = cause(&agent)
+    let detail = cause(agent)
         .await
         .unwrap_or_else(|| "the agent had not found its cluster yet; try again".into());
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail).into_response()
@@ -104,15 +101,11 @@ async fn explain_search(agent: &Agent, response: Response) -> Response {
 }
 
 /// Marks the responses of an agent that searches for its cluster, except during an ordinary start.
-pub(super) async fn mark_search(
-    State(agent): State<Arc<Agent>>,
-    mut response: Response,
-) -> Response {
+pub(super) fn mark_search(agent: &Agent, response: &mut Response) {
     let status = agent.node.lifecycle();
     let is_ordinary =
         status.is_listening() || (is_starting(status) && agent.started.elapsed() < HOLD_TIME);
     if status.phase == Phase::Searching && !is_ordinary {
         response.headers_mut().insert(SEARCHING_HEADER, HeaderValue::from_static("true"));
     }
-    response
 }

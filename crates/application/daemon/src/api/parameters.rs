@@ -6,8 +6,7 @@
 
 use axum::Router;
 use axum::extract::{MatchedPath, Query, Request};
-use axum::middleware::{Next, from_fn};
-use axum::response::Response;
+use axum::middleware::map_request;
 use bruit_api::OPENAPI;
 use bruit_http::{Problem, abridge};
 use serde_json::Value;
@@ -41,18 +40,20 @@ static DECLARED: LazyLock<BTreeMap<(String, String), Vec<String>>> = LazyLock::n
 /// Makes the routes of `router` refuse the query parameters that [`OPENAPI`] does not declare for
 /// them.
 pub fn refuse_undeclared_parameters(router: Router) -> Router {
-    router.route_layer(from_fn(check))
+    router.route_layer(map_request(async |route: MatchedPath, mut request: Request| {
+        check(&route, &mut request).map(|()| request)
+    }))
 }
 
-async fn check(route: MatchedPath, mut request: Request, next: Next) -> Result<Response, Problem> {
-    if !route.as_str().starts_with("/v1/") {
-        return Ok(next.run(request).await);
-    }
-    let Some(query) = request.uri().query() else { return Ok(next.run(request).await) };
+/// Refuses the undeclared parameters of one request, and removes the [`CACHE_BUSTER`].
+pub(super) fn check(route: &MatchedPath, request: &mut Request) -> Result<(), Problem> {
+    let (true, Some(query)) = (route.as_str().starts_with("/v1/"), request.uri().query()) else {
+        return Ok(());
+    };
     let method = request.method().as_str().to_lowercase().replace("head", "get");
     // An operation that is not described has no handler, and is answered with 405.
     let Some(declared) = DECLARED.get(&(method, route.as_str().replace("{*", "{"))) else {
-        return Ok(next.run(request).await);
+        return Ok(());
     };
     let kept: Vec<&str> =
         query.split('&').filter(|pair| pair.split('=').next() != Some(CACHE_BUSTER)).collect();
@@ -72,5 +73,5 @@ async fn check(route: MatchedPath, mut request: Request, next: Next) -> Result<R
             abridge(name)
         )));
     }
-    Ok(next.run(request).await)
+    Ok(())
 }

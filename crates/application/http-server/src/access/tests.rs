@@ -1,6 +1,8 @@
 use super::*;
-use crate::{Token, guarded};
+use crate::Token;
 use WithoutToken::{Local, Open, ReadOnly, Refused};
+use axum::Router;
+use axum::extract::Request;
 use axum::routing::{get, post};
 use futures_util::FutureExt;
 use hyper::service::Service;
@@ -75,7 +77,7 @@ impl Client {
                 request = request.header(name, value);
             }
         }
-        let service = TowerToHyperService::new(control.protect(guarded(routes), Requirement::of));
+        let service = TowerToHyperService::new(control.protect(routes, Requirement::of));
         let response = service.call(request.body(Body::empty()).unwrap());
         Box::pin(response.map(|response| response.unwrap().status().as_u16()))
     }
@@ -214,12 +216,4 @@ async fn a_token_adds_to_the_reading_of_a_read_only_server() {
         let client = Client { token: Some(token), ..Client::at(LOCAL) };
         assert_eq!(client.send(&control, line).await, expected, "{line} {token}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn warnings_about_clients_without_a_token_are_limited() {
-    let control = AccessControl::default();
-    assert!(control.may_warn() && !control.may_warn());
-    tokio::time::advance(WARNING_INTERVAL).await;
-    assert!(control.may_warn());
 }

@@ -3,15 +3,14 @@
 use super::function::{AggregateFn, node_value};
 use crate::agent::Agent;
 use crate::settings::normalize_number;
-use axum::Json;
 use axum::extract::State;
 use axum::response::sse::{Event, KeepAlive, Sse};
-use axum::routing;
+use axum::{Extension, Json, routing};
 use bruit::stacks::aggregate::Refused;
 use bruit::{CallError, Filter, Node, Summary, Watch};
 use bruit_api::aggregate::{self as api, Coverage, Gauge, GaugeCount, Gauges, NewGauge};
 use bruit_dashboard::StreamPermit;
-use bruit_http::{Body, JsonResult, Path, Problem, Routes, body_json};
+use bruit_http::{Audit, Body, JsonResult, Path, Problem, Routes, body_json};
 use futures_util::{Stream, stream};
 use serde_json::Value;
 use std::convert::Infallible;
@@ -168,6 +167,7 @@ async fn get(
 /// Sets a gauge on the local node. The value is a JSON number, or a string that contains a number.
 async fn set(
     State(agent): State<Arc<Agent>>,
+    Extension(audit): Extension<Audit>,
     Path(name): Path<String>,
     body: Body,
 ) -> JsonResult<Gauge> {
@@ -185,6 +185,9 @@ async fn set(
         ))
     };
     let number = number.ok_or_else(not_a_number)?;
+    let gauge = name.clone();
+    let before = agent.node.handle().inspect(move |stack| stack.aggregate()?.last(&gauge)).await?;
+    audit.has_changed(before != Some(number));
     agent.node.aggregate().set(&name, number).await.map_err(|error| match error {
         CallError::Aggregate(Refused::Value(_) | Refused::Breach(_)) => {
             Problem::from(error).context(&format!("{name} = {input}"))

@@ -5,11 +5,12 @@ use super::check::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, parse_status
 use super::parameters::Parameters;
 use super::registration::{self, SeparateCheck};
 use crate::features::service::{Local, OtherChecks, Removable};
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::{MethodRouter, put};
 use bruit_api::check::{CheckReport, CheckStatus};
-use bruit_http::{Body, Path, Problem, ProblemCode, body_bytes, body_json};
+use bruit_http::{Audit, Body, Path, Problem, ProblemCode, body_bytes, body_json};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -90,10 +91,13 @@ async fn resume(local: &Local, instance: Option<&str>) -> Done {
 /// Returns the handler that gives a TTL check this status. A note is a public reason, like that
 /// of `bruit service fail`.
 pub(super) fn set_status(status: CheckStatus) -> MethodRouter<Arc<Consul>> {
-    put(move |State(consul): Shared, Path(id): Path<String>, parameters: Parameters| async move {
-        let note = parameters.get("note").unwrap_or_default();
-        report(&consul, &id, CheckReport { status, reason: note.into(), output: note.into() }).await
-    })
+    put(
+        move |State(consul): Shared, Extension(audit), Path::<String>(id), given: Parameters| async move {
+            let note = given.get("note").unwrap_or_default();
+            let result = CheckReport { status, reason: note.into(), output: note.into() };
+            report(&consul, &id, result, &audit).await
+        },
+    )
 }
 
 /// Other fields are skipped without being stored.
@@ -107,6 +111,7 @@ struct Update {
 
 pub(super) async fn update(
     State(consul): Shared,
+    Extension(audit): Extension<Audit>,
     Path(id): Path<String>,
     _: Parameters,
     body: Body,
@@ -119,10 +124,10 @@ pub(super) async fn update(
     let status = parse_status(&status.unwrap_or_default())?;
     let output = output.unwrap_or_default();
     // A reason is logged and gossiped, so it must not come from the output.
-    report(&consul, &id, CheckReport { status, reason: String::new(), output }).await
+    report(&consul, &id, CheckReport { status, reason: String::new(), output }, &audit).await
 }
 
 /// Reports the result of the TTL check with this id. After a 404, clients register again.
-async fn report(consul: &Consul, id: &str, report: CheckReport) -> Done {
-    Local::of(&consul.agent).report_check(id, report).await.map(drop)
+async fn report(consul: &Consul, id: &str, report: CheckReport, audit: &Audit) -> Done {
+    Local::of(&consul.agent).report_check(id, report, audit).await.map(drop)
 }

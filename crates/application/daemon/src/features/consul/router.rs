@@ -13,7 +13,7 @@ use axum::routing::{delete, get, put};
 use bruit_api::access::{Requirement, Scope};
 use bruit_api::check::CheckStatus;
 use bruit_api::problem::ProblemDetails;
-use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes, abridge, restricted};
+use bruit_http::{MAX_BODY, Problem, ProblemCode, Routes, abridge};
 use std::sync::Arc;
 
 /// Returns the routes of Consul's API.
@@ -78,7 +78,7 @@ pub(super) fn router(consul: Arc<Consul>) -> Router {
     let router = bruit_http::router(routes(), consul)
         .fallback(refuse)
         .method_not_allowed_fallback(refuse_method);
-    access.protect(restricted(router), requirement).layer(from_fn(adapt))
+    access.protect_blocking(router, requirement).layer(from_fn(adapt))
 }
 
 /// Returns the router of an agent that is still loading its data directory.

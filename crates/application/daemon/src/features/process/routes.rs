@@ -6,13 +6,14 @@ use crate::features::lifecycle::BOOTSTRAP_MODES;
 use crate::metrics;
 use crate::reload::Refused;
 use crate::settings::{ENCRYPT_MODES, MEMBERSHIPS, PROFILES, listing, log_filter, word};
+use axum::Extension;
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing;
 use bruit_api::process::{self as api, Info, LogFilter, NewLogFilter, Reloaded};
 use bruit_dashboard::{census, unix_ms};
-use bruit_http::{Body, JsonResult, Problem, Routes, body_json};
+use bruit_http::{Body, Caller, JsonResult, Problem, Routes, body_json};
 use std::sync::Arc;
 use tracing::info;
 
@@ -83,11 +84,16 @@ async fn reload(State(agent): State<Arc<Agent>>) -> JsonResult<Reloaded> {
 }
 
 /// Changes the log filter until the `log` setting changes or the agent restarts.
-async fn set_log(State(agent): State<Arc<Agent>>, body: Body) -> JsonResult<LogFilter> {
+async fn set_log(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    body: Body,
+) -> JsonResult<LogFilter> {
     let NewLogFilter { filter } = body_json(&body)?;
     let filter =
         log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
-    agent.log.set(filter.clone());
-    info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
+    // The new filter may hide both this line and that of the request.
+    info!(target: "bruit::agent::api::change", filter = filter.text, by = %caller, "log filter changed");
+    agent.log.set(filter);
     Ok(Json(LogFilter { filter: agent.log.filter() }))
 }

@@ -5,14 +5,14 @@ use super::refusal::{Refusal, refused};
 use super::registry::Checks;
 use super::{Local, Removable};
 use crate::agent::Agent;
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use bruit::text::name_some;
 use bruit_api::check::{Check, CheckReport, CheckStatus, LocalCheck, LocalChecks, OwnerQuery};
 use bruit_api::service::{FailureReport, LocalService, NodeDrain, ReportQuery};
 use bruit_http::{
-    Audience, Body, JsonResult, Path, Problem, ProblemCode, Query, body_bytes, body_json,
+    Audience, Audit, Body, JsonResult, Path, Problem, ProblemCode, Query, body_bytes, body_json,
 };
 use std::sync::Arc;
 
@@ -71,20 +71,17 @@ pub(super) async fn resume_node(State(agent): State<Arc<Agent>>) -> JsonResult<N
 
 pub(super) async fn pass(
     State(agent): State<Arc<Agent>>,
+    Extension(audit): Extension<Audit>,
     Path(id): Path<String>,
     Query(query): Query<ReportQuery>,
 ) -> Answer {
-    set_status(
-        &agent,
-        &id,
-        query,
-        CheckReport { status: CheckStatus::Passing, ..CheckReport::default() },
-    )
-    .await
+    let report = CheckReport { status: CheckStatus::Passing, ..CheckReport::default() };
+    set_status(&agent, &id, query, report, &audit).await
 }
 
 pub(super) async fn fail(
     State(agent): State<Arc<Agent>>,
+    Extension(audit): Extension<Audit>,
     Path(id): Path<String>,
     Query(query): Query<ReportQuery>,
     body: Body,
@@ -93,25 +90,32 @@ pub(super) async fn fail(
         if body_bytes(&body)?.is_empty() { FailureReport::default() } else { body_json(&body)? };
     let reason = given.reason.unwrap_or_default();
     let report = CheckReport { status: CheckStatus::Failing, output: reason.clone(), reason };
-    set_status(&agent, &id, query, report).await
+    set_status(&agent, &id, query, report, &audit).await
 }
 
-async fn set_status(agent: &Agent, id: &str, query: ReportQuery, report: CheckReport) -> Answer {
+async fn set_status(
+    agent: &Agent,
+    id: &str,
+    query: ReportQuery,
+    report: CheckReport,
+    audit: &Audit,
+) -> Answer {
     let local = Local::of(agent);
     let id = &local.resolve(id.into());
-    local.report(id, Checks::OfInstance(query.check), report).await?;
+    local.report(id, Checks::OfInstance(query.check), report, audit).await?;
     local.get(id).await.map(Json)
 }
 
 pub(super) async fn report(
     State(agent): State<Arc<Agent>>,
+    Extension(audit): Extension<Audit>,
     Path(id): Path<String>,
     Query(query): Query<ReportQuery>,
     body: Body,
 ) -> JsonResult<LocalChecks> {
     let local = Local::of(&agent);
     local
-        .report(&local.resolve(id), Checks::OfInstance(query.check), body_json(&body)?)
+        .report(&local.resolve(id), Checks::OfInstance(query.check), body_json(&body)?, &audit)
         .await
         .map(list)
 }
@@ -153,10 +157,11 @@ pub(super) async fn remove_check(
 
 pub(super) async fn report_check(
     State(agent): State<Arc<Agent>>,
+    Extension(audit): Extension<Audit>,
     Path(id): Path<String>,
     body: Body,
 ) -> JsonResult<LocalChecks> {
-    Local::of(&agent).report_check(&id, body_json(&body)?).await.map(list)
+    Local::of(&agent).report_check(&id, body_json(&body)?, &audit).await.map(list)
 }
 
 fn list(checks: Vec<LocalCheck>) -> Json<LocalChecks> {

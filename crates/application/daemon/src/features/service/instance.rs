@@ -19,7 +19,7 @@ pub(super) struct LocalInstance {
     listed: Vec<Running>,
     /// The checks that were registered separately.
     pub(super) separate: Vec<Running>,
-    registered: Instant,
+    pub(super) registered: Instant,
 }
 
 impl LocalInstance {

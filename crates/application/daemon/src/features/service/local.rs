@@ -6,14 +6,14 @@ use super::check_state::{Outcome, Verdict};
 use super::definition::Definition;
 use super::output;
 use super::refusal::{Refusal, refused};
-use super::registry::{Changed, Checks, Registry};
+use super::registry::{Changed, Checks, Registry, Reported};
 use super::running::{REPORTED_WARNING, Running};
 use super::table::{OtherChecks, Removable};
 use crate::agent::Agent;
 use bruit::service::{Service, ServiceError};
 use bruit_api::check::{self as api, CheckReport, CheckStatus, LocalCheck, MAX_OUTPUT_BYTES};
 use bruit_api::service::{LocalService, NodeDrain, Registration};
-use bruit_http::{Audience, Problem, abridge};
+use bruit_http::{Audience, Audit, Problem, abridge};
 use std::sync::Arc;
 
 /// The instances of an agent at one moment.
@@ -192,8 +192,9 @@ impl Local {
         &self,
         id: &str,
         report: CheckReport,
+        audit: &Audit,
     ) -> Result<Vec<LocalCheck>, Problem> {
-        self.report(id, Checks::WithId, report).await
+        self.report(id, Checks::WithId, report, audit).await
     }
 
     pub(super) async fn report(
@@ -201,11 +202,14 @@ impl Local {
         id: &str,
         checks: Checks,
         report: CheckReport,
+        audit: &Audit,
     ) -> Result<Vec<LocalCheck>, Problem> {
         let outcome = outcome(&report)?;
         let reported =
             self.run(id, |registry, id| async move { registry.report(&id, checks, outcome).await });
-        Ok(describe(&reported.await?))
+        let Reported { checks, has_new_verdict } = reported.await?;
+        audit.has_changed(has_new_verdict);
+        Ok(describe(&checks))
     }
 
     pub(crate) async fn set_node_draining(&self, is_draining: bool) -> Result<NodeDrain, Problem> {

@@ -49,6 +49,12 @@ pub(super) struct Changed {
     pub(super) has_replaced: bool,
 }
 
+/// The checks that have taken a report.
+pub(super) struct Reported {
+    pub(super) checks: Vec<Running>,
+    pub(super) has_new_verdict: bool,
+}
+
 /// The services of a running agent.
 pub(crate) struct Registry {
     pub(super) services: Services,
@@ -123,18 +129,22 @@ impl Registry {
         let _changing = self.changing.lock().await;
         let id = definition.id().to_owned();
         let listed = definition.checks.len();
-        let previous = self.table().clone();
-        self.commit(|table| table.register(Arc::new(definition), merge)).await?;
-        if let Some(error) = self.publish().await.remove(&id) {
-            self.install(previous).await;
-            return Err(Refusal::Node(error));
+        let has_replaced = self.table().instances.contains_key(&id);
+        let is_repeated = self.table().repeat(&definition, merge);
+        if !is_repeated {
+            let previous = self.table().clone();
+            self.commit(|table| table.register(Arc::new(definition), merge)).await?;
+            if let Some(error) = self.publish().await.remove(&id) {
+                self.install(previous).await;
+                return Err(Refusal::Node(error));
+            }
         }
         if merge.is_some() {
             for check in self.table().get(&id)?.checks().take(listed) {
                 check.renew();
             }
         }
-        Ok(Changed { has_replaced: previous.instances.contains_key(&id), ..self.current(&id)? })
+        Ok(Changed { has_replaced, ..self.current(&id)? })
     }
 
     /// Adds a check to an instance, or to the node.
@@ -199,14 +209,14 @@ impl Registry {
         .await
     }
 
-    /// Reports the result of TTL checks, and returns them. Like the result of any check, it takes
-    /// effect even if the disk fails.
+    /// Reports the result of TTL checks. Like the result of any check, it takes effect even if the
+    /// disk fails.
     pub(super) async fn report(
         &self,
         id: &str,
         checks: Checks,
         outcome: Outcome,
-    ) -> Result<Vec<Running>, Refusal> {
+    ) -> Result<Reported, Refusal> {
         let selected = self.select(id, checks)?;
         let mut has_new_status = false;
         let mut has_new_verdict = false;
@@ -231,7 +241,7 @@ impl Registry {
             // `keep_saved` logs a failure and retries.
             _ = self.flush().await;
         }
-        Ok(selected)
+        Ok(Reported { checks: selected, has_new_verdict })
     }
 
     /// Returns the TTL checks to which a report applies, of which there is at least one.

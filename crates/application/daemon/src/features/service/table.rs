@@ -12,6 +12,7 @@ use super::target::Reach;
 use bruit::service::{MAX_REASON_LEN, NodeCheck, Service, Status, check_capacity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::time::Instant;
 use tracing::warn;
 
 /// The maximum number of registered checks: five for each instance of a full node. Their outputs
@@ -155,6 +156,23 @@ impl Table {
         }
         check_ids.iter().try_for_each(|id| self.refuse_shared_with_node(id))?;
         self.verify_limits(Some(&id))
+    }
+
+    /// Takes a registration in place, if [`register`](Self::register) would change nothing but its
+    /// time. Returns whether it has.
+    pub(super) fn repeat(&mut self, definition: &Definition, merge: Option<OtherChecks>) -> bool {
+        let ids: Vec<String> = definition.check_ids().collect();
+        let takes_over = merge.is_some()
+            && self.checks().filter(|check| ids.contains(&check.placed.id)).count() != ids.len();
+        let Some(old) = self.instances.get_mut(definition.id()) else { return false };
+        let removes = merge == Some(OtherChecks::Remove)
+            && (!old.separate.is_empty()
+                || old.drain.as_ref().is_some_and(|note| !note.is_empty()));
+        if old.source != Source::Api || *old.definition != *definition || takes_over || removes {
+            return false;
+        }
+        old.registered = Instant::now();
+        true
     }
 
     pub(super) fn insert(&mut self, definition: Arc<Definition>, source: Source) {
@@ -402,5 +420,29 @@ mod tests {
             let refusal = register(table, "last", checks, None);
             assert!(matches!(refusal, Err(Refusal::CheckLimit { limit, .. }) if limit == expected));
         }
+    }
+
+    #[tokio::test]
+    async fn a_registration_is_repeated_only_if_it_would_change_nothing() {
+        let table = &mut Table::new(Reach::Anywhere);
+        let definition = |port: u16| {
+            let checks = json!([{ "id": "c", "ttl_ms": 1000 }]);
+            let registration = serde_json::from_value(json!({ "port": port, "checks": checks }));
+            Definition::new("a", registration.unwrap()).unwrap()
+        };
+        let repeats = |table: &mut Table, port| {
+            [None, Some(OtherChecks::Keep), Some(OtherChecks::Remove)]
+                .map(|merge| table.repeat(&definition(port), merge))
+        };
+        assert_eq!(repeats(table, 1), [false; 3]);
+        table.register(Arc::new(definition(1)), None).unwrap();
+        assert_eq!([repeats(table, 1), repeats(table, 2)], [[true; 3], [false; 3]]);
+        table.get_mut("a").unwrap().drain = Some("maintenance".into());
+        assert_eq!(repeats(table, 1), [true, true, false]);
+        register(table, "b", json!([{ "id": "c", "ttl_ms": 1000, "movable": true }]), None)
+            .unwrap();
+        assert_eq!(repeats(table, 1), [true, false, false]);
+        table.insert(Arc::new(definition(1)), Source::Settings);
+        assert_eq!(repeats(table, 1), [false; 3]);
     }
 }

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bruit::CallError;
 use bruit::kv::{DeletePrefix, MAX_VALUE, Refused, Write};
-use bruit_http::{Caller, Path, Problem, body_bytes};
+use bruit_http::{Audit, Caller, Path, Problem, body_bytes};
 use std::sync::Arc;
 
 const MISSING_KEY: &str = "Missing key name";
@@ -133,6 +133,7 @@ pub(in crate::features::consul) async fn put(
 pub(in crate::features::consul) async fn delete(
     State(consul): State<Arc<Consul>>,
     Extension(caller): Extension<Caller>,
+    Extension(audit): Extension<Audit>,
     Key(key): Key,
     parameters: Parameters,
 ) -> Result<Response, Problem> {
@@ -146,6 +147,7 @@ pub(in crate::features::consul) async fn delete(
     await_start(&consul.agent).await;
     let store = consul.agent.node.kv();
     if parameters.has("recurse") {
+        audit.prefix(&key);
         store.delete_prefix(DeletePrefix::new(key)).await.map_err(|error| {
             Problem::from(error.source)
                 .context(&format!("only {} keys were deleted", error.deleted))

@@ -13,7 +13,7 @@ use axum::{Extension, Json};
 use bruit::CallError;
 use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
 use bruit_api::kv::{self as api, AckQuery, Batch, DeleteQuery, Deleted, TtlQuery};
-use bruit_http::{Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, body_bytes};
+use bruit_http::{Audit, Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, body_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -137,12 +137,14 @@ fn either<T: PartialEq + std::fmt::Debug>(
 pub(super) async fn write(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
+    Extension(audit): Extension<Audit>,
     Query(query): Query<AckQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
     Conditions::refuse(&headers)?;
     let Batch { changes, ack, wait } = body::batch(body)?;
+    audit.keys(changes.iter().map(|change| change.key.as_str()));
     changes.iter().try_for_each(|change| caller.require_key(&change.key))?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
@@ -161,12 +163,14 @@ pub(super) async fn write(
 pub(super) async fn remove_prefix(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
+    Extension(audit): Extension<Audit>,
     Query(query): Query<DeleteQuery>,
     Query(AckQuery { ack, wait }): Query<AckQuery>,
     headers: HeaderMap,
 ) -> JsonResult<Deleted> {
     Conditions::refuse(&headers)?;
     let DeleteQuery { prefix, all, mut after, limit } = query;
+    audit.prefix(&prefix);
     caller.require_key(&prefix)?;
     let mut batch = match (prefix.is_empty(), all) {
         (false, false) => DeletePrefix::new(prefix),
