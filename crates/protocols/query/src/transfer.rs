@@ -6,7 +6,8 @@ use bruit_proto::{Duration, PeerId, Wire};
 
 /// The time that an attempt gets beyond its expected duration. Requests and answers are idempotent,
 /// so early attempts allow for one retransmitted segment (200 ms), but are abandoned before TCP
-/// would retransmit a lost SYN (1 s).
+/// would retransmit a lost SYN (1 s). A member's first open connection outlives the attempt, so one
+/// that stalls for longer still gets the message.
 const SLACK: Backoff = Backoff::new(Duration::from_millis(300), Duration::from_secs(5));
 const ATTEMPTS_PER_SLACK: u32 = 8;
 /// An attempt takes three round trips: to connect, for the encryption handshake, and for the

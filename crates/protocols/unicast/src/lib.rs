@@ -10,9 +10,12 @@
 //!
 //! **Kept connections.** A sender follows its first message to a peer with an offer to keep the
 //! connection. Once it is accepted, all messages to that peer share the connection, and are
-//! acknowledged in order. It closes when it has been idle for [`IDLE_TIMEOUT`], when a message
-//! times out, or when the peer's membership changes. A message that finds no kept connection gets
-//! one of its own.
+//! acknowledged in order. It closes when it has been idle or silent for [`IDLE_TIMEOUT`], or when
+//! the peer's membership changes. A message that finds no kept connection gets one of its own.
+//!
+//! **Slow peers.** However short the timeouts of its messages, a peer has one connection that is
+//! given [`ACK_TIMEOUT`] once it is open. If that is the kept one, its messages still time out, so
+//! that their senders can turn to other peers, but they are delivered when the peer resumes.
 
 mod inbound;
 mod link;
@@ -38,8 +41,8 @@ pub const ACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of messages that a node has in flight: a quarter of the streams that it may
 /// open, and up to 2 MiB.
 pub const MAX_PENDING: usize = 64;
-/// How long an unused connection is kept. It is half of the time after which the receiver would
-/// drop it.
+/// How long a connection is kept that is unused, or on which nothing is acknowledged. It is half of
+/// the time after which the receiver would drop it.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of peers to which a node keeps a connection: a quarter of the streams that it
 /// may open.
@@ -91,7 +94,7 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Timer {
-    /// A message on a kept connection has timed out, or the connection is idle.
+    /// A message has timed out, or a kept connection is idle.
     Deadline,
     /// The inbound connections that are not kept are due to be closed.
     Close,
@@ -99,11 +102,19 @@ pub enum Timer {
     Acknowledge,
 }
 
+/// A message that waits for its own connection.
+#[derive(Debug)]
+struct Unsent {
+    message: DirectMessage,
+    /// When the attempt to connect is abandoned, if that is before the stream's own deadline.
+    connect_by: Option<Time>,
+}
+
 /// The direct message protocol of one node.
 #[derive(Debug, Default)]
 pub struct Unicast {
     /// The messages whose own connections are not open yet.
-    unsent: Vec<(StreamId, DirectMessage)>,
+    unsent: BTreeMap<StreamId, Unsent>,
     pending: BTreeSet<StreamId>,
     /// The messages in flight that do not count towards [`MAX_PENDING`].
     unmetered: BTreeSet<StreamId>,
@@ -139,8 +150,8 @@ impl Unicast {
     }
 
     /// Sends a message like [`send`](Unicast::send), for a protocol that limits its own messages in
-    /// flight. It does not count towards [`MAX_PENDING`], and its acknowledgement must arrive
-    /// within `timeout`.
+    /// flight. It does not count towards [`MAX_PENDING`], and fails after `timeout` unless it has
+    /// an open connection of its own to a peer without a kept one.
     ///
     /// # Errors
     /// [`Undelivered`] if the message is too large or `to` is not a live peer. Nothing is sent
@@ -194,27 +205,31 @@ impl Unicast {
     ) -> StreamId {
         let deadline = cx.now + timeout;
         let has_room = self.links.len() < MAX_KEPT_CONNECTIONS;
-        let id = match self.links.get_mut(&to) {
+        match self.links.get_mut(&to) {
             Some(link) if link.is_usable(cx.now) => {
                 self.shared += 1;
                 let id = StreamId(FIRST_SHARED_ID + self.shared);
                 link.push(cx, InFlight { id, deadline, unsent: Some(message) });
+                self.arm(cx, Some(deadline));
                 id
             }
             None if has_room => {
                 let id = cx.open(to, Class::Bulk, IDLE_TIMEOUT + ACK_TIMEOUT);
-                self.links
-                    .insert(to, Link::new(id, InFlight { id, deadline, unsent: Some(message) }));
+                let first = InFlight { id, deadline, unsent: Some(message) };
+                let link = self.links.entry(to).or_insert(Link::new(id, cx.now, first));
+                let deadline = link.next_deadline();
+                self.arm(cx, deadline);
                 id
             }
-            _ => {
-                let id = cx.open(to, Class::Ask, timeout);
-                self.unsent.push((id, message));
-                return id;
+            link => {
+                let limit = if link.is_some() { timeout } else { timeout.max(ACK_TIMEOUT) };
+                let id = cx.open(to, Class::Ask, limit);
+                let connect_by = (timeout < limit).then_some(deadline);
+                self.unsent.insert(id, Unsent { message, connect_by });
+                self.arm(cx, connect_by);
+                id
             }
-        };
-        self.arm(cx, Some(deadline));
-        id
+        }
     }
 
     fn arm(&mut self, cx: &mut Context<'_, Self>, at: Option<Time>) {
@@ -278,8 +293,14 @@ impl Unicast {
         for message in expired {
             self.fail(cx, message.id, message.unsent.is_some());
         }
+        for (stream, unsent) in &mut self.unsent {
+            if unsent.connect_by.take_if(|at| *at <= cx.now).is_some() {
+                cx.close(*stream);
+            }
+        }
         self.armed = None;
-        self.arm(cx, self.links.values().filter_map(Link::next_deadline).min());
+        let connecting = self.unsent.values().filter_map(|unsent| unsent.connect_by);
+        self.arm(cx, self.links.values().filter_map(Link::next_deadline).chain(connecting).min());
     }
 
     fn fail(&mut self, cx: &mut Context<'_, Self>, id: StreamId, is_unsent: bool) {
@@ -360,15 +381,15 @@ impl Protocol for Unicast {
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
-        let unsent = self.unsent.extract_if(.., |(id, _)| *id == stream).next();
+        let unsent = self.unsent.remove(&stream);
         match (event, self.link_on(stream), unsent) {
             (StreamEvent::Opened, Some((_, link)), _) => {
                 link.on_opened(cx);
                 link.close_if_done(cx);
             }
-            (StreamEvent::Opened, None, Some((_, direct))) => {
+            (StreamEvent::Opened, None, Some(Unsent { message, .. })) => {
                 // The write cannot fail: the largest message fits in an empty stream buffer.
-                _ = cx.write(stream, Message::Direct(direct));
+                _ = cx.write(stream, Message::Direct(message));
                 cx.close(stream);
             }
             (StreamEvent::Opened, None, None) => {}

@@ -35,17 +35,17 @@ pub(crate) struct Link {
     /// The messages in the order of their acknowledgements. One that has timed out after it was
     /// written leaves a gap.
     queue: VecDeque<Option<InFlight>>,
-    /// When the connection is retired, unless it is used again.
+    /// When the connection is retired, unless an acknowledgement arrives or it ceases to be idle.
     retire_at: Time,
 }
 
 impl Link {
-    pub(crate) fn new(stream: StreamId, first: InFlight) -> Link {
+    pub(crate) fn new(stream: StreamId, now: Time, first: InFlight) -> Link {
         Link {
             stream,
             stage: Stage::Offering,
             is_open: false,
-            retire_at: first.deadline,
+            retire_at: now + IDLE_TIMEOUT,
             queue: [Some(first)].into(),
         }
     }
@@ -60,7 +60,9 @@ impl Link {
 
     /// Adds a message to a [usable](Link::is_usable) connection.
     pub(crate) fn push(&mut self, cx: &mut Context<'_, Unicast>, message: InFlight) {
-        self.retire_at = cx.now + IDLE_TIMEOUT;
+        if self.queue.is_empty() {
+            self.retire_at = cx.now + IDLE_TIMEOUT;
+        }
         self.queue.push_back(Some(message));
         let stream = self.stream;
         self.write(|message| cx.write(stream, message));
@@ -104,10 +106,8 @@ impl Link {
 
     /// Handles an acknowledgement. Returns the message that it completes, if any.
     pub(crate) fn on_ack(&mut self, now: Time) -> Option<StreamId> {
-        if self.stage == Stage::Offering {
-            // An acceptance is in the same frame as the first acknowledgement.
-            self.retire_at = now;
-        }
+        // An acceptance is in the same frame as the first acknowledgement.
+        self.retire_at = if self.stage == Stage::Offering { now } else { now + IDLE_TIMEOUT };
         let is_written = self.queue.front()?.as_ref().is_none_or(|first| first.unsent.is_none());
         if !is_written {
             return None;
@@ -121,8 +121,8 @@ impl Link {
         }
     }
 
-    /// Returns the messages whose time is up. The connection is then retired, because it may be
-    /// broken.
+    /// Returns the messages whose time is up. An open connection outlives them, because a peer
+    /// that is merely slow would take even longer to accept a new one.
     pub(crate) fn expire(&mut self, now: Time) -> Vec<InFlight> {
         let mut expired = Vec::new();
         self.queue.retain_mut(|entry| {
@@ -133,7 +133,7 @@ impl Link {
             expired.push(message);
             leaves_gap
         });
-        if !expired.is_empty() || self.retire_at <= now {
+        if self.retire_at <= now || (!self.is_open && self.queue.is_empty()) {
             self.retire();
         }
         expired

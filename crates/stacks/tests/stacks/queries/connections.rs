@@ -96,7 +96,6 @@ fn query_without_grace_ends_at_its_timeout() {
 }
 
 #[test]
-#[ignore = "known failure: one late acknowledgement retires the connection"]
 fn connection_outlives_the_stalls_of_its_member() {
     let mut cluster = connected();
     let before = cluster.world.total_traffic().dials;
