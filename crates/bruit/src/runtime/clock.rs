@@ -3,13 +3,21 @@
 //! Tokio's clock stops during a suspend, while TTLs run out and events age on the other nodes. With
 //! that time added, a suspend is a pause of the process, which every protocol handles. The wall
 //! clock plays no part, so setting it has no effect.
+//!
+//! Tokio rounds every sleep up to a millisecond. A timer without a delay is due a microsecond after
+//! it was set, so the node's time skips to it instead, and then stands until the clock catches up.
 
 use crate::runtime::platform::Platform;
+use bruit_node::MIN_TIMER_DELAY;
 use bruit_proto::Time;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// How far a node's time may skip ahead of the clock. Timers that keep setting each other then wait,
+/// so that a paused clock can advance.
+const MAX_LEAD: Duration = Duration::from_micros(100);
 
 /// The clock of one node, shared by its task and its handles.
 pub(crate) struct Clock {
@@ -17,11 +25,18 @@ pub(crate) struct Clock {
     epoch: Instant,
     /// The platform's suspended time at the epoch.
     suspended_before: Duration,
+    /// The latest time that has been skipped to, in microseconds.
+    skipped_to: AtomicU64,
 }
 
 impl Clock {
     pub(crate) fn start(platform: Arc<dyn Platform>) -> Clock {
-        Clock { epoch: Instant::now(), suspended_before: platform.suspended_time(), platform }
+        Clock {
+            epoch: Instant::now(),
+            suspended_before: platform.suspended_time(),
+            skipped_to: AtomicU64::new(0),
+            platform,
+        }
     }
 
     pub(crate) fn now(&self) -> Time {
@@ -35,6 +50,21 @@ impl Clock {
 
     /// Returns the current time, given a reading of [`suspended`](Clock::suspended).
     pub(crate) fn now_with(&self, suspended: Duration) -> Time {
+        self.read(suspended).max(Time(self.skipped_to.load(Ordering::Relaxed)))
+    }
+
+    /// Returns whether `deadline` has come, and skips to it if it is only the minimum delay away.
+    pub(crate) fn reach(&self, deadline: Time, suspended: Duration) -> bool {
+        let reading = self.read(suspended);
+        let now = reading.max(Time(self.skipped_to.load(Ordering::Relaxed)));
+        let is_due = deadline <= (now + MIN_TIMER_DELAY).min(reading + MAX_LEAD);
+        if is_due {
+            self.skipped_to.fetch_max(deadline.0, Ordering::Relaxed);
+        }
+        is_due
+    }
+
+    fn read(&self, suspended: Duration) -> Time {
         Time::ZERO + self.epoch.elapsed() + self.missed(suspended)
     }
 

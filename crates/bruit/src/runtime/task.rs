@@ -181,11 +181,11 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             self.execute_outputs();
             self.publish_mismatches();
             self.log_failures();
-            self.arm();
-            if more {
+            let is_due = self.is_due();
+            if more || is_due {
                 tokio::task::yield_now().await;
             }
-            let wake = poll_fn(|cx| self.poll_wake(cx)).await;
+            let wake = poll_fn(|cx| self.poll_wake(cx, is_due)).await;
             let started = Instant::now();
             more = match wake {
                 // Read multicast first, so that gossip copies of the same events are recognised as
@@ -215,20 +215,30 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                     false
                 }
                 Wake::Accepted(result) => self.accept(result),
-                Wake::WrittenAhead | Wake::Deadline => false,
+                Wake::WrittenAhead => false,
+                Wake::Deadline => {
+                    // Timers may have become due during a suspend.
+                    self.now();
+                    false
+                }
             };
-            let now = self.now();
-            if self.node.deadline().is_some_and(|(at, _)| at <= now.mono) {
+            if self.is_due() {
+                let now = self.now();
                 self.node.tick(now);
             }
             more |= started.elapsed() >= LONG_TURN;
         }
     }
 
+    /// Returns whether the node's deadline has come.
+    fn is_due(&self) -> bool {
+        self.node.deadline().is_some_and(|(at, _)| self.clock.reach(at, self.suspended))
+    }
+
     /// Polls the inputs before the timer, so that a reply that arrived in time is handled before
     /// its timeout even if the task runs late. The inputs are polled round-robin, so that a flood
     /// on one cannot starve the others.
-    fn poll_wake(&mut self, cx: &mut Context<'_>) -> Poll<Wake<P>> {
+    fn poll_wake(&mut self, cx: &mut Context<'_>, is_due: bool) -> Poll<Wake<P>> {
         if self.write_ahead.poll_progress(cx).is_ready() {
             return Poll::Ready(Wake::WrittenAhead);
         }
@@ -247,6 +257,10 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                 return wake;
             }
         }
+        if is_due {
+            return Poll::Ready(Wake::Deadline);
+        }
+        self.arm();
         match self.armed {
             Some(_) if self.timer.as_mut().poll(cx).is_ready() => {
                 self.armed = None;
@@ -347,7 +361,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             self.execute_outputs();
             bytes += self.handle_connection_event(stream, report);
         }
-        bytes > 0
+        bytes >= MAX_STREAM_BYTES_PER_TURN
     }
 
     /// Returns the number of bytes that the connection has received or sent.

@@ -102,6 +102,28 @@ fn paused_node_is_notified_of_the_pause_on_resume() {
 }
 
 #[test]
+fn timers_without_a_delay_run_at_once_and_do_not_stop_the_clock() {
+    in_simulation(async || {
+        let a = probe("127.0.0.1:0").await;
+        let start = tokio::time::Instant::now();
+        let before = a.now();
+        a.command(|p, cx| p.count_down(cx, 10)).await.unwrap();
+        for _ in 0..100 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(a.inspect(|p| p.countdown).await, Ok(0));
+        assert_eq!(
+            (start.elapsed(), a.now().since(before)),
+            (Duration::ZERO, Duration::from_micros(10))
+        );
+
+        a.command(|p, cx| p.count_down(cx, u64::MAX)).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        assert!(a.now().since(before) < Duration::from_millis(7));
+    });
+}
+
+#[test]
 fn a_stopped_node_frees_its_port() {
     in_simulation(async || {
         let a = probe("127.0.0.1:0").await;

@@ -23,7 +23,7 @@ const UNCONNECTED_FAILURE_DELAY: Duration = Duration::from_millis(1);
 
 /// The minimum timer delay. With a delay of zero, two timers that set each other would stop time
 /// from advancing.
-const MIN_TIMER_DELAY: Duration = Duration::from_micros(1);
+pub const MIN_TIMER_DELAY: Duration = Duration::from_micros(1);
 
 /// Collects the effects of the protocol's turns during one call into the node, until the call is
 /// settled.

@@ -58,6 +58,7 @@ pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, M
 /// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
 pub use counters::{Counters, Dropped, Group, MAX_REASONS, TransportCounters};
+pub use effect_sink::MIN_TIMER_DELAY;
 pub use failures::Failure;
 pub use mismatches::MAX_MISMATCHES;
 pub use node::{Node, PAUSE_THRESHOLD};

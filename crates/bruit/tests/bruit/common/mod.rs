@@ -60,11 +60,19 @@ pub(crate) enum Event {
 pub(crate) struct Probe {
     received: usize,
     to_send: Option<(StreamId, usize)>,
+    /// The number of timers without a delay that have yet to fire.
+    pub(crate) countdown: u64,
 }
 
 impl Probe {
     pub(crate) fn ping(&mut self, cx: &mut Context<'_, Self>, to: PeerId, n: u64) {
         cx.send(to, Message::Ping(n));
+    }
+
+    /// Starts a chain of timers, each of which sets the next without a delay.
+    pub(crate) fn count_down(&mut self, cx: &mut Context<'_, Self>, timers: u64) {
+        self.countdown = timers;
+        cx.set((), Duration::ZERO);
     }
 
     /// Sends a blob of `bytes` bytes over a stream.
@@ -104,7 +112,8 @@ impl Protocol for Probe {
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, (): ()) {
-        cx.set((), Duration::from_millis(100));
+        self.countdown = self.countdown.saturating_sub(1);
+        cx.set((), Duration::from_millis(if self.countdown > 0 { 0 } else { 100 }));
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, _: StreamId, event: StreamEvent) {
