@@ -216,8 +216,8 @@ impl Loaded {
     }
 }
 
-/// Loads all layers, and reports their errors together. On a reload, `running` describes the running
-/// agent.
+/// Loads all layers, and reports their errors together. On a reload, `running` describes the
+/// running agent.
 pub fn load(options: &AgentOptions, running: Option<&Running>) -> Result<Loaded, Faults> {
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));

@@ -85,6 +85,9 @@ impl Parser<'_> {
         let mut all: Vec<_> = table.iter().collect();
         all.sort_by_key(|(word, _)| word.span().start);
         for (word, value) in all {
+            if self.faults.is_full() {
+                return;
+            }
             let name = format!("{section}{}", word.get_ref());
             let at = self.at(word.span());
             match (SETTINGS.iter().find(|k| same_name(k.name, &name)), value.get_ref()) {
@@ -169,7 +172,8 @@ impl Parser<'_> {
             let start = tag(&name, "");
             let message = match scalar_text(self.text, value) {
                 _ if name.is_empty() => "a tag name must not be empty".into(),
-                _ if texts.iter().any(|text| text.starts_with(&start)) => {
+                // TOML itself refuses any other repeated key.
+                _ if name.contains('.') && texts.iter().any(|text| text.starts_with(&start)) => {
                     format!("the tag `{name}` is set twice")
                 }
                 Some(text) => {

@@ -91,13 +91,11 @@ async fn resume(local: &Local, instance: Option<&str>) -> Done {
 /// Returns the handler that gives a TTL check this status. A note is a public reason, like that
 /// of `bruit service fail`.
 pub(super) fn set_status(status: CheckStatus) -> MethodRouter<Arc<Consul>> {
-    put(
-        move |State(consul): Shared, Extension(audit), Path::<String>(id), given: Parameters| async move {
-            let note = given.get("note").unwrap_or_default();
-            let result = CheckReport { status, reason: note.into(), output: note.into() };
-            report(&consul, &id, result, &audit).await
-        },
-    )
+    put(move |State(consul): Shared, Extension(audit), Path::<String>(id), given: Parameters| {
+        let note = given.get("note").unwrap_or_default();
+        let result = CheckReport { status, reason: note.into(), output: note.into() };
+        async move { report(&consul, &id, result, &audit).await }
+    })
 }
 
 /// Other fields are skipped without being stored.

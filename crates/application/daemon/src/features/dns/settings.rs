@@ -40,8 +40,13 @@ pub(super) const SETTINGS: &[Setting] = &[
     .flag("--dns-max-addresses", "COUNT")
     .default("0")
     .takes("a number, or `0` for all")
-    .reloads(|s, new| s.edit::<DnsSettings>().max_addresses = new.get::<DnsSettings>().max_addresses)
-    .help("Answer an A or AAAA query for a service with a random sample of at most this many addresses"),
+    .reloads(|s, new| {
+        s.edit::<DnsSettings>().max_addresses = new.get::<DnsSettings>().max_addresses
+    })
+    .help(
+        "Answer an A or AAAA query for a service with a random sample of at most this many \
+         addresses",
+    ),
     Setting::new("dns.prefer_zone", Word, |s, v| {
         choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x)
     })

@@ -1,7 +1,6 @@
 //! Follows the host names of instances to their addresses.
 
 use super::directory::{Directory, Endpoint};
-use super::selection::Source;
 use super::zone::{Entry, Zone};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,15 +72,9 @@ impl<'a, D: Directory> Targets<'a, D> {
                 Some(Entry::Host(found)) => addresses.extend(found.into_iter().flatten()),
                 Some(Entry::Service(selection)) if self.services_read.get() < MAX_SERVICES => {
                     self.services_read.set(self.services_read.get() + 1);
-                    for source in &selection.sources(self.directory).all {
-                        match *source {
-                            Source::Address(address) => _ = addresses.insert(address),
-                            Source::HostName(index) => {
-                                let endpoint = selection.endpoint(index, self.directory);
-                                let name = endpoint.and_then(|endpoint| endpoint.host_name);
-                                remaining.extend(name.filter(|name| seen.insert(*name)));
-                            }
-                        }
+                    for (_, endpoint) in selection.healthy(self.directory) {
+                        addresses.extend(endpoint.addresses.into_iter().flatten());
+                        remaining.extend(endpoint.host_name.filter(|name| seen.insert(*name)));
                     }
                 }
                 _ => {}

@@ -92,8 +92,9 @@ async fn set_log(
     let NewLogFilter { filter } = body_json(&body)?;
     let filter =
         log_filter(&filter).map_err(|invalid| Problem::bad_request(invalid.to_string()))?;
-    // The new filter may hide both this line and that of the request.
-    info!(target: "bruit::agent::api::change", filter = filter.text, by = %caller, "log filter changed");
-    agent.log.set(filter);
+    // The request itself is logged at its end, when the new filter may hide it.
+    info!(target: "bruit::agent::api::change", by = %caller, "changing the log filter");
+    agent.log.set(filter.clone());
+    info!(target: "bruit::agent::api::change", filter = filter.text, "log filter changed");
     Ok(Json(LogFilter { filter: agent.log.filter() }))
 }
