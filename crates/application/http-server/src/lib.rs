@@ -34,6 +34,6 @@ pub use keepalive::keep_alive;
 pub use policy::{Policy, WithoutToken};
 pub use problem::{JsonResult, Problem, abridge};
 pub use router::{MAX_BODY, Routes, guarded, router};
-pub use server::{HeaderCase, Listener, SHUTDOWN_GRACE_PERIOD, Server};
+pub use server::{HeaderCase, Listener, Proxy, SHUTDOWN_GRACE_PERIOD, Server};
 pub use tls::{BadCertificate, Certificate, Intermediate};
 pub use token::{Token, TokenHash};

@@ -14,9 +14,11 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use bruit_api::access::Scope;
+use futures_util::future::{BoxFuture, FutureExt};
 use hyper::body::{Bytes, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
@@ -83,10 +85,26 @@ pub enum HeaderCase {
     Title,
 }
 
+/// Answers every request of a proxy, which has no use for a router.
+pub type Proxy =
+    Arc<dyn Fn(Request<Body>, &Caller) -> BoxFuture<'static, Response<Body>> + Send + Sync>;
+
+#[derive(Clone)]
+enum Handler {
+    Router(TowerToHyperService<Router>),
+    Proxy(Proxy),
+}
+
+impl From<Router> for Handler {
+    fn from(router: Router) -> Handler {
+        Handler::Router(TowerToHyperService::new(router))
+    }
+}
+
 /// What answers the requests of a server.
 #[derive(Clone)]
 struct App {
-    router: Router,
+    handler: Handler,
     /// This is no layer of the router, because each layer clones those below it for every request.
     budget: Option<Budget>,
     header_case: HeaderCase,
@@ -186,7 +204,7 @@ impl Server {
         header_case: HeaderCase,
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
-        let app = App { router, budget, header_case };
+        let app = App { handler: router.into(), budget, header_case };
         let serving = serve(listener, limit, app, stop_signal, SHUTDOWN_GRACE_PERIOD, Purpose::Api);
         Server { running, task: tokio::spawn(serving) }
     }
@@ -196,13 +214,14 @@ impl Server {
     pub fn proxy(
         listener: TcpListener,
         limit: Arc<ConnectionLimit>,
-        router: Router,
+        proxy: Proxy,
         grace_period: Duration,
         write_timeout: Duration,
     ) -> Server {
         let (running, stop_signal) = oneshot::channel();
         let purpose = Purpose::Proxy { write_timeout };
-        let app = App { router, budget: None, header_case: HeaderCase::Lower };
+        let app =
+            App { handler: Handler::Proxy(proxy), budget: None, header_case: HeaderCase::Lower };
         let serving =
             serve(Listener::Tcp(listener), limit, app, stop_signal, grace_period, purpose);
         Server { running, task: tokio::spawn(serving) }
@@ -322,7 +341,9 @@ async fn handle_tls(
             }
             (stream, app)
         }
-        Ok(Accepted::Plaintext(stream)) => (stream, App { router: plaintext_refusal(), ..app }),
+        Ok(Accepted::Plaintext(stream)) => {
+            (stream, App { handler: plaintext_refusal().into(), ..app })
+        }
         Err(error) => {
             return debug!(
                 target: "bruit::agent::server",
@@ -351,18 +372,24 @@ async fn handle_connection(
     };
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(write_timeout));
-    let router = TowerToHyperService::new(app.router);
     let budget = &app.budget;
     let request_seen = Notify::new();
     let service = service_fn(|mut request: Request<Incoming>| {
         let guard = Arc::new(permit.begin_request());
         // A tunnel keeps its request's extensions, and so the connection's permit.
-        request.extensions_mut().insert(Arc::clone(&guard));
+        if request.extensions().get::<OnUpgrade>().is_some() {
+            request.extensions_mut().insert(Arc::clone(&guard));
+        }
         request_seen.notify_one();
-        request.extensions_mut().insert(caller.clone());
         let is_probe = purpose == Purpose::Api && PROBES.contains(&request.uri().path());
         let place = Arc::clone(&place);
-        let response = router.call(request);
+        let response = match &app.handler {
+            Handler::Router(router) => {
+                request.extensions_mut().insert(caller.clone());
+                router.call(request).left_future()
+            }
+            Handler::Proxy(proxy) => proxy(request.map(Body::new), &caller).map(Ok).right_future(),
+        };
         async move {
             if !is_probe {
                 place.leave_express().await;
@@ -447,7 +474,8 @@ mod tests {
         let (mut client, stream) = tokio::io::duplex(BUFFER_SIZE);
         let permit = ConnectionLimit::new(1).acquire().await;
         let caller = Caller::Process { user: 0, pid: None, trusted: true };
-        let app = App { router: Router::new(), budget: None, header_case: HeaderCase::Lower };
+        let app =
+            App { handler: Router::new().into(), budget: None, header_case: HeaderCase::Lower };
         let (_running, shutdown) = watch::channel(());
         Throttle::new().spawn(|place| {
             handle_connection(Box::new(stream), caller, permit, place, app, shutdown, Purpose::Api)

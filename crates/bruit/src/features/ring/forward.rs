@@ -21,6 +21,7 @@ mod error;
 mod exchange;
 mod layer;
 mod message;
+mod pool;
 mod stream;
 mod upload;
 
@@ -34,7 +35,7 @@ use crate::runtime::watch;
 use crate::types::error::CallError;
 use axum_core::body::Body;
 use bruit_proto::PeerId;
-use exchange::{Clients, Destination};
+use exchange::{Destination, Pools};
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
@@ -62,7 +63,7 @@ pub struct Forward {
     stream_timeout: Duration,
     upstream_keepalive: Duration,
     serves_while_draining: bool,
-    clients: Arc<OnceLock<Clients>>,
+    pools: Arc<OnceLock<Pools>>,
     shared: Arc<Shared>,
 }
 
@@ -71,18 +72,19 @@ struct Shared {
     name: String,
     /// The hash of the cluster's label.
     cluster: PeerId,
+    own_target: HeaderValue,
     local: watch::Receiver<Own>,
     ring: RingState,
     started: Instant,
     counts: [AtomicU64; 4],
 }
 
-impl Shared {
-    /// The value of the header `Ring-Target` for a member of this cluster.
-    fn target(&self, member: PeerId) -> HeaderValue {
-        format!("{:016x}/{:016x}", self.cluster.0, member.0).try_into().expect("hexadecimal digits")
-    }
+/// The value of the header `Ring-Target` for a member of a cluster.
+fn target(cluster: PeerId, member: PeerId) -> HeaderValue {
+    format!("{:016x}/{:016x}", cluster.0, member.0).try_into().expect("hexadecimal digits")
+}
 
+impl Shared {
     /// Whether a member accepts requests on loopback although it appears to run on another host.
     fn is_remote_loopback(&self, member: &RingMember) -> bool {
         let is_own = |ip| self.local.borrow().record.addresses().iter().any(|at| at.ip() == ip);
@@ -114,9 +116,11 @@ impl Forward {
     /// # Errors
     /// Returns [`CallError::NoRing`] if the ring is not enabled.
     pub fn new(node: &Node) -> Result<Forward, CallError> {
+        let cluster = PeerId::named(node.handle().cluster_label());
         let shared = Shared {
             name: node.name().into(),
-            cluster: PeerId::named(node.handle().cluster_label()),
+            cluster,
+            own_target: target(cluster, PeerId::named(node.name())),
             local: node.local_record().subscribe(),
             ring: node.ring().watch()?.0,
             started: Instant::now(),
@@ -128,7 +132,7 @@ impl Forward {
             stream_timeout: MAX_TIMEOUT,
             upstream_keepalive: Duration::from_secs(1),
             serves_while_draining: false,
-            clients: Arc::default(),
+            pools: Arc::default(),
             shared: Arc::new(shared),
         })
     }
@@ -144,7 +148,7 @@ impl Forward {
     /// minute.
     #[must_use]
     pub fn timeout(self, timeout: Duration) -> Forward {
-        Forward { timeout: timeout.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
+        Forward { timeout: timeout.min(MAX_TIMEOUT), pools: Arc::default(), ..self }
     }
 
     /// Sets how long a response body or an upgraded connection may be idle. By default there is no
@@ -158,7 +162,7 @@ impl Forward {
     /// must be shorter than the program's own keep-alive timeout. The default is a second.
     #[must_use]
     pub fn upstream_keepalive(self, keepalive: Duration) -> Forward {
-        Forward { upstream_keepalive: keepalive.min(MAX_TIMEOUT), clients: Arc::default(), ..self }
+        Forward { upstream_keepalive: keepalive.min(MAX_TIMEOUT), pools: Arc::default(), ..self }
     }
 
     /// Keeps serving this node's former keys after it has left, if no other member accepts the
@@ -188,7 +192,7 @@ impl Forward {
         upstream: &str,
         request: Request<Body>,
     ) -> Result<Response<Body>, ForwardError> {
-        let here = |request: Parts, upload: Upload| async move {
+        let here = |request: Arc<Parts>, upload: Upload| async move {
             let to = Destination {
                 name: &self.shared.name,
                 address: upstream,
@@ -234,7 +238,7 @@ impl Forward {
     async fn serve<F>(
         &self,
         request: Request<Body>,
-        here: impl FnMut(Parts, Upload) -> F,
+        here: impl FnMut(Arc<Parts>, Upload) -> F,
     ) -> Result<Response<Body>, ForwardError>
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
@@ -247,9 +251,9 @@ impl Forward {
             .remove(FORWARDS)
             .and_then(|count| count.to_str().ok()?.parse().ok())
             .unwrap_or(0);
-        let me = PeerId::named(&self.shared.name);
+        let request = Arc::new(request);
         let (status, reason) =
-            if target.as_ref().is_some_and(|target| target != self.shared.target(me)) {
+            if target.as_ref().is_some_and(|target| target != self.shared.own_target) {
                 (
                     StatusCode::MISDIRECTED_REQUEST,
                     format!("the request reached {:?}, another node or cluster", self.shared.name),
@@ -288,10 +292,10 @@ impl Forward {
 
     async fn try_owners<F>(
         &self,
-        request: &Parts,
+        request: &Arc<Parts>,
         forwards: u16,
         upload: &Upload,
-        mut here: impl FnMut(Parts, Upload) -> F,
+        mut here: impl FnMut(Arc<Parts>, Upload) -> F,
     ) -> Result<Response<Body>, ForwardError>
     where
         F: Future<Output = Result<Attempt, ForwardError>>,
@@ -301,7 +305,7 @@ impl Forward {
         let mut skipped = Vec::new();
         for Hop { route, forwards } in self.hops(key.as_bytes(), forwards).await? {
             let (attempt, outcome) = match route {
-                Route::Here => (here(request.clone(), upload.clone()).await?, Outcome::Served),
+                Route::Here => (here(Arc::clone(request), upload.clone()).await?, Outcome::Served),
                 Route::To(owner) => {
                     let name = owner.record.name();
                     let attempt = match owner.serves.map(|at| at.to_string()) {

@@ -8,10 +8,11 @@ use crate::launch::Launch;
 use axum::extract::Request;
 use axum::http::Version;
 use axum::http::header::{HOST, HeaderMap, HeaderName, HeaderValue};
-use axum::{Extension, Router};
+use axum::response::{IntoResponse, Response};
 use bruit::Node;
 use bruit::ring::forward::Forward;
-use bruit_http::{Caller, ConnectionLimit, Problem, Server};
+use bruit_http::{Caller, ConnectionLimit, Problem, Proxy, Server};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -53,53 +54,66 @@ pub(crate) fn start(launch: &mut Launch, node: &Node) -> Option<Forwarder> {
     let limit = ConnectionLimit::new(
         ring.forward_connections.min(bruit_http::raise_descriptors() / 3).max(1),
     );
-    let router = router(forward.clone(), upstream.clone());
+    let relay = Relay {
+        forward: forward.clone(),
+        upstream: upstream.clone(),
+        last_logged: Mutex::default(),
+    };
     launch.servers.push(Server::proxy(
         socket,
         limit,
-        router,
+        relay.into_proxy(),
         launch.settings.leave_within,
         ring.forward_timeout,
     ));
     Some(Forwarder { upstream: Upstream::monitor(upstream.clone(), forward.clone()), forward })
 }
 
-/// Returns a router that proxies every request. Requests for the agent's own keys go to `upstream`.
-fn router(forward: Forward, upstream: String) -> Router {
-    let last_logged = Arc::new(Mutex::new(None::<Instant>));
-    Router::new().fallback(
-        move |Extension(caller): Extension<Caller>, mut request: Request| async move {
-            // RFC 9112 section 3.2.
-            if request.version() == Version::HTTP_11 && !request.headers().contains_key(HOST) {
-                return Err(Problem::bad_request("an HTTP/1.1 request must have a Host field"));
+/// What the requests of the proxy share.
+struct Relay {
+    forward: Forward,
+    /// The program for the agent's own keys.
+    upstream: String,
+    last_logged: Mutex<Option<Instant>>,
+}
+
+impl Relay {
+    fn into_proxy(self) -> Proxy {
+        let relay = Arc::new(self);
+        Arc::new(move |mut request, caller| {
+            append_caller(request.headers_mut(), caller);
+            Box::pin(Arc::clone(&relay).respond(request))
+        })
+    }
+
+    async fn respond(self: Arc<Self>, request: Request) -> Response {
+        // RFC 9112 section 3.2.
+        if request.version() == Version::HTTP_11 && !request.headers().contains_key(HOST) {
+            return Problem::bad_request("an HTTP/1.1 request must have a Host field")
+                .into_response();
+        }
+        self.forward.proxy(&self.upstream, request).await.unwrap_or_else(|error| {
+            let (status, code) = error.code();
+            let mut last_logged = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+            if status.is_server_error() && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
+            {
+                *last_logged = Some(Instant::now());
+                warn!(target: LOG, %error, "cannot forward a request");
             }
-            append_caller(request.headers_mut(), &caller);
-            forward.proxy(&upstream, request).await.map_err(|error| {
-                let (status, code) = error.code();
-                let mut last_logged = last_logged.lock().unwrap_or_else(PoisonError::into_inner);
-                if status.is_server_error()
-                    && last_logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL)
-                {
-                    *last_logged = Some(Instant::now());
-                    warn!(target: LOG, %error, "cannot forward a request");
-                }
-                Problem::new(status, code.into(), error.to_string())
-            })
-        },
-    )
+            Problem::new(status, code.into(), error.to_string()).into_response()
+        })
+    }
 }
 
 /// Joins all `X-Forwarded-For` lines and the caller's address into one line.
 fn append_caller(headers: &mut HeaderMap, caller: &Caller) {
     let Caller::Network { at, .. } = caller else { return };
-    let address = at.ip().to_canonical().to_string();
-    let all: Vec<&[u8]> = headers
-        .get_all(FORWARDED_FOR)
-        .iter()
-        .map(HeaderValue::as_bytes)
-        .chain([address.as_bytes()])
-        .collect();
-    if let Ok(all) = HeaderValue::from_bytes(&all.join(&b", "[..])) {
+    let mut all = Vec::with_capacity(64);
+    for line in headers.get_all(FORWARDED_FOR) {
+        all.extend([line.as_bytes(), b", "].into_iter().flatten());
+    }
+    _ = write!(all, "{}", at.ip().to_canonical());
+    if let Ok(all) = HeaderValue::try_from(all) {
         headers.insert(FORWARDED_FOR, all);
     }
 }

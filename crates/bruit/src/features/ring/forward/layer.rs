@@ -6,9 +6,11 @@ use axum_core::body::Body;
 use axum_core::response::{IntoResponse, Response};
 use hyper::Request;
 use hyper::body::Bytes;
+use hyper::http::request::Parts;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tower_layer::Layer;
 use tower_service::Service;
@@ -49,8 +51,8 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let Forwarding { forward, inner } = self.clone();
         let request = request.map(Body::new);
-        let here = move |head, upload: Upload| {
-            let request = Request::from_parts(head, upload.reader(false));
+        let here = move |head: Arc<Parts>, upload: Upload| {
+            let request = Request::from_parts(Parts::clone(&head), upload.reader(false));
             let mut inner = inner.clone();
             async move {
                 let Ok(()) = poll_fn(|cx| inner.poll_ready(cx)).await;

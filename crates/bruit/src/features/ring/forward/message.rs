@@ -9,7 +9,7 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, PathAndQuery};
 use hyper::upgrade::OnUpgrade;
-use hyper::{Method, Version};
+use hyper::{Method, Request, Version};
 
 /// How often a request has been forwarded between members.
 pub(super) const FORWARDS: HeaderName = HeaderName::from_static("ring-passed");
@@ -20,7 +20,7 @@ pub(super) const TARGET: HeaderName = HeaderName::from_static("ring-target");
 /// reason.
 pub(super) const REFUSED: HeaderName = HeaderName::from_static("ring-refused");
 /// Fields that apply to one connection, in addition to those that `Connection` lists.
-const HOP_BY_HOP: [HeaderName; 8] = [
+static HOP_BY_HOP: [HeaderName; 8] = [
     CONNECTION,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
@@ -32,6 +32,8 @@ const HOP_BY_HOP: [HeaderName; 8] = [
 ];
 /// A request passes three forwarders in one cluster. This allows for four clusters in a row.
 const MAX_VIA: usize = 12;
+const INVALID_HOST: ForwardError =
+    ForwardError::Invalid("its host is not of the form `host` or `host:port`");
 
 /// The elements of a comma-separated field.
 fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
@@ -58,47 +60,61 @@ fn strip(headers: &mut HeaderMap, key: Option<&HeaderName>) {
     let is_kept = |name: &HeaderName| {
         [FORWARDS, HOST, VIA].contains(name) || name == "x-forwarded-for" || Some(name) == key
     };
-    let listed = elements(headers, CONNECTION).filter_map(|name| name.parse().ok());
-    let listed: Vec<HeaderName> = listed.filter(|name| !is_kept(name)).collect();
-    for name in listed.iter().chain(&HOP_BY_HOP) {
+    let listed = elements(headers, CONNECTION).filter(|name| headers.contains_key(*name));
+    let listed = listed.filter_map(|name| name.parse().ok()).filter(|name| !is_kept(name));
+    for name in listed.collect::<Vec<HeaderName>>() {
+        headers.remove(name);
+    }
+    while let Some(name) = headers.keys().find(|name| HOP_BY_HOP.contains(name)).cloned() {
         headers.remove(name);
     }
 }
 
-/// The head of a request as it is sent to the next hop.
-pub(super) struct Outgoing {
-    pub(super) path: PathAndQuery,
-    pub(super) headers: HeaderMap,
-    /// The client's connection, if the request asks for an upgrade.
-    pub(super) upgrade: Option<OnUpgrade>,
+/// Returns the value of `Max-Forwards`, if it applies to the request's method.
+fn max_forwards(request: &Parts) -> Option<u64> {
+    if !matches!(request.method, Method::OPTIONS | Method::TRACE) {
+        return None;
+    }
+    elements(&request.headers, MAX_FORWARDS).next()?.parse().ok()
 }
 
-/// Returns `None` if `Max-Forwards` makes this node the final recipient. `is_chunked` is whether
-/// the body's length is unknown.
+/// Returns whether `Max-Forwards` makes this node the final recipient. Fails if the request can be
+/// neither answered nor forwarded.
+pub(super) fn is_final_recipient(request: &Parts) -> Result<bool, ForwardError> {
+    let is_final = max_forwards(request) == Some(0);
+    if request.method == Method::CONNECT || (is_final && request.method == Method::TRACE) {
+        return Err(ForwardError::Unsupported(request.method.clone()));
+    }
+    if elements(&request.headers, VIA).filter(|hop| hop.ends_with(" bruit")).count() >= MAX_VIA {
+        return Err(ForwardError::Loop);
+    }
+    check_host(request)?;
+    Ok(is_final)
+}
+
+/// Returns the client's connection, if the request asks for an upgrade.
+pub(super) fn upgrade(request: &Parts) -> Option<&OnUpgrade> {
+    // An upgrade to HTTP/2 would carry requests for any key past the ring.
+    let may_upgrade = has_element(&request.headers, CONNECTION, "upgrade")
+        && !has_element(&request.headers, UPGRADE, "h2c");
+    if may_upgrade { request.extensions.get() } else { None }
+}
+
+/// Returns the head of a request as it is sent to the next hop. `is_chunked` is whether the body's
+/// length is unknown.
 pub(super) fn outgoing(
     request: &Parts,
     key: &HeaderName,
     is_chunked: bool,
-) -> Result<Option<Outgoing>, ForwardError> {
+) -> Result<Request<()>, ForwardError> {
     let received = &request.headers;
     let mut headers = request.headers.clone();
-    if request.method == Method::CONNECT {
-        return Err(ForwardError::Unsupported(Method::CONNECT));
-    }
-    if elements(received, VIA).filter(|hop| hop.ends_with(" bruit")).count() >= MAX_VIA {
-        return Err(ForwardError::Loop);
-    }
     strip(&mut headers, Some(key));
-    set_host(request, &mut headers)?;
-    if [Method::OPTIONS, Method::TRACE].contains(&request.method) {
-        match elements(received, MAX_FORWARDS).next().and_then(|count| count.parse::<u64>().ok()) {
-            Some(0) if request.method == Method::TRACE => {
-                return Err(ForwardError::Unsupported(Method::TRACE));
-            }
-            Some(0) => return Ok(None),
-            Some(count) => _ = headers.insert(MAX_FORWARDS, (count - 1).into()),
-            None => {}
-        }
+    if let Some(authority) = request.uri.authority() {
+        headers.insert(HOST, authority.as_str().parse().map_err(|_| INVALID_HOST)?);
+    }
+    if let Some(count) = max_forwards(request) {
+        headers.insert(MAX_FORWARDS, count.saturating_sub(1).into());
     }
     let via = match request.version {
         Version::HTTP_10 => "1.0 bruit",
@@ -128,34 +144,31 @@ pub(super) fn outgoing(
     if has_element(received, TE, "trailers") {
         add_hop_field(&mut headers, TE, HeaderValue::from_static("trailers"));
     }
-    // An upgrade to HTTP/2 would carry requests for any key past the ring.
-    let may_upgrade =
-        has_element(received, CONNECTION, "upgrade") && !has_element(received, UPGRADE, "h2c");
-    let upgrade = if may_upgrade { request.extensions.get::<OnUpgrade>().cloned() } else { None };
-    if upgrade.is_some() {
+    if upgrade(request).is_some() {
         for protocols in received.get_all(UPGRADE) {
             add_hop_field(&mut headers, UPGRADE, protocols.clone());
         }
     }
     let path = request.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
-    Ok(Some(Outgoing { path, headers, upgrade }))
+    let mut outgoing = Request::new(());
+    *outgoing.method_mut() = request.method.clone();
+    *outgoing.uri_mut() = path.into();
+    *outgoing.headers_mut() = headers;
+    Ok(outgoing)
 }
 
-/// Validates `Host`, and replaces it with the authority of an absolute target. The client adds a
-/// missing one.
-fn set_host(request: &Parts, headers: &mut HeaderMap) -> Result<(), ForwardError> {
-    if headers.get_all(HOST).iter().count() > 1 {
+/// Validates the authority of an absolute target, or else `Host`.
+fn check_host(request: &Parts) -> Result<(), ForwardError> {
+    let mut fields = request.headers.get_all(HOST).into_iter().map(HeaderValue::as_bytes);
+    let field = fields.next();
+    if fields.next().is_some() {
         return Err(ForwardError::Invalid("it has more than one Host field"));
     }
-    let invalid = || ForwardError::Invalid("its host is not of the form `host` or `host:port`");
-    if let Some(authority) = request.uri.authority() {
-        headers.insert(HOST, authority.as_str().parse().map_err(|_| invalid())?);
-    }
-    match headers.get(HOST).map(HeaderValue::as_bytes) {
+    match request.uri.authority().map(|authority| authority.as_str().as_bytes()).or(field) {
         Some(host)
             if !host.is_empty() && (host.contains(&b'@') || Authority::try_from(host).is_err()) =>
         {
-            Err(invalid())
+            Err(INVALID_HOST)
         }
         _ => Ok(()),
     }

@@ -1,6 +1,7 @@
 //! Response bodies and upgraded connections. Both end when they are idle for too long, or their
 //! owner is declared dead.
 
+use super::pool::Connection;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -22,14 +23,34 @@ pub(super) type Death = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 pub(super) struct Download {
     body: Incoming,
+    connection: Option<Connection>,
     death: Option<Death>,
     idle_timeout: Duration,
     timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Download {
-    pub(super) fn new(body: Incoming, death: Death, idle_timeout: Duration) -> Download {
-        Download { body, death: Some(death), idle_timeout, timer: None }
+    pub(super) fn new(
+        body: Incoming,
+        connection: Connection,
+        death: Death,
+        idle_timeout: Duration,
+    ) -> Download {
+        Download {
+            body,
+            connection: Some(connection),
+            death: Some(death),
+            idle_timeout,
+            timer: None,
+        }
+    }
+}
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        if let Some(connection) = self.connection.take() {
+            connection.release();
+        }
     }
 }
 

@@ -1,0 +1,118 @@
+//! HTTP/1.1 connections that are reused. The pool of hyper-util would parse a URI and spawn a task
+//! for each request, and does not tell whether a request that failed has been sent.
+
+use axum_core::BoxError;
+use axum_core::body::Body;
+use hyper::Uri;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::client::legacy::connect::HttpConnector;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep};
+use tower_service::Service;
+
+/// TCP keepalive finds the connections to a host that restarted before it was declared dead.
+const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
+/// Linux takes `TCP_USER_TIMEOUT` in 31 bits of milliseconds.
+#[cfg(target_os = "linux")]
+const MAX_USER_TIMEOUT: Duration = Duration::from_secs(86_400);
+
+#[derive(Debug)]
+pub(super) struct Pool {
+    connector: HttpConnector,
+    /// How long an idle connection is reused.
+    keepalive: Duration,
+    /// The maximum number of idle connections to one address.
+    max_idle: usize,
+    /// The idle connections by address, oldest first. [`sweep`] runs unless it is empty.
+    idle: Mutex<BTreeMap<Arc<str>, Vec<Idle>>>,
+}
+
+#[derive(Debug)]
+struct Idle {
+    sender: SendRequest<Body>,
+    expires: Instant,
+}
+
+/// A connection that is in use. Dropping it closes it once its request and response have ended.
+pub(super) struct Connection {
+    pub(super) sender: SendRequest<Body>,
+    address: Arc<str>,
+    pool: Arc<Pool>,
+}
+
+impl Pool {
+    pub(super) fn new(timeout: Duration, keepalive: Duration, max_idle: usize) -> Arc<Pool> {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.set_keepalive(Some(TCP_KEEPALIVE));
+        connector.set_connect_timeout(Some(timeout));
+        // Frees the connection of a cancelled request whose server no longer accepts data.
+        #[cfg(target_os = "linux")]
+        connector
+            .set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
+        Arc::new(Pool { connector, keepalive, max_idle, idle: Mutex::default() })
+    }
+
+    fn idle(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Vec<Idle>>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes the connection to `address` that was used last, if one is ready for a request.
+    pub(super) fn reuse(self: &Arc<Self>, address: &str) -> Option<Connection> {
+        let mut all = self.idle();
+        let address = Arc::clone(all.get_key_value(address)?.0);
+        let idle = all.get_mut(&address)?;
+        let now = Instant::now();
+        let index = idle.iter().rposition(|idle| idle.sender.is_ready() && now < idle.expires)?;
+        Some(Connection { sender: idle.remove(index).sender, address, pool: Arc::clone(self) })
+    }
+
+    /// Opens a connection to `host:port`.
+    pub(super) async fn connect(self: &Arc<Self>, address: &str) -> Result<Connection, BoxError> {
+        let uri = Uri::builder().scheme("http").authority(address).path_and_query("/").build()?;
+        let stream = self.connector.clone().call(uri).await?;
+        let (sender, connection) = http1::handshake(stream).await?;
+        tokio::spawn(connection.with_upgrades());
+        Ok(Connection { sender, address: address.into(), pool: Arc::clone(self) })
+    }
+}
+
+impl Connection {
+    /// Returns the connection to its pool. hyper closes it unless the response was read to its end.
+    pub(super) fn release(self) {
+        let Connection { sender, address, pool } = self;
+        if pool.keepalive.is_zero() || sender.is_closed() {
+            return;
+        }
+        let mut all = pool.idle();
+        if all.is_empty() {
+            let Ok(runtime) = Handle::try_current() else { return };
+            runtime.spawn(sweep(Arc::downgrade(&pool), pool.keepalive));
+        }
+        let idle = all.entry(address).or_default();
+        if idle.len() == pool.max_idle {
+            idle.remove(0);
+        }
+        idle.push(Idle { sender, expires: Instant::now() + pool.keepalive });
+    }
+}
+
+/// Closes the connections that have expired, until none is left.
+async fn sweep(pool: Weak<Pool>, interval: Duration) {
+    loop {
+        sleep(interval).await;
+        let Some(pool) = pool.upgrade() else { return };
+        let now = Instant::now();
+        let mut all = pool.idle();
+        all.retain(|_, idle| {
+            idle.retain(|idle| now < idle.expires);
+            !idle.is_empty()
+        });
+        if all.is_empty() {
+            return;
+        }
+    }
+}
