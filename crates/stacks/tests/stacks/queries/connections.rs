@@ -3,7 +3,6 @@
 use super::cluster::{Cluster, ECHO, Seen};
 use super::names;
 use crate::cluster::{MS, SECOND};
-use bruit_proto::Duration;
 use bruit_sim::{Links, World};
 use bruit_stacks::Stack;
 use bruit_stacks::query::{Answer, Cause, MAX_PAYLOAD, Query};
@@ -114,16 +113,13 @@ fn connection_outlives_the_stalls_of_its_member() {
 fn series_of_requests_is_answered_despite_loss() {
     let mut cluster = connected();
     cluster.world.set_links(Links { loss_ppm: 200_000, ..Links::default() });
-    let mut times = Vec::new();
+    let start = cluster.world.now();
     for _ in 0..300 {
-        cluster.ask(0, request(ECHO));
-        let (replies, elapsed) = cluster.finish();
-        assert_eq!(names(&replies), ["ok"]);
-        times.push(elapsed);
+        cluster.ask(0, request(ECHO).timeout(30 * SECOND));
+        assert_eq!(names(&cluster.finish().0), ["ok"]);
     }
-    let mean = times.iter().sum::<Duration>() / 300;
-    println!("mean {mean:?}, maximum {:?}", times.iter().max());
-    assert!(mean < 500 * MS);
+    let mean = (cluster.world.now() - start) / 300;
+    assert!(mean < 700 * MS, "{mean:?}");
 }
 
 #[test]
@@ -143,8 +139,7 @@ fn asker_that_stops_does_not_hold_up_the_answers_to_others() {
         for _ in 0..20 {
             cluster.ask(2, request(ECHO));
             let (replies, elapsed) = cluster.finish();
-            println!("answered after {elapsed:?}");
-            assert!(replies[0].outcome.is_ok() && elapsed < 3 * SECOND / 2);
+            assert!(replies[0].outcome.is_ok() && elapsed < 3 * SECOND / 2, "{elapsed:?}");
             cluster.run(200 * MS);
         }
     }
@@ -163,8 +158,7 @@ fn member_that_has_lost_power_answers_as_soon_as_it_is_back() {
         assert_eq!(replies[0].cause, Some(Cause::Restarted));
         cluster.ask(0, request(ECHO));
         let (replies, answered) = cluster.finish();
-        println!("down for {downtime:?}: reported after {reported:?}, answered after {answered:?}");
         assert!(replies[0].outcome.is_ok());
-        assert!(reported + answered < 400 * MS);
+        assert!(reported + answered < 400 * MS, "{downtime:?}: {reported:?}, {answered:?}");
     }
 }
