@@ -68,8 +68,8 @@ impl Selection {
     }
 
     /// Returns the healthy instances with their indexes.
-    pub(super) fn healthy<'a>(
-        &self,
+    pub(super) fn healthy<'s, 'a: 's>(
+        &'s self,
         directory: &'a impl Directory,
     ) -> impl Iterator<Item = (u32, Endpoint<'a>)> {
         let is_selected = directory.predicate(&self.selector);
