@@ -78,8 +78,9 @@ spec:
           command:
             - bruit
             - agent
+            # `[::]` serves IPv4 and IPv6. Write `0.0.0.0` in all manifests if the nodes boot with `ipv6.disable=1`.
             - --bind
-            - 0.0.0.0:7946
+            - "[::]:7946"
             # With the final dot, no lookup leaves the cluster's DNS. Replace `cluster.local` if your cluster has another domain.
             - --join
             - bruit.$(POD_NAMESPACE).svc.cluster.local.:7946
@@ -92,7 +93,7 @@ spec:
             - /var/lib/bruit
             # Only the metrics and the probes. The API, which serves the cluster's data, stays on the control socket.
             - --metrics
-            - 0.0.0.0:9946
+            - "[::]:9946"
           env:
             - name: POD_NAMESPACE
               valueFrom:

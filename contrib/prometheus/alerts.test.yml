@@ -377,3 +377,46 @@ tests:
             exp_annotations:
               summary: "The key-value replicas of bruit have diverged"
               description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/divergence.md."
+
+  # One job scrapes two whole clusters in different namespaces. Only one of them has a failing service and a dead member.
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_members{job="pods", namespace="blue", instance="a", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="pods", namespace="blue", instance="b", state="alive"}', values: 2x10 }
+      - { series: 'bruit_members{job="pods", namespace="green", instance="c", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="pods", namespace="green", instance="c", state="dead"}', values: 1x10 }
+      - { series: 'bruit_service_healthy_instances{job="pods", namespace="blue", instance="a", service="web"}', values: 1x10 }
+      - { series: 'bruit_service_healthy_instances{job="pods", namespace="green", instance="c", service="web"}', values: 0x10 }
+    alert_rule_test:
+      - { alertname: BruitAgentsNotJoined, eval_time: 9m }
+      - { alertname: BruitMemberListsDiffer, eval_time: 9m }
+      - alertname: BruitMembersDead
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: pods, namespace: green, severity: warning }
+            exp_annotations:
+              summary: "Members of green have failed"
+              description: "`bruit members --status dead` lists them. Restart them, or remove them with `bruit force-leave`."
+      - alertname: BruitServiceUnavailable
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: pods, namespace: green, service: web, severity: critical }
+            exp_annotations:
+              summary: "The service web has no passing instance in green"
+              description: "`bruit service ls` on its nodes shows why their checks fail."
+
+  # A cluster with partial membership does not hide a split in another namespace.
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_members{job="pods", namespace="blue", instance="a", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="pods", namespace="blue", instance="b", state="alive"}', values: 1x10 }
+      - { series: 'bruit_members{job="pods", namespace="green", instance="c", state="alive"}', values: 1x10 }
+      - { series: 'bruit_cluster_size{job="pods", namespace="green", instance="c"}', values: 1x10 }
+    alert_rule_test:
+      - alertname: BruitAgentsNotJoined
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: pods, namespace: blue, severity: critical }
+            exp_annotations:
+              summary: "The agents of blue do not form one cluster"
+              description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."

@@ -1,5 +1,5 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
-# In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent.
+# In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent, and a job may have one cluster per `namespace`.
 # In release 0.7.0, the check `responsive` is named `punctual`. The rules match both names, for a cluster that is being upgraded.
 # docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
@@ -60,33 +60,34 @@ groups:
           description: "Check the load and the network of its machine."
 
       - alert: BruitMembersDead
-        expr: max by (job) (bruit_members{state="dead"}) > 0
+        expr: max by (job, namespace) (bruit_members{state="dead"}) > 0
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Members of {{ $labels.job }} have failed"
+          summary: "Members of {{ or $labels.namespace $labels.job }} have failed"
           description: "`bruit members --status dead` lists them. Restart them, or remove them with `bruit force-leave`."
 
       - alert: BruitMembersFlapping
-        expr: max by (job) (increase(bruit_suspicions_total{result="refuted"}[15m])) > 10
+        expr: max by (job, namespace) (increase(bruit_suspicions_total{result="refuted"}[15m])) > 10
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Live members of {{ $labels.job }} are often suspected"
+          summary: "Live members of {{ or $labels.namespace $labels.job }} are often suspected"
           description: "Look for packet loss and overloaded machines. `bruit why NAME` explains a suspicion."
 
       # With partial membership, which exports bruit_cluster_size, each agent lists only its neighbours.
       - alert: BruitMemberListsDiffer
         expr: |
-          max by (job) (bruit_members{state="alive"}) != min by (job) (bruit_members{state="alive"})
-          unless on (job) bruit_cluster_size
+          max by (job, namespace) (bruit_members{state="alive"})
+          != min by (job, namespace) (bruit_members{state="alive"})
+          unless on (job, namespace) bruit_cluster_size
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The agents of {{ $labels.job }} disagree on the members"
+          summary: "The agents of {{ or $labels.namespace $labels.job }} disagree on the members"
           description: "The cluster is partitioned, or an agent has not joined. Compare `bruit members` on several agents."
 
       # Separate clusters of the same size agree on the number of members, but it is lower than the number of scraped agents.
@@ -94,15 +95,16 @@ groups:
       - alert: BruitAgentsNotJoined
         expr: |
           (
-            count by (job) (bruit_members{state="alive"}) > max by (job) (bruit_members{state="alive"})
-            unless on (job) bruit_cluster_size
+            count by (job, namespace) (bruit_members{state="alive"})
+            > max by (job, namespace) (bruit_members{state="alive"})
+            unless on (job, namespace) bruit_cluster_size
           )
-          or (count by (job) (bruit_cluster_size) > 1 and min by (job) (bruit_members{state="alive"}) <= 1)
+          or (count by (job, namespace) (bruit_cluster_size) > 1 and min by (job, namespace) (bruit_members{state="alive"}) <= 1)
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "The agents of {{ $labels.job }} do not form one cluster"
+          summary: "The agents of {{ or $labels.namespace $labels.job }} do not form one cluster"
           description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
 
       - alert: BruitEventsMissed
@@ -124,21 +126,21 @@ groups:
 
       # The check `no_split_brain` fails too, but it also fails whenever an old disk returns after a purge.
       - alert: BruitReplicasDiverged
-        expr: max by (job) (bruit_kv_diverged_members) > 0
+        expr: max by (job, namespace) (bruit_kv_diverged_members) > 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "The key-value replicas of {{ $labels.job }} have diverged"
+          summary: "The key-value replicas of {{ or $labels.namespace $labels.job }} have diverged"
           description: "Writes reach only one side, and either may be stale. Replace no machine, and follow docs/divergence.md."
 
       - alert: BruitStoreFilling
-        expr: max by (job) (bruit_kv_bytes / bruit_kv_max_bytes) > 0.8
+        expr: max by (job, namespace) (bruit_kv_bytes / bruit_kv_max_bytes) > 0.8
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The key-value store of {{ $labels.job }} is over 80 % full"
+          summary: "The key-value store of {{ or $labels.namespace $labels.job }} is over 80 % full"
           description: "Writes are refused at the limit. Raise kv.max on all agents, delete values, or remove old tombstones with `bruit kv purge`."
 
       - alert: BruitRingsDiffer
@@ -152,21 +154,21 @@ groups:
 
       # A service whose instances have all been removed has no samples. Add a rule with absent() for each one that must exist.
       - alert: BruitServiceUnavailable
-        expr: max by (job, service) (bruit_service_healthy_instances) == 0
+        expr: max by (job, namespace, service) (bruit_service_healthy_instances) == 0
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "The service {{ $labels.service }} has no passing instance in {{ $labels.job }}"
+          summary: "The service {{ $labels.service }} has no passing instance in {{ or $labels.namespace $labels.job }}"
           description: "`bruit service ls` on its nodes shows why their checks fail."
 
       - alert: BruitServiceVanished
-        expr: max by (job) (bruit_services_lost) > 0
+        expr: max by (job, namespace) (bruit_services_lost) > 0
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "A service has lost its last instance in {{ $labels.job }}"
+          summary: "A service has lost its last instance in {{ or $labels.namespace $labels.job }}"
           description: "`bruit health` names it. To retire its host without this alert, drain or deregister it first."
 
       - alert: BruitReloadFailed
@@ -207,10 +209,10 @@ groups:
           description: "A new agent could not join with it. Put the current key in the file, and reload the agent."
 
       - alert: BruitKeyRotationUnfinished
-        expr: max by (job) (bruit_key_rotation_unfinished) == 1
+        expr: max by (job, namespace) (bruit_key_rotation_unfinished) == 1
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "A key rotation in {{ $labels.job }} is unfinished"
+          summary: "A key rotation in {{ or $labels.namespace $labels.job }} is unfinished"
           description: "The old key is still accepted. Run `bruit keys rotate` again, which names the members that hold it up."

@@ -48,10 +48,10 @@ metadata:
 data:
   # Replace this with the pod network of your cluster. The agent names the address of a client that it refuses.
   BRUIT_CONSUL_TRUSTED_NETWORKS: 10.244.0.0/16
-  BRUIT_CONSUL_ADDRESS: 0.0.0.0:8500
+  BRUIT_CONSUL_ADDRESS: "[::]:8500"
   # Successive requests of a watch can reach different agents, whose indexes must therefore agree.
   BRUIT_CONSUL_KEY_INDEXES: hash
-  BRUIT_DNS_ADDRESS: 0.0.0.0:8600
+  BRUIT_DNS_ADDRESS: "[::]:8600"
   # The dashboard, for `kubectl port-forward`.
   BRUIT_HTTP: 127.0.0.1:7980
   BRUIT_HTTP_AUTH: read-only
@@ -89,6 +89,13 @@ spec:
     - name: consul
       port: 8500
 ---
+# No pod of a node can register without that node's agent, so on a full node the agent displaces ordinary pods.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: bruit-node
+value: 1000000
+---
 # An agent on each node, which owns and checks the instances of that node's pods. Give it the tolerations of your applications.
 apiVersion: apps/v1
 kind: DaemonSet
@@ -109,7 +116,10 @@ spec:
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9946"
+        # The autoscaler then stops the agent before it removes the node, so the agent leaves instead of failing.
+        cluster-autoscaler.kubernetes.io/enable-ds-eviction: "true"
     spec:
+      priorityClassName: bruit-node
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -157,12 +167,12 @@ spec:
             - bruit
             - agent
             - --node=$(NODE_NAME)
-            - --bind=0.0.0.0:7946
+            - --bind=[::]:7946
             - --join=bruit.$(POD_NAMESPACE).svc.cluster.local.:7946
             - --bootstrap=manual
             - --key-file=/etc/bruit/cluster.key
             - --data-dir=/var/lib/bruit
-            - --metrics=0.0.0.0:9946
+            - --metrics=[::]:9946
           envFrom:
             - configMapRef:
                 name: bruit-access

@@ -65,6 +65,8 @@ spec:
             - -c
             - |
               put() { curl --silent --show-error --fail-with-body --max-time 2 --request PUT "$@"; }
+              # A URL needs brackets around an IPv6 address.
+              case $POD_IP in *:*) INSTANCE=$(echo "$INSTANCE" | sed "s|//$POD_IP|//[$POD_IP]|") ;; esac
               trap 'put "$AGENT/deregister/$POD_NAME"; exit' TERM
               # Registering again changes nothing, unless the agent has removed the instance after a long failure.
               while true; do

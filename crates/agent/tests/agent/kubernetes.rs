@@ -13,14 +13,17 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 const ALL: [u8; 3] = [0, 1, 2];
 
+/// Returns the first object of a kind in a manifest.
+fn object(file: &str, kind: &str) -> Yaml {
+    let text = std::fs::read_to_string(root().join("contrib/kubernetes").join(file)).expect(file);
+    let all = YamlLoader::load_from_str(&text).expect("YAML");
+    all.into_iter().find(|object| object["kind"].as_str() == Some(kind)).expect(kind)
+}
+
 /// Parses the manifest and returns the Service and the StatefulSet.
 fn manifest() -> (Yaml, Yaml) {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/kubernetes/agent.yaml");
-    let all =
-        YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
-    let [service, set, budget] = ["Service", "StatefulSet", "PodDisruptionBudget"].map(|kind| {
-        all.iter().find(|object| object["kind"].as_str() == Some(kind)).expect(kind).clone()
-    });
+    let [service, set, budget] =
+        ["Service", "StatefulSet", "PodDisruptionBudget"].map(|kind| object("agent.yaml", kind));
     assert_eq!(budget["spec"]["selector"], set["spec"]["selector"]);
     (service, set)
 }
@@ -88,7 +91,7 @@ impl StatefulSet {
         for &ordinal in ordinals {
             self.last_address = Ipv4Addr::from_bits(self.last_address.to_bits() + 1);
             let localise = |word: &String| {
-                word.replace("0.0.0.0", &self.last_address.to_string())
+                word.replace("[::]", &self.last_address.to_string())
                     .replace("/etc/bruit/cluster.key", &self.key)
                     .replace("/var/lib/bruit", &self.volume(ordinal))
             };
@@ -309,7 +312,7 @@ fn manifest_is_consistent() {
         let port = port["port"].as_i64().expect("a port");
         assert_eq!(
             [flag("--join"), flag("--bind")],
-            [format!("{SERVICE}.:{port}"), format!("0.0.0.0:{port}")]
+            [format!("{SERVICE}.:{port}"), format!("[::]:{port}")]
         );
     }
     assert_eq!(flag("--bootstrap"), "manual");
@@ -350,12 +353,20 @@ fn all_pods_are_restricted_and_have_requests_and_a_tagged_image() {
 }
 
 #[test]
+fn pod_monitor_scrapes_all_agents() {
+    let monitor = &object("monitoring/pod-monitor.yaml", "PodMonitor")["spec"];
+    let selected = monitor["selector"]["matchExpressions"][0]["values"].as_vec().expect("values");
+    for workload in [manifest().1, object("applications/access.yaml", "DaemonSet")] {
+        let pod = &workload["spec"]["template"];
+        assert!(selected.contains(&pod["metadata"]["labels"]["app"]));
+        let port = &pod["spec"]["containers"][0]["ports"][0];
+        assert_eq!(port["name"], monitor["podMetricsEndpoints"][0]["port"]);
+    }
+}
+
+#[test]
 fn node_agents_run_the_image_of_the_stateful_set() {
-    let path = root().join("contrib/kubernetes/applications/access.yaml");
-    let all =
-        YamlLoader::load_from_str(&std::fs::read_to_string(path).expect("the file")).expect("YAML");
-    let daemons = all.iter().find(|object| object["kind"].as_str() == Some("DaemonSet"));
-    let pod = &daemons.expect("a DaemonSet")["spec"]["template"]["spec"];
+    let pod = &object("applications/access.yaml", "DaemonSet")["spec"]["template"]["spec"];
     let (_, set) = manifest();
     let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
     for list in ["initContainers", "containers"] {

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use std::process::Command;
 use yaml_rust2::{Yaml, YamlLoader};
 
-/// The labels that Prometheus adds to every sample.
-const TARGET_LABELS: [&str; 2] = ["job", "instance"];
+/// The labels that Prometheus adds to every sample, the last one only in Kubernetes.
+const TARGET_LABELS: [&str; 3] = ["job", "instance", "namespace"];
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).expect(path)
