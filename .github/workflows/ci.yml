@@ -26,7 +26,7 @@ jobs:
         with:
           persist-credentials: false
       # Some tests install programs from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
