@@ -14,6 +14,7 @@ mod fields;
 mod graph;
 mod header;
 mod model;
+mod other_formats;
 mod traffic;
 
 use std::fmt;

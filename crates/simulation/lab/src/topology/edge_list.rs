@@ -1,6 +1,6 @@
 use super::fields::{self, Separator};
 use super::graph::{Extent, Graph};
-use super::header;
+use super::{header, other_formats};
 use crate::experiment::Experiment;
 use bruit_proto::mix;
 use std::borrow::Cow;
@@ -47,7 +47,8 @@ impl EdgeList {
     /// duplicate edges are ignored. A self-loop declares its node, but adds no link.
     ///
     /// # Errors
-    /// Returns an error that names the line and the cause, or the limit that the file exceeds.
+    /// Returns an error that names the line and the cause, or the limit that the file exceeds. An
+    /// adjacency matrix and a DIMACS file are errors.
     pub fn parse(path: &str, text: &str) -> Result<EdgeList, String> {
         if text.len() > EdgeList::MAX_BYTES {
             return Err(format!(
@@ -126,6 +127,9 @@ impl<'a> Edges<'a> {
         let separator = Separator::infer(text);
         let mut edges = Edges::default();
         let at = |number: usize| move |cause: String| format!("line {number}: {cause}");
+        if let Some((number, cause)) = other_formats::find(text, separator) {
+            return Err(at(number)(cause));
+        }
         let mut lines = fields::lines(text);
         let Some((first_number, first_line)) = lines.next() else { return Ok((edges, None)) };
         let first =

@@ -100,3 +100,42 @@ fn errors_name_the_line_and_the_cause() {
         assert_eq!(links(text), expected);
     }
 }
+
+#[test]
+fn other_formats_are_refused() {
+    let correlations = "1 0.5 0.5 0.5 0.5 0.5 0.5 0.5\n".repeat(8);
+    for (text, expected) in [
+        ("0 1 1\n1 0 1\n1 1 0\n", "line 1: this is a matrix of 3 by 3 numbers"),
+        ("# km\n0;2,5;7\n2,5;0;3\n7;3;0\n", "line 2: this is a matrix of 3 by 3"),
+        ("1,1,0,0\n1,1,1,0\n0,1,1,1\n0,0,1,1\n", "line 1: this is a matrix of 4 by 4"),
+        ("0.0e+00 1.0e+00 0.0e+00\n1.0e+00 0 1\n0 1 0\n", "line 1: this is a matrix"),
+        (",a,b,c\na,0,1,1\nb,1,0,1\nc,1,1,0\n", "line 2: this is a matrix of 3 by 3"),
+        (",0,1,2\n0,0,4,0\n1,4,0,2\n2,0,2,0\n", "line 2: this is a matrix of 3 by 3"),
+        ("a,b,c\n0,1,1\n1,0,1\n1,1,0\n", "line 2: this is a matrix of 3 by 3"),
+        (&correlations, "line 1: this is a matrix of 8 by 8"),
+        ("c a path, by hand\nc\np edge 3 2\ne 1 2\ne 2 3\n", "line 3: this is a DIMACS file"),
+        ("p sp 3 2\na 1 2 7\na 2 3 9\n", "line 1: this is a DIMACS file"),
+        (
+            "%%MatrixMarket matrix coordinate pattern general\n2 3 2\n1 2\n2 3\n",
+            "line 2: this Matrix Market file is not square",
+        ),
+    ] {
+        assert!(links(text).starts_with(expected), "{text:?}: {}", links(text));
+    }
+}
+
+#[test]
+fn edge_lists_that_resemble_other_formats_are_read() {
+    for text in [
+        "# Nodes: 3 Edges: 3\n# FromNodeId\tToNodeId\n1\t2\n1\t3\n2\t3\n",
+        "%%MatrixMarket matrix coordinate pattern symmetric\n3 3 3\n2 1\n3 1\n3 2\n",
+        "%%MatrixMarket matrix coordinate real general\n3 3 3\n2 1 1.0\n3 1 1.0\n3 2 0.5\n",
+        "1 2 {}\n1 3 {}\n2 3 {}\n",
+        "1 2 1\n2 3 1\n3 1 1\n",
+        "1,2,4,1289241911\n1,3,2,1289241941\n2,3,1,1289243140\n",
+        ",source,target,weight\n0,1,2,1\n1,1,3,1\n2,2,3,1\n",
+    ] {
+        assert_eq!(links(text), "1-2|1-3|2-3", "{text:?}");
+    }
+    assert_eq!(links("c e 1 5\np e 2 6\n"), "c-e|e-p");
+}
