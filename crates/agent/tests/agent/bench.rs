@@ -137,8 +137,9 @@ fn serf_bench_grows_both_clusters() {
 fn query_bench_measures_both_systems() {
     require_serf_and_isolation();
     let report = report(Command::new(BRUIT), "query --nodes 3 --queries 1");
-    assert_positive(&report["bruit"], &["last_answer_p50_ms"]);
-    assert_positive(&report["peer"]["figures"], &["last_answer_p50_ms"]);
+    for figures in [&report["bruit"], &report["peer"]["figures"]] {
+        assert_positive(figures, &["last_answer_p50_ms", "handler_run_cpu_us"]);
+    }
 }
 
 /// Consul is not a Debian package, so it is measured only where it is already installed.

@@ -9,20 +9,34 @@ use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::read_to_string;
+use std::ops::Range;
 use std::time::Duration;
+
+/// Fields 14 and 15 of `stat` in proc(5), counted from the end of the process name.
+const OWN_TIMES: Range<usize> = 11..13;
+/// The same, with the two fields for reaped children.
+const ALL_TIMES: Range<usize> = 11..15;
 
 /// Returns the user and system CPU time of this process. Linux only.
 pub fn cpu() -> Result<Duration> {
-    cpu_in("/proc/self/stat")
+    cpu_in("/proc/self/stat", OWN_TIMES)
 }
 
 /// Returns the user and system CPU time of a process, including that of threads that have ended.
 /// Linux only.
 pub fn cpu_of(process: u32) -> Result<Duration> {
-    cpu_in(&format!("/proc/{process}/stat"))
+    cpu_in(&format!("/proc/{process}/stat"), OWN_TIMES)
 }
 
-fn cpu_in(path: &str) -> Result<Duration> {
+/// Like [`cpu_of`], but includes the descendants of the main thread, and all that were reaped.
+pub fn cpu_of_tree(process: u32) -> Result<Duration> {
+    let children = read_to_string(format!("/proc/{process}/task/{process}/children"))
+        .context("cannot list the children of a process")?;
+    let running = children.split_whitespace().map(|child| cpu_of_tree(child.parse()?));
+    running.chain([cpu_in(&format!("/proc/{process}/stat"), ALL_TIMES)]).sum()
+}
+
+fn cpu_in(path: &str, times: Range<usize>) -> Result<Duration> {
     let stat = read_to_string(path).context("CPU time can only be measured on Linux")?;
     // The process name is in parentheses and may contain any character.
     let fields: Vec<&str> =
@@ -33,8 +47,9 @@ fn cpu_in(path: &str) -> Result<Duration> {
             .and_then(|f| f.parse::<u64>().ok())
             .with_context(|| format!("cannot parse {path}"))
     };
-    // Fields 14 and 15 of proc(5); the first two are before the parenthesis.
-    Ok(Duration::from_millis((ticks(11)? + ticks(12)?) * 1000 / clock_ticks_per_second()))
+    Ok(Duration::from_millis(
+        times.map(ticks).sum::<Result<u64>>()? * 1000 / clock_ticks_per_second(),
+    ))
 }
 
 /// Returns the user and system CPU time of the current thread.

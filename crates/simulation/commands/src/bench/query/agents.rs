@@ -13,6 +13,7 @@ use crate::bench::{name, percentile};
 use crate::cli::{Format, QueryBenchOptions};
 use crate::output::progress;
 use anyhow::{Context, Result, ensure};
+use bruit_daemon::process::cpu_of_tree;
 use bruit_lab::bench::Sample;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -30,6 +31,8 @@ const ANSWER: &[u8] = b"answer from node-";
 /// The time limit for all handlers to answer a first query, and for a response from Serf's agent.
 const TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The runs over which the CPU time of a handler is averaged. The kernel reports it in 10 ms.
+const RUNS: u32 = 500;
 
 /// The answers to one query.
 struct Answers {
@@ -55,15 +58,9 @@ pub(crate) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
 async fn trial(system: System, options: &QueryBenchOptions, bar: &ProgressBar) -> Result<Sample> {
     bar.set_message(system.name());
     let mut cluster = Cluster::new(system)?;
-    let _handlers = start(&mut cluster, options.nodes).await?;
-    let started = Instant::now();
-    while ask(&cluster).await?.count < cluster.agents.len() {
-        ensure!(
-            started.elapsed() < TIMEOUT,
-            "no query was answered by all agents within {TIMEOUT:?}"
-        );
-        sleep(RETRY_INTERVAL).await;
-    }
+    let first = grow(&mut cluster, 1).await?;
+    let cpu_per_run = cpu_per_run(&cluster, &first).await?;
+    let _others = grow(&mut cluster, options.nodes - 1).await?;
     let mut times = Vec::new();
     let mut missing = 0;
     for _ in 0..options.queries {
@@ -79,23 +76,46 @@ async fn trial(system: System, options: &QueryBenchOptions, bar: &ProgressBar) -
     sample.record("last_answer_p50_ms", percentile(&mut times, 50));
     sample.record("last_answer_max_ms", percentile(&mut times, 100));
     sample.record("missing_answers", missing as f64);
+    sample.record("handler_run_cpu_us", cpu_per_run.as_micros() as f64);
     Ok(sample)
 }
 
-/// Starts the agents. Returns the handler processes, which only bruit has.
-async fn start(cluster: &mut Cluster, nodes: u16) -> Result<Vec<Child>> {
-    let is_serf = matches!(cluster.system, System::Serf { .. });
-    cluster.agent_arguments.extend(is_serf.then(|| format!("-event-handler=query:bench={SCRIPT}")));
-    for agents in [1, nodes - 1] {
-        ensure!(cluster.grow(agents).await?.is_finite(), "the agents did not form a cluster");
+/// Returns the CPU time that the only agent, its handlers and their descendants spend on a query.
+async fn cpu_per_run(cluster: &Cluster, handlers: &[Child]) -> Result<Duration> {
+    let processes = || handlers.iter().map(Child::id).chain([cluster.agents.id(0)]);
+    let cpu = || processes().map(cpu_of_tree).sum::<Result<Duration>>();
+    let before = cpu()?;
+    for _ in 0..RUNS {
+        ensure!(ask(cluster).await?.count == 1, "the agent did not answer its own query");
     }
+    Ok(cpu()?.saturating_sub(before) / RUNS)
+}
+
+/// Starts more agents, and waits until all answer. Returns their handler processes, which only
+/// bruit has.
+async fn grow(cluster: &mut Cluster, agents: u16) -> Result<Vec<Child>> {
+    let is_serf = matches!(cluster.system, System::Serf { .. });
+    cluster.agent_arguments =
+        Vec::from_iter(is_serf.then(|| format!("-event-handler=query:bench={SCRIPT}")));
+    let earlier = cluster.agents.len();
+    ensure!(cluster.grow(agents).await?.is_finite(), "the agents did not form a cluster");
     let handler = |index| {
         let mut command = cluster.agents.workspace.bruit()?;
         command.env("BRUIT_AGENT", cluster.agents.workspace.socket(&name(index)));
         command.args(["handle", "query:bench", "--", "/bin/sh", "-c", SCRIPT]);
         Child::start(command.stdout(Stdio::null()).stderr(Stdio::null()))
     };
-    if is_serf { Ok(Vec::new()) } else { (0..cluster.agents.len()).map(handler).collect() }
+    let new = earlier..cluster.agents.len();
+    let handlers = if is_serf { Vec::new() } else { new.map(handler).collect::<Result<_>>()? };
+    let started = Instant::now();
+    while ask(cluster).await?.count < cluster.agents.len() {
+        ensure!(
+            started.elapsed() < TIMEOUT,
+            "no query was answered by all agents within {TIMEOUT:?}"
+        );
+        sleep(RETRY_INTERVAL).await;
+    }
+    Ok(handlers)
 }
 
 async fn ask(cluster: &Cluster) -> Result<Answers> {
