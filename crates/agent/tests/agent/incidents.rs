@@ -129,6 +129,7 @@ fn a_frozen_agent_is_explained_by_itself_and_by_its_peer() {
     machine.wait_for_status("a", "b", "dead");
     b.signal("-CONT");
     until_shown(&machine, "why b --agent a", "it was probably stalled");
+    until_shown(&machine, "why b --agent a", "diagnosis at that time: the host of b accepts");
     until_shown(&machine, "why b --agent b", "this agent was stalled");
     let log = b.terminate();
     assert!(log.contains("WARN bruit::driver: this node was stalled"), "{log}");

@@ -61,8 +61,25 @@ pub struct Explanation {
     pub phi: Option<f64>,
     /// The last suspicion, if the agent has a record of one.
     pub case: Option<Suspicion>,
+    /// The last death, if the agent has a record of one. Later suspicions do not replace it.
+    pub last_death: Option<Death>,
     /// The explanation in words, as `bruit why` and the dashboard show it.
     pub report: Report,
+}
+
+/// A death as one agent observed it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Death {
+    /// Unix time in milliseconds.
+    pub at_ms: u64,
+    /// When the member came back, as Unix time in milliseconds, or null if it has not.
+    pub returned_at_ms: Option<u64>,
+    /// The names of the members that suspected it, the initiator first.
+    pub accusers: Vec<String>,
+    /// The likely cause in words, from the evidence at the time, as in the agent's log.
+    pub cause: String,
 }
 
 /// A suspicion as one agent observed it.

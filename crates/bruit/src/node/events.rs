@@ -58,7 +58,17 @@ pub(crate) fn log_member_change(stack: &Stack, event: &Event) {
         Event::Refuted(member) => {
             info!(target: CLUSTER_LOG_TARGET, member = member.name(), "refuted");
         }
-        Event::Down(member) => warn!(target: CLUSTER_LOG_TARGET, member = member.name(), "dead"),
+        Event::Down(member) => {
+            let swim = stack.swim();
+            let death = swim.last_death(member.id());
+            warn!(
+                target: CLUSTER_LOG_TARGET,
+                member = member.name(),
+                accusers = death.map(|death| death.accusers(swim).join(", ")),
+                cause = death.map(|death| death.diagnosis(swim, member.name())),
+                "dead"
+            );
+        }
         Event::Left(member) => info!(target: CLUSTER_LOG_TARGET, member = member.name(), "left"),
         Event::Changed(member) => {
             info!(target: CLUSTER_LOG_TARGET, member = member.name(), "changed");

@@ -101,5 +101,7 @@ fn the_log_names_each_change_of_a_member_and_the_node_that_saw_it() {
     ] {
         assert_eq!(log.matches(line).count(), 1, "{line}\n{log}");
     }
+    let mut deaths = log.lines().filter(|line| line.contains(": dead member="));
+    assert!(deaths.all(|line| line.contains(r#" cause="the "#)), "{log}");
     assert!(log.lines().all(|line| line.contains(" node{name=")), "{log}");
 }

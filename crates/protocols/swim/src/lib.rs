@@ -42,6 +42,7 @@
 //! | `maintenance` | periodic work: seeds, tombstone expiry, and recovery from long pauses |
 //! | `reachability` | detection of blocked UDP and of a wrong advertised address |
 //! | `disruptions` | the record of stalls, accusations and refused names, for operators |
+//! | `deaths` | the last death of each member and its likely cause, for operators |
 //! | `tcp_fallback` | membership with peers that answer only over TCP |
 //! | `record_check` | confirmation that given members have the local record |
 //! | `partial_view`, `duplicate_name` | operation under partial membership |
@@ -54,6 +55,7 @@ mod broadcast_queue;
 mod config;
 mod counters;
 mod deadline;
+mod deaths;
 mod dialect;
 mod disruptions;
 mod duplicate_name;
@@ -89,6 +91,7 @@ mod wire;
 pub use config::{Config, Dialect, Order, Profile};
 pub use counters::Counters;
 pub use deadline::{LONGEST_LAN_FLOOR, MAX_OUTAGE_TOLERANCE};
+pub use deaths::{Death, Silence};
 pub use disruptions::{Disruptions, NameClaim, Series, StallLengths};
 pub use member::{Member, Status, supersedes};
 pub use members::SharedView;
@@ -254,6 +257,20 @@ impl Swim {
     /// [restored](Member::is_restored) members last.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|m| !m.pruned).chain(self.listed_absent())
+    }
+
+    /// Returns how many of the [members](Swim::members) have `status`, without reading the live
+    /// ones.
+    pub fn member_count(&self, status: Status) -> usize {
+        let suspects = self.active.suspicions.count();
+        match status {
+            Status::Alive => self.members.count() as usize - suspects,
+            Status::Suspect => suspects,
+            _ => {
+                let held = self.members.tombstones().chain([self.me()]).filter(|m| !m.pruned);
+                held.chain(self.listed_absent()).filter(|m| m.status == status).count()
+            }
+        }
     }
 
     /// Returns the member with this id, unless it is unknown or pruned.

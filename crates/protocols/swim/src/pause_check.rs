@@ -14,7 +14,7 @@
 use crate::message::MAX_ACCUSERS;
 use crate::pacing::Limited;
 use crate::suspicion::Suspicion;
-use crate::{Message, Swim, suspicion_timeout};
+use crate::{Message, Silence, Swim, suspicion_timeout};
 use bruit_proto::{Class, CloseReason, Context, Duration, PeerId, StreamEvent, StreamId, Time};
 
 /// The default time for which a paused member stays suspect.
@@ -111,6 +111,7 @@ impl Swim {
         {
             let stream = cx.open(peer, Class::Ask, left);
             cx.label(stream, "check for a paused process");
+            self.active.suspicions.log.observed(peer, Silence::Unreachable);
             self.active.pause_checks.connections.push(Connection {
                 stream,
                 peer,
@@ -148,6 +149,9 @@ impl Swim {
             (StreamEvent::Closed(_), host) => host,
         };
         self.active.suspicions.set_host(peer, host);
+        if event == StreamEvent::Closed(CloseReason::Refused) {
+            self.active.suspicions.log.observed(peer, Silence::Exited);
+        }
         if event == StreamEvent::Opened {
             self.active.pause_checks.connections[index].is_open = true;
             self.active.suspicions.log.accepted(peer, cx.now);

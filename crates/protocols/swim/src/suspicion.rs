@@ -10,6 +10,7 @@
 mod timer;
 
 use crate::deadline::Evidence;
+use crate::deaths::Deaths;
 use crate::member::{Member, Status, is_far_ahead, supersedes};
 use crate::message::MAX_ACCUSERS;
 use crate::pause_check::Host;
@@ -25,12 +26,14 @@ pub(crate) struct Suspicions {
     /// When the deadlines were last compared with the time.
     last_scan: Time,
     pub(crate) log: SuspicionLog,
+    pub(crate) deaths: Deaths,
 }
 
 bruit_data_structures::idle!(Suspicions {
     by_peer: BTreeMap::new(),
     last_scan: Time::ZERO,
-    log: SuspicionLog::NONE
+    log: SuspicionLog::NONE,
+    deaths: Deaths::new()
 });
 
 pub(crate) struct Suspicion {
@@ -277,6 +280,7 @@ impl Swim {
             });
             if let Some(record) = returned {
                 cx.set_peer_record(peer, Some(&record));
+                self.record_return(peer, cx.now);
                 cx.notify(Event::Peer { peer, change: Change::Up });
             }
             let suspicion = Suspicion {
@@ -305,19 +309,23 @@ impl Swim {
 
     /// Adds the new accusers, ignoring the suspect itself. Returns whether any was added.
     pub(crate) fn add_accusers(&mut self, now: Time, peer: PeerId, accusers: &[PeerId]) -> bool {
-        let Suspicions { by_peer, log, .. } = &mut self.active.suspicions;
-        let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
-        let before = suspicion.accusers.len();
+        let before = self.accusers(peer).len();
         for accuser in accusers {
+            let was_in_contact = self.was_in_contact(*accuser, now);
+            let Suspicions { by_peer, log, .. } = &mut self.active.suspicions;
+            let Some(suspicion) = by_peer.get_mut(&peer) else { return false };
             let known = suspicion.accusers.contains(accuser)
                 && !mutant("counter of confirmations counts one accuser twice");
             if suspicion.accusers.len() < MAX_ACCUSERS && *accuser != peer && !known {
                 suspicion.accusers.push(*accuser);
                 suspicion.review_at = Time::ZERO;
                 log.accused(peer, *accuser, now);
+                if was_in_contact {
+                    log.witnessed(peer, *accuser);
+                }
             }
         }
-        suspicion.accusers.len() > before
+        self.accusers(peer).len() > before
     }
 
     /// Collects what decides how long `peer` stays suspect, or would if it were suspected now.

@@ -1,7 +1,7 @@
 //! A log that explains each member's status: its last suspicion, death or leave, as observed by the
 //! local node.
 
-use crate::{Series, Swim};
+use crate::{Series, Silence, Swim};
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::VecDeque;
 
@@ -102,6 +102,12 @@ pub struct RecoveryEvidence {
     pub is_confirmed: bool,
 }
 
+impl RecoveryEvidence {
+    fn add_accuser(&mut self, by: PeerId) {
+        self.is_confirmed |= *self.accuser.get_or_insert(by) != by;
+    }
+}
+
 /// The latest [`SuspicionRecord`] of each member, oldest first.
 pub(crate) struct SuspicionLog(VecDeque<Entry>);
 
@@ -109,6 +115,10 @@ struct Entry {
     record: SuspicionRecord,
     /// When the member's host accepted a connection during the suspicion.
     accepted: Option<Time>,
+    /// What the connections to its host have shown.
+    silence: Silence,
+    /// The accusers that had not been cut off themselves.
+    witnesses: RecoveryEvidence,
     /// When the member last counted as paused before this suspicion.
     earlier_pause: Option<Time>,
     /// See [`Swim::recoveries`]. It carries over to the next entry of the member.
@@ -134,7 +144,20 @@ impl SuspicionLog {
     pub(crate) fn accepted(&mut self, peer: PeerId, now: Time) {
         if let Some(entry) = self.entry_mut(peer) {
             entry.accepted.get_or_insert(now);
+            entry.silence = Silence::Paused;
         }
+    }
+
+    /// Records evidence about the host of `peer`.
+    pub(crate) fn observed(&mut self, peer: PeerId, silence: Silence) {
+        if let Some(entry) = self.entry_mut(peer) {
+            entry.silence = entry.silence.max(silence);
+        }
+    }
+
+    /// Returns each record with the evidence about its member's host.
+    pub(crate) fn silences(&self) -> impl Iterator<Item = (&SuspicionRecord, Silence)> {
+        self.0.iter().map(|entry| (&entry.record, entry.silence))
     }
 
     /// Returns when `peer` last counted as [paused](crate::pause_check), which is `now` if it still
@@ -149,13 +172,17 @@ impl SuspicionLog {
 
     /// Records that the same process of `peer` is alive again.
     pub(crate) fn recovered(&mut self, peer: PeerId, now: Time) {
-        if let Some(entry) = self.entry_mut(peer) {
-            let was_paused = entry.accepted.is_some_and(|at| now.since(at) >= MIN_PAUSE);
+        let Some(entry) = self.entry_mut(peer) else { return };
+        let was_paused = entry.accepted.is_some_and(|at| now.since(at) >= MIN_PAUSE);
+        let was_dead = entry.record.end.is_some();
+        let witnesses = entry.witnesses;
+        if was_paused || was_dead || witnesses.accuser.is_some() {
             Series::add(&mut entry.recoveries, now, |earlier| {
                 let mut evidence = earlier.unwrap_or_default();
                 evidence.pauses += u64::from(was_paused);
-                for (by, _) in &entry.record.accusers {
-                    evidence.is_confirmed |= *evidence.accuser.get_or_insert(*by) != *by;
+                evidence.is_confirmed |= witnesses.is_confirmed;
+                if let Some(by) = witnesses.accuser {
+                    evidence.add_accuser(by);
                 }
                 evidence
             });
@@ -189,13 +216,27 @@ impl SuspicionLog {
         let end = None;
         let record =
             SuspicionRecord { peer, incarnation, since: now, from, accusers, health, probe, end };
-        self.0.push_back(Entry { record, accepted: None, earlier_pause, recoveries });
+        self.0.push_back(Entry {
+            record,
+            accepted: None,
+            silence: Silence::Untested,
+            witnesses: RecoveryEvidence::default(),
+            earlier_pause,
+            recoveries,
+        });
     }
 
     /// Adds an accuser to the record of `peer`.
     pub(crate) fn accused(&mut self, peer: PeerId, by: PeerId, now: Time) {
         if let Some(record) = self.get_mut(peer) {
             record.accusers.push((by, now));
+        }
+    }
+
+    /// Records that the accuser `by` was in contact with the local node.
+    pub(crate) fn witnessed(&mut self, peer: PeerId, by: PeerId) {
+        if let Some(entry) = self.entry_mut(peer) {
+            entry.witnesses.add_accuser(by);
         }
     }
 
@@ -247,6 +288,7 @@ impl Swim {
     }
 
     /// Returns the times that the current process of `peer` has refuted a suspicion or its death.
+    /// A suspicion does not count if it rests only on accusers that had been cut off themselves.
     pub fn recoveries(&self, peer: PeerId) -> Option<Series<RecoveryEvidence>> {
         self.active.suspicions.log.0.iter().find(|entry| entry.record.peer == peer)?.recoveries
     }
@@ -281,6 +323,7 @@ mod tests {
         let mut log = SuspicionLog::NONE;
         for incarnation in 0..3 {
             log.open(PeerId(1), incarnation, NOW, None, 0);
+            log.witnessed(PeerId(1), PeerId(2));
             if incarnation == 0 {
                 log.accepted(PeerId(1), NOW);
             }
@@ -331,7 +374,7 @@ mod tests {
         let mut log = SuspicionLog::NONE;
         for (by, is_confirmed) in [(2, false), (2, false), (3, true), (2, true)] {
             log.open(PeerId(1), 0, NOW, None, 0);
-            log.accused(PeerId(1), PeerId(by), NOW);
+            log.witnessed(PeerId(1), PeerId(by));
             log.accepted(PeerId(1), NOW);
             log.recovered(PeerId(1), NOW + MIN_PAUSE / 2);
             let expected = RecoveryEvidence { pauses: 0, accuser: Some(PeerId(2)), is_confirmed };

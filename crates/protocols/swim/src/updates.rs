@@ -53,6 +53,7 @@ impl Swim {
                 return cx.reject(from, "the member limit is reached");
             }
             self.members.insert(record.clone(), incarnation, Status::Alive, cx.now);
+            self.record_return(peer, cx.now);
             cx.set_peer_record(peer, Some(&record));
             cx.notify(Event::Peer { peer, change: Change::Up });
             return self.on_update_applied(cx, from, Update::Alive { incarnation, record });
@@ -118,6 +119,7 @@ impl Swim {
             self.resend_leaves_since(cx, peer, since);
         }
         if !was.is_live() {
+            self.record_return(peer, cx.now);
             cx.notify(Event::Peer { peer, change: Change::Up });
         } else if changed {
             cx.notify(Event::Peer { peer, change: Change::Changed });
@@ -289,6 +291,9 @@ impl Swim {
         if was != Some(status) {
             let end = SuspicionEnd { at: cx.now, how, from };
             self.active.suspicions.log.close(peer, incarnation, end, self.health.score());
+            if status == Status::Dead {
+                self.record_death(peer, cx.now);
+            }
             cx.notify(Event::Peer { peer, change });
         }
         self.evict_excess_tombstones(cx);

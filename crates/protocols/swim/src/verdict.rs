@@ -11,7 +11,7 @@
 //! node then pings the member three times without an answer.
 
 use crate::pacing::Limited;
-use crate::{Status, Swim, Update};
+use crate::{Silence, Status, Swim, Update};
 use bruit_proto::{Context, Origin, PeerId, Time, mutant};
 
 /// For this many periods after a member has refuted a suspicion or returned, its verdicts may date
@@ -63,6 +63,12 @@ impl Swim {
         });
         let is_early =
             suspicion.is_some_and(|it| cx.now < it.since + self.evidence(peer).earliest_verdict());
+        // Only the watcher of a port decides long before the timeout (`port_watch.rs`).
+        let precedes_timeout =
+            suspicion.is_some_and(|it| cx.now.since(it.since) * 2 < self.evidence(peer).deadline());
+        if precedes_timeout && self.members.previous(peer) == Some(by) {
+            self.active.suspicions.log.observed(peer, Silence::ProbablyExited);
+        }
         if is_confirmed && !is_early {
             return self.accept_verdict(cx, peer, incarnation, verdict);
         }
@@ -131,7 +137,7 @@ impl Swim {
     }
 
     /// Returns whether `member` is alive, and has not been suspect or dead recently.
-    fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
+    pub(crate) fn was_in_contact(&self, member: PeerId, now: Time) -> bool {
         let window = self.paced(self.config.probe_every) * RETURN_PERIODS;
         self.members.get(member).is_some_and(|m| {
             m.status == Status::Alive && (m.incarnation == 0 || now.since(m.since) >= window)

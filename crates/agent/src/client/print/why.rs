@@ -85,6 +85,22 @@ mod tests {
     }
 
     #[test]
+    fn the_last_death_follows_a_later_suspicion() {
+        let case = json!({ "at_ms": 900_000, "accusers": [{ "node": "d", "at_ms": 900_000 }] });
+        let death = json!({
+            "at_ms": 5_000, "returned_at_ms": 70_000, "accusers": ["a", "b"], "cause": "gone",
+        });
+        let output = lines_of(
+            json!({ "node": "c", "status": "suspect", "case": case, "last_death": death }),
+        );
+        let expected = [
+            "last declared dead 1970-01-01T00:00:05Z, suspected by a, b; it returned after 1m 5s",
+            "diagnosis at that time: gone",
+        ];
+        assert_eq!(output[output.len() - 2..], expected);
+    }
+
+    #[test]
     fn the_messenger_is_told_apart_from_the_accuser() {
         let case = json!({ "heard_from": "b", "accusers": [{ "node": "a", "at_ms": 0 }] });
         let output = lines_of(json!({ "node": "c", "status": "suspect", "case": case }));

@@ -1,6 +1,6 @@
 //! The wording of an [`Explanation`].
 
-use super::{Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd};
+use super::{Death, Explanation, Outcome, ProbeAction, ProbeStep, Suspicion, SuspicionEnd};
 use crate::membership::MemberStatus;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, UNIX_EPOCH};
@@ -21,7 +21,7 @@ pub struct Report {
     pub heading: String,
     /// The course of the suspicion, in order of time.
     pub steps: Vec<ReportStep>,
-    /// Remarks on the suspicion.
+    /// Remarks on the suspicion, and the last death.
     pub notes: Vec<String>,
 }
 
@@ -60,6 +60,7 @@ impl Report {
         if why.case.is_some() && why.status == Some(MemberStatus::Alive) {
             report.heading.insert_str(0, "earlier: ");
         }
+        report.notes.extend(why.last_death.iter().flat_map(death));
         report
     }
 }
@@ -136,6 +137,18 @@ fn notes(why: &Explanation, case: &Suspicion) -> Vec<String> {
         phis.join(", ")
     ));
     notes
+}
+
+fn death(death: &Death) -> [String; 2] {
+    let mut heading = format!("last declared dead {}", timestamp(death.at_ms));
+    if !death.accusers.is_empty() {
+        heading += &format!(", suspected by {}", death.accusers.join(", "));
+    }
+    if let Some(at_ms) = death.returned_at_ms {
+        let absence = Duration::from_secs(at_ms.saturating_sub(death.at_ms) / 1000);
+        heading += &format!("; it returned after {}", humantime::format_duration(absence));
+    }
+    [heading, format!("diagnosis at that time: {}", death.cause)]
 }
 
 fn timestamp(at_ms: u64) -> String {

@@ -2,6 +2,7 @@
 //! most survivors only hear of a death from others.
 
 use bruit::stacks::Stack;
+use bruit::stacks::swim::Silence;
 use bruit::text::name_some;
 use bruit::{Member, Node, Status, Stopped};
 use futures_util::future::join_all;
@@ -13,32 +14,23 @@ use tokio::time::{sleep, timeout};
 
 /// Allows for one lost SYN.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Members that were declared dead within this time of each other fell silent together.
-const TOGETHER: Duration = Duration::from_secs(20);
-const MAX_NAMED: usize = 5;
+const MAX_NAMED: usize = Silence::MAX_OTHERS;
 /// The pings that measure packet loss, and their interval.
 const PINGS: u32 = 20;
 const PING_INTERVAL: Duration = Duration::from_millis(5);
 /// The number of lost pings from which loss is reported.
 const MIN_LOST: usize = 2;
 
-/// How a host responds to a connection to the gossip port.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Port {
-    Open,
-    Closed,
-    Silent,
-}
-
-async fn test_port(member: &Member) -> Port {
+/// Connects to the gossip port of a member.
+async fn test_port(member: &Member) -> Silence {
     let attempts = member.record.addresses().iter().map(|address| async move {
         match timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => Port::Open,
-            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Port::Closed,
-            _ => Port::Silent,
+            Ok(Ok(_)) => Silence::Paused,
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Silence::Exited,
+            _ => Silence::Unreachable,
         }
     });
-    join_all(attempts).await.into_iter().min().unwrap_or(Port::Silent)
+    join_all(attempts).await.into_iter().max().unwrap_or(Silence::Untested)
 }
 
 fn is_unresponsive(member: &Member) -> bool {
@@ -60,30 +52,24 @@ async fn explain_silence(member: &Member, all: &[Member]) -> String {
     let name = member.name();
     let fell_together = |other: &&Member| {
         let apart = other.since.since(member.since).max(member.since.since(other.since));
-        other.id() != member.id() && is_unresponsive(other) && apart <= TOGETHER
+        other.id() != member.id() && is_unresponsive(other) && apart <= Silence::TOGETHER
     };
     let others: Vec<&Member> = all.iter().filter(fell_together).collect();
     let sample = others.iter().take(MAX_NAMED).copied().map(test_port);
-    let (port, sample) = tokio::join!(test_port(member), join_all(sample));
-    match port {
-        Port::Closed => format!(
-            "the process is gone: the host of {name} is up and refuses connections to its port, \
-             so the agent has crashed or was killed; read its log there, and start it again"
-        ),
-        Port::Open => format!(
-            "the host of {name} accepts connections, but the agent does not answer: it is paused \
-             or hung, or another program has its port"
-        ),
-        Port::Silent if sample.contains(&Port::Silent) => format!(
-            "several members fell silent together and may be partitioned from this one: {name}, \
-             {}; if `bruit health` on one of them lists this side as dead, repair the network",
-            name_some(&Vec::from_iter(others.iter().map(|other| other.name())), MAX_NAMED)
-        ),
-        Port::Silent => format!(
-            "the host is silent: {name} neither accepts nor refuses connections, so its machine \
-             is down, or a network fault or a firewall has cut it off"
-        ),
-    }
+    let (silence, sample) = tokio::join!(test_port(member), join_all(sample));
+    let others = sample
+        .contains(&Silence::Unreachable)
+        .then(|| name_some(&Vec::from_iter(others.iter().map(|other| other.name())), MAX_NAMED));
+    let remedy = match silence {
+        Silence::Exited => {
+            ", so the agent has crashed or was killed; read its log there, and start it again"
+        }
+        Silence::Unreachable if others.is_some() => {
+            "; if `bruit health` on one of them lists this side as dead, repair the network"
+        }
+        _ => "",
+    };
+    silence.describe(name, others.as_deref()) + remedy
 }
 
 async fn measure_loss(node: &Node, name: &str) -> Option<String> {

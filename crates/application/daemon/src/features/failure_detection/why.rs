@@ -5,9 +5,10 @@ use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use bruit::proto::Time;
+use bruit::stacks::swim::Swim;
 use bruit::{Status, SuspicionOutcome, SuspicionRecord};
 use bruit_api::failure_detection::{
-    Accuser, Explanation, Outcome, ProbeAction, ProbeStep, Report, Suspicion, SuspicionEnd,
+    Accuser, Death, Explanation, Outcome, ProbeAction, ProbeStep, Report, Suspicion, SuspicionEnd,
 };
 use bruit_dashboard::{Names, rounded, unix_ms};
 use bruit_http::{JsonResult, Path, Problem};
@@ -15,7 +16,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 /// Returns the member's last suspicion: the accusers, the local probe's steps, phi and local health
-/// at the time, and the outcome. The report puts that into words, and adds the likely causes.
+/// at the time, and the outcome. Also returns its last death. The report puts that into words, and
+/// adds the likely causes.
 pub(super) async fn why(
     State(agent): State<Arc<Agent>>,
     Path(name): Path<String>,
@@ -23,13 +25,16 @@ pub(super) async fn why(
     let node = &agent.node;
     let member = node.member(&name).await?;
     let case = node.last_suspicion(&name).await?;
-    if member.is_none() && case.is_none() {
+    let clock = Clock::of(&agent);
+    let subject = name.clone();
+    let last_death =
+        node.handle().inspect(move |stack| death(stack.swim(), &subject, clock)).await?;
+    if member.is_none() && case.is_none() && last_death.is_none() {
         return Err(Problem::unknown_member(&name));
     }
     let recorded = node.state().phi_when_suspected(&name).await?;
     let pulse = node.state().phi().await?.get(&bruit::PeerId::named(&name)).copied().flatten();
     let names = Names::of(node).await?;
-    let clock = Clock::of(&agent);
     // Ignore a phi value that was recorded for an earlier suspicion.
     let phi = case
         .as_ref()
@@ -42,6 +47,7 @@ pub(super) async fn why(
         since_ms: member.as_ref().map(|m| m.status_age(node.now()).as_millis() as u64),
         phi: pulse.map(|pulse| rounded(pulse.phi)),
         case: case.map(|case| Suspicion { accepted_at_ms, ..suspicion(&case, phi, &names, clock) }),
+        last_death,
         report: Report::default(),
     };
     let findings = match &member {
@@ -73,6 +79,16 @@ impl Clock {
     fn unix_ms(self, at: Time) -> u64 {
         u64::try_from(self.0 + i128::from(at.0 / 1000)).unwrap_or(0)
     }
+}
+
+fn death(swim: &Swim, name: &str, clock: Clock) -> Option<Death> {
+    let death = swim.last_death(bruit::PeerId::named(name))?;
+    Some(Death {
+        at_ms: clock.unix_ms(death.at),
+        returned_at_ms: death.returned.map(|at| clock.unix_ms(at)),
+        accusers: death.accusers(swim).into_iter().map(str::to_owned).collect(),
+        cause: death.diagnosis(swim, name),
+    })
 }
 
 fn suspicion(case: &SuspicionRecord, phi: Option<f64>, names: &Names, clock: Clock) -> Suspicion {
