@@ -41,7 +41,7 @@ use bruit_history::History;
 use bruit_hyparview::HyParView;
 use bruit_kv::Kv;
 use bruit_proto::custom::AnyProtocol;
-use bruit_proto::{Protocol, Rng, Time, Wiring, compose};
+use bruit_proto::{PeerId, Protocol, Rng, Time, Wiring, compose};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};
@@ -51,6 +51,7 @@ use bruit_unicast::{self as unicast, Unicast};
 use bruit_wire::tags;
 use queries::QueryFeature;
 use shared::SharedKeySync;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 
 /// The protocols of a node, and the features that act on several of them.
@@ -96,6 +97,8 @@ pub struct Protocols {
     /// Whether the node announces its wire revision even without an optional protocol.
     announces_revision: bool,
     has_announced: bool,
+    /// The live members that announce a release before 0.7.0.
+    outdated: BTreeSet<PeerId>,
     /// Present if a feature depends on the endpoint state of all members.
     arrivals: Option<Arrivals>,
     /// When the outlook of the store may next be refreshed in a large cluster.

@@ -2,6 +2,7 @@
 
 use crate::agent::Agent;
 use bruit::lifecycle::{Obstacle, Status, Wait};
+use bruit::proto::Peers;
 use bruit::stacks::Stack;
 use bruit::stacks::lifecycle::Unready;
 use bruit::text::name_some;
@@ -45,7 +46,7 @@ impl Report {
                 is_manual: stack.lifecycle().is_manual(),
                 missing_seeds: stack.lifecycle().missing_seeds().collect(),
                 dead: dead.map(|member| member.record.name().to_owned()).collect(),
-                nodes: swim.members().filter(|member| member.is_live()).count(),
+                nodes: swim.len() as usize + usize::from(swim.me().is_live()),
                 has_peers: stack.has_live_peers(),
                 wait: stack.missing_contact(),
                 is_isolated: swim.is_isolated(),

@@ -85,12 +85,12 @@ pub(super) async fn report_status(agent: Arc<Agent>) {
         interval(watchdog.map_or(STATUS_INTERVAL, |within| (within / 3).min(STATUS_INTERVAL)));
     loop {
         ticker.tick().await;
-        let Ok(members) = agent.node.members().await else { return };
+        let Ok(counts) = agent.node.handle().inspect(census).await else { return };
         if *agent.phase.borrow() != Phase::Running {
             // A graceful leave has its own timeout.
             return;
         }
-        let census = census(&members)
+        let census = counts
             .by_status()
             .into_iter()
             .filter(|x| x.1 > 0)

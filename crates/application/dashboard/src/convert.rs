@@ -1,6 +1,7 @@
 //! Conversions from the library's types to those of the API.
 
 use bruit::proto::Time;
+use bruit::stacks::Stack;
 use bruit::{Key, Member, Record, Status};
 use bruit_api::membership::{self as api, MemberCounts, MemberStatus};
 use bruit_api::state::StateValue;
@@ -68,8 +69,8 @@ pub fn rounded(phi: f64) -> f64 {
 }
 
 /// Counts the members with each status.
-pub fn census(members: &[Member]) -> MemberCounts {
-    let count = |status| members.iter().filter(|member| member.status == status).count();
+pub fn census(stack: &Stack) -> MemberCounts {
+    let count = |status| stack.swim().member_count(status);
     MemberCounts {
         alive: count(Status::Alive),
         suspect: count(Status::Suspect),

@@ -62,7 +62,7 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     page.check("connected", verdicts.connected);
     page.check(
         "compatible",
-        node.handle().inspect(|stack| stack.outdated_members()).await?.is_empty(),
+        node.handle().inspect(|stack| stack.outdated_members().is_empty()).await?,
     );
     page.check("responsive", verdicts.responsive);
     Ok(())

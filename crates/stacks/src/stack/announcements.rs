@@ -9,8 +9,8 @@ use super::{Cx, Protocols};
 use crate::participants::{Capability, Participants};
 use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol};
 use bruit_state::{self as state, REVISION_KEY, REVISION_MARKER_KEY};
-use bruit_swim::Member;
 use bruit_wire::REVISION;
+use std::collections::BTreeSet;
 
 /// The keys under which a node announces its custom protocol, aggregation and the key-value store.
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
@@ -94,6 +94,7 @@ impl Protocols {
         self.invalidate_outlook();
         self.update_arrival(peer, cx.now);
         self.update_participation(cx, peer);
+        self.update_outdated(peer);
     }
 
     /// Adds a member to the protocols that it runs, and removes it from the others.
@@ -170,19 +171,22 @@ impl Protocols {
         }
     }
 
-    /// Returns the sorted names of the live members that announce a release before 0.7.0. The first
-    /// releases announce only the key-value store, or nothing.
-    pub fn outdated_members(&self) -> Vec<String> {
-        let Some(state) = self.state() else { return Vec::new() };
-        let is_outdated = |member: &&Member| match state.revision(member.id()) {
+    /// Returns the live members that announce a release before 0.7.0.
+    pub fn outdated_members(&self) -> &BTreeSet<PeerId> {
+        &self.outdated
+    }
+
+    /// The first releases announce only the key-value store, or nothing.
+    pub(super) fn update_outdated(&mut self, peer: PeerId) {
+        let is_outdated = self.state().is_some_and(|state| match state.revision(peer) {
             Some(revision) => revision < OLDEST_REVISION,
-            None => state.get(member.id(), KV_KEY).is_some_and(|held| &*held.value == "1"),
-        };
-        let live = self.swim.members().filter(|member| member.is_live());
-        let mut names: Vec<String> =
-            live.filter(is_outdated).map(|member| member.name().to_owned()).collect();
-        names.sort_unstable();
-        names
+            None => state.get(peer, KV_KEY).is_some_and(|held| &*held.value == "1"),
+        });
+        if is_outdated && self.swim.contains(peer) {
+            self.outdated.insert(peer);
+        } else {
+            self.outdated.remove(&peer);
+        }
     }
 
     /// Returns whether `peer` is the local node or a member that is known to run aggregation.

@@ -3,12 +3,10 @@
 use crate::node::Node;
 use crate::types::error::Stopped;
 use crate::types::exposition::{Exposition, escaped};
-use bruit_proto::PeerId;
 use bruit_stacks::state::Key;
-use std::collections::BTreeMap;
 
 /// The number of schema violations for each node and key.
-type Refusals = Vec<(PeerId, Key, u64)>;
+type Refusals = Vec<(String, Key, u64)>;
 
 /// The numbers of nodes, keys and bytes in the local copy of endpoint state.
 #[derive(Default)]
@@ -40,8 +38,12 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
                 .get_in(&key.namespace, &key.name)
                 .map_or(0, |latest| latest.value.value.len());
         }
+        let name = |node| match stack.swim().member(node) {
+            Some(member) => member.name().to_owned(),
+            None => format!("{node:?}"),
+        };
         let refused: Refusals =
-            state.refusals().map(|(node, key, count)| (node, key.clone(), count)).collect();
+            state.refusals().map(|(node, key, count)| (name(node), key.clone(), count)).collect();
         Some((state.counters(), usage, refused, state.rebuilding()))
     });
     let Some((c, usage, refused, rebuilding)) = look.await? else { return Ok(()) };
@@ -94,11 +96,8 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
         "Size of the stored endpoint state keys and values, in bytes.",
         usage.bytes,
     );
-    let names: BTreeMap<PeerId, String> =
-        node.members().await?.iter().map(|m| (m.id(), m.record.name().to_owned())).collect();
     let by_key = refused.iter().map(|(node, key, count)| {
-        let node = names.get(node).cloned().unwrap_or_else(|| format!("{node:?}"));
-        (format!("node=\"{}\",key=\"{}\"", escaped(&node), escaped(&key.to_string())), *count)
+        (format!("node=\"{}\",key=\"{}\"", escaped(node), escaped(&key.to_string())), *count)
     });
     page.family(
         "state_refused_total",

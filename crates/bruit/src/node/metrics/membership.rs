@@ -42,11 +42,9 @@ impl Transitions {
 }
 
 pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let counts = node.handle().inspect(|stack| {
-        STATUSES.map(|(status, name)| {
-            (name, stack.swim().members().filter(|member| member.status == status).count())
-        })
-    });
+    let counts = node
+        .handle()
+        .inspect(|stack| STATUSES.map(|(status, name)| (name, stack.swim().member_count(status))));
     let counts = counts.await?.map(|(name, n)| (format!("state=\"{name}\""), n));
     page.family("members", "gauge", "Known members by status, including the local node.", counts);
     if let Some(transitions) = node.extension::<Transitions>() {

@@ -8,7 +8,8 @@ use super::{
     async_trait,
 };
 use crate::api::Rule::{FullMembership, WaitsForCluster};
-use bruit::text::name_some;
+use bruit::Member;
+use bruit::stacks::Stack;
 use bruit_api::health::HealthCheck;
 
 /// The maximum number of members that a health check names.
@@ -38,15 +39,22 @@ impl Feature for MembershipFeature {
     }
 
     async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
-        let outdated = agent.node.handle().inspect(|stack| stack.outdated_members()).await?;
-        let problem = (!outdated.is_empty()).then(|| {
-            format!(
-                "some members run a release before 0.7.0, which cannot share a cluster with this \
-                 one: {}; upgrade all agents to 0.7.0 first",
-                name_some(&outdated, MAX_NAMED_MEMBERS)
-            )
-        });
+        let problem = agent.node.handle().inspect(describe_outdated).await?;
         health.report(HealthCheck::Compatible, problem);
         Ok(())
     }
+}
+
+fn describe_outdated(stack: &Stack) -> Option<String> {
+    let outdated = stack.outdated_members();
+    let members = outdated.iter().filter_map(|peer| stack.swim().member(*peer));
+    let names = Vec::from_iter(members.map(Member::name).take(MAX_NAMED_MEMBERS));
+    (!outdated.is_empty()).then(|| {
+        format!(
+            "some members run a release before 0.7.0, which cannot share a cluster with this one: \
+             {} ({} in total); upgrade all agents to 0.7.0 first",
+            names.join(", "),
+            outdated.len()
+        )
+    })
 }

@@ -31,8 +31,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
 async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
     let node = &agent.node;
     let settings = agent.settings();
-    let members = node.members().await?;
-    let tags = node.tags().await?;
+    let read = node.handle().inspect(|stack| (stack.swim().me().record.clone(), census(stack)));
+    let (record, members) = read.await?;
     Ok(Json(Info {
         name: node.name().into(),
         version: env!("CARGO_PKG_VERSION").into(),
@@ -43,7 +43,7 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
             api::Phase::Leaving
         },
         bound: node.local_addr().to_string(),
-        advertised: bruit_dashboard::addresses(&members[0].record),
+        advertised: bruit_dashboard::addresses(&record),
         http: agent.http.address.map(|at| at.to_string()),
         http_auth: protects_changes(&settings),
         membership: word(&MEMBERSHIPS, &settings.membership).into(),
@@ -55,8 +55,8 @@ async fn info(State(agent): State<Arc<Agent>>) -> JsonResult<Info> {
         data_dir: settings.data_dir.map(|dir| dir.display().to_string()),
         started_ms: unix_ms(agent.started_at),
         uptime_ms: agent.started.elapsed().as_millis() as u64,
-        tags: bruit_dashboard::tags(&tags),
-        members: census(&members),
+        tags: bruit_dashboard::tags(record.tags()),
+        members,
     }))
 }
 

@@ -6,9 +6,11 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing;
+use bruit::stacks::Stack;
 use bruit::{Endpoint, Key, PeerId};
 use bruit_api::state::{self as api, KeyQuery, Namespace, NodeQuery, Reset, StateValue};
 use bruit_http::{Body, JsonResult, Path, Problem, ProblemCode, Query, Routes, body_json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
@@ -28,20 +30,19 @@ async fn all(
     State(agent): State<Arc<Agent>>,
     Query(query): Query<NodeQuery>,
 ) -> JsonResult<Vec<api::Endpoint>> {
-    let node = &agent.node;
-    let only = query.node;
-    let nodes = node.state().nodes().await?;
-    let names = agent.names.find(node, nodes.keys().copied().collect()).await?;
-    let shared = node.state().shared().await?;
-    let alive = node.state().alive().await?;
-    let row = |(id, endpoint): (&PeerId, &Endpoint)| {
+    let only = query.node.as_deref().map(PeerId::named);
+    let nodes = agent.node.handle().inspect(move |stack| read(stack, only)).await?;
+    if let Some(name) = query.node
+        && nodes.is_empty()
+    {
+        return Err(Problem::unknown_member(&name));
+    }
+    let names = agent.names.find(&agent.node, nodes.iter().map(|copy| copy.id).collect()).await?;
+    let row = |EndpointCopy { id, endpoint, is_alive, superseded }: &EndpointCopy| {
         let node = names.name(*id);
-        let is_listed = |key: &Key| {
-            !key.is_shared() || shared.get(key).is_some_and(|latest| latest.writer == *id)
-        };
-        let values = endpoint.values().filter(|x| is_listed(x.0));
+        let values = endpoint.values().filter(|(key, _)| !superseded.contains(key));
         api::Endpoint {
-            alive: alive.contains(id),
+            alive: *is_alive,
             generation: endpoint.heart_beat.generation,
             version: endpoint.max_version(),
             values: values
@@ -51,14 +52,35 @@ async fn all(
         }
     };
     let mut listed: Vec<_> = nodes.iter().map(row).collect();
-    if let Some(only) = only {
-        listed.retain(|x| x.node == only);
-        if listed.is_empty() {
-            return Err(Problem::unknown_member(&only));
-        }
-    }
     listed.sort_by(|a, b| a.node.cmp(&b.node));
     Ok(Json(listed))
+}
+
+/// The endpoint state of one node.
+struct EndpointCopy {
+    id: PeerId,
+    endpoint: Endpoint,
+    is_alive: bool,
+    /// Its shared keys whose latest value it has not written.
+    superseded: BTreeSet<Key>,
+}
+
+/// Copies the endpoint state of one node, or of all.
+fn read(stack: &Stack, only: Option<PeerId>) -> Vec<EndpointCopy> {
+    let Some(state) = stack.state() else { return Vec::new() };
+    let endpoints = match only {
+        Some(id) => only.zip(stack.endpoint_snapshot(id)).into_iter().collect(),
+        None => stack.endpoint_snapshots(),
+    };
+    let copy = |(id, endpoint): (PeerId, Endpoint)| {
+        let is_superseded = |key: &&Key| {
+            key.is_shared()
+                && state.get_in(&key.namespace, &key.name).is_none_or(|latest| latest.writer != id)
+        };
+        let superseded = endpoint.values().map(|x| x.0).filter(is_superseded).cloned().collect();
+        EndpointCopy { id, endpoint, is_alive: state.is_alive(id), superseded }
+    };
+    endpoints.into_iter().map(copy).collect()
 }
 
 /// Returns the value of a per-node key. The node defaults to the local node.
