@@ -15,13 +15,14 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use std::ffi::OsString;
 use std::fmt;
 use std::future::pending;
-use std::io;
+use std::io::{self, ErrorKind, PipeWriter};
 use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::pin::pin;
 use std::process::ExitStatus;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use supervisor::{Job, Report, to_line};
+use supervisor::{Job, Report};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{ReadHalf, pipe};
@@ -75,8 +76,9 @@ impl Invocation<'_> {
     /// completes.
     pub(super) async fn run(&self, cancel: impl Future<Output = ()>) -> (Outcome, Captured) {
         let started = Instant::now();
-        let (supervisor, mut capture) = match self.spawn_supervisor() {
-            Ok(spawned) => spawned,
+        let prepare = || Ok((take_supervisor()?, self.capture.map(Capture::new).transpose()?));
+        let (supervisor, (mut capture, output)) = match prepare() {
+            Ok((supervisor, pipe)) => (supervisor, pipe.unzip()),
             Err(error) => return (Outcome::Error(error), Captured::default()),
         };
         let read = async {
@@ -86,7 +88,7 @@ impl Invocation<'_> {
             pending().await
         };
         let outcome = tokio::select! {
-            outcome = self.control(supervisor, cancel) => outcome,
+            outcome = self.control(supervisor, output, cancel) => outcome,
             never = read => never,
         };
         if let (Outcome::Exited(_), Some(capture)) = (&outcome, &mut capture) {
@@ -97,35 +99,12 @@ impl Invocation<'_> {
         (outcome, capture.map(Capture::finish).unwrap_or_default())
     }
 
-    /// The command inherits the supervisor's environment and output. [`crate::reaper`] reaps the
-    /// supervisor.
-    fn spawn_supervisor(&self) -> io::Result<(UnixStream, Option<Capture>)> {
-        let mut command = supervisor::command();
-        command.envs(self.environment.iter().cloned());
-        // Both lead to the agent's key.
-        command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
-        // A command that prints its environment must not reveal the token.
-        command.env_remove(credentials::TOKEN).envs(credentials::environment());
-        let (ours, theirs) = UnixStream::pair()?;
-        command.stdin(OwnedFd::from(theirs.into_std()?));
-        let mut capture = None;
-        if let Some(limit) = self.capture {
-            // One pipe for both streams preserves their order.
-            let (reader, writer) = io::pipe()?;
-            command.stdout(writer.try_clone()?).stderr(writer);
-            let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
-            capture = Some(Capture { pipe, limit, captured: Captured::default() });
-        }
-        command.spawn()?;
-        Ok((ours, capture))
-    }
-
     async fn control(
         &self,
         mut supervisor: UnixStream,
+        output: Option<PipeWriter>,
         cancel: impl Future<Output = ()>,
     ) -> Outcome {
-        let (reports, mut requests) = supervisor.split();
         let mut interrupted = pin!(async {
             tokio::select! {
                 biased;
@@ -136,35 +115,70 @@ impl Invocation<'_> {
         let job = Job {
             program: self.command[0].clone(),
             arguments: self.command[1..].to_vec(),
+            environment: self.environment.to_vec(),
             input_bytes: self.input.len(),
             client: std::process::id(),
-        };
-        let send = async {
-            requests.write_all(&to_line(&job)).await?;
-            requests.write_all(self.input).await
         };
         tokio::select! {
             biased;
             // A supervisor does not start an incomplete job.
             outcome = &mut interrupted => return outcome,
-            _ = send => {}
+            sent = job.send(self.input, output, &mut supervisor) => {
+                if let Err(error) = sent {
+                    return Outcome::Error(error);
+                }
+            }
         }
-        let mut ended = pin!(wait_for_end(reports));
-        let interruption = tokio::select! {
-            biased;
-            outcome = &mut ended => return outcome,
-            outcome = interrupted => outcome,
+        let (outcome, is_idle) = {
+            let (reports, mut requests) = supervisor.split();
+            let mut ended = pin!(wait_for_end(reports));
+            tokio::select! {
+                biased;
+                ended = &mut ended => ended,
+                interruption = interrupted => {
+                    _ = requests.write_u8(0).await;
+                    return match ended.await.0 {
+                        exited @ Outcome::Exited(_) => exited,
+                        _ => interruption,
+                    };
+                }
+            }
         };
-        _ = requests.write_u8(0).await;
-        match ended.await {
-            exited @ Outcome::Exited(_) => exited,
-            _ => interruption,
+        if is_idle {
+            idle_supervisors().push(supervisor);
         }
+        outcome
     }
 }
 
-/// Reads the reports of a supervisor until its run is over.
-async fn wait_for_end(reports: ReadHalf<'_>) -> Outcome {
+/// Returns the supervisors that wait for another job. Starting one costs more than a short command.
+/// There are at most as many as there have been runs at a time.
+fn idle_supervisors() -> MutexGuard<'static, Vec<UnixStream>> {
+    static IDLE: Mutex<Vec<UnixStream>> = Mutex::new(Vec::new());
+    IDLE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns an idle supervisor, or starts one, which [`crate::reaper`] reaps. Its commands inherit
+/// its environment.
+fn take_supervisor() -> io::Result<UnixStream> {
+    let is_running = |supervisor: &UnixStream| {
+        supervisor.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    };
+    if let Some(supervisor) = idle_supervisors().pop().filter(is_running) {
+        return Ok(supervisor);
+    }
+    let mut command = supervisor::command();
+    // Both lead to the agent's key.
+    command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
+    // A command that prints its environment must not reveal the token.
+    command.env_remove(credentials::TOKEN).envs(credentials::environment());
+    let (ours, theirs) = UnixStream::pair()?;
+    command.stdin(OwnedFd::from(theirs.into_std()?)).spawn()?;
+    Ok(ours)
+}
+
+/// Reads the reports of a supervisor until its run is over. Also returns whether it is idle then.
+async fn wait_for_end(reports: ReadHalf<'_>) -> (Outcome, bool) {
     let mut lines = BufReader::new(reports).lines();
     let mut running = None;
     while let Ok(Some(line)) = lines.next_line().await
@@ -172,17 +186,17 @@ async fn wait_for_end(reports: ReadHalf<'_>) -> Outcome {
     {
         match report {
             Report::Started { group } => running = Pid::from_raw(group),
-            Report::Exited { wait_status } => {
-                return Outcome::Exited(ExitStatus::from_raw(wait_status));
+            Report::Exited { wait_status, is_idle } => {
+                return (Outcome::Exited(ExitStatus::from_raw(wait_status)), is_idle);
             }
-            Report::Terminated => return Outcome::Cancelled,
-            Report::Failed(why) => return Outcome::Error(io::Error::other(why)),
+            Report::Terminated => return (Outcome::Cancelled, false),
+            Report::Failed(why) => return (Outcome::Error(io::Error::other(why)), false),
         }
     }
     if let Some(group) = running {
         _ = kill_process_group(group, Signal::KILL);
     }
-    Outcome::Error(io::Error::other("its supervisor ended unexpectedly"))
+    (Outcome::Error(io::Error::other("its supervisor ended unexpectedly")), false)
 }
 
 /// Collects the beginning of a command's output and discards the rest, so that the command never
@@ -195,6 +209,13 @@ struct Capture {
 
 impl Capture {
     const CHUNK_SIZE: usize = 16 << 10;
+
+    /// Also returns the command's end of the pipe. One pipe for both streams preserves their order.
+    fn new(limit: usize) -> io::Result<(Capture, PipeWriter)> {
+        let (reader, writer) = io::pipe()?;
+        let pipe = pipe::Receiver::from_owned_fd(reader.into())?;
+        Ok((Capture { pipe, limit, captured: Captured::default() }, writer))
+    }
 
     async fn read_to_end(&mut self) {
         let mut chunk = vec![0; Self::CHUNK_SIZE];

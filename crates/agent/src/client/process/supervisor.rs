@@ -1,29 +1,35 @@
-//! The process between a client and the command of one run.
+//! The process between a client and the command of a run.
 //!
 //! It adopts the run's orphans, so the run consists of exactly its descendants, whatever group,
-//! session or environment they take. It exits with the command, which releases what is left behind.
+//! session or environment they take. If the command leaves some behind, the supervisor exits, which
+//! releases them. Otherwise it waits for another job.
 //!
 //! Its standard input is a socket to the client, on which it answers with lines of [`Report`]:
 //!
 //! | the client sends | the supervisor |
 //! |---|---|
-//! | a line of [`Job`], and the input | starts the command |
+//! | a byte with the output pipe, if any; a line of [`Job`]; the input | starts the command |
 //! | one more byte | ends the run, with a grace period |
 //! | the end of the stream, as when it is killed | kills the run before a new client starts one |
 
 use super::{GRACE_PERIOD, descendants, stop_signal};
 use crate::reaper;
 use rustix::io::Errno;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
 use rustix::process::{Pid, Signal, getppid, kill_process, test_kill_process_group};
 use serde::{Deserialize, Serialize};
 use std::ffi::OsString;
-use std::io;
-use std::os::fd::AsFd;
+use std::io::{self, IoSlice, IoSliceMut, PipeWriter};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
 use tokio::net::UnixStream;
 use tokio::process::ChildStdin;
 use tokio::signal::unix::{self, SignalKind};
@@ -43,6 +49,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Job {
     pub(super) program: OsString,
     pub(super) arguments: Vec<OsString>,
+    /// Variables that are added to the supervisor's environment.
+    pub(super) environment: Vec<(OsString, OsString)>,
     pub(super) input_bytes: usize,
     /// The client's process id.
     pub(super) client: u32,
@@ -55,13 +63,50 @@ pub(super) enum Report {
     },
     Exited {
         wait_status: i32,
+        /// Whether nothing is left behind, so that the supervisor takes another job.
+        is_idle: bool,
     },
     /// The run was ended at the client's request.
     Terminated,
     Failed(String),
 }
 
-pub(super) fn to_line(message: &impl Serialize) -> Vec<u8> {
+impl Job {
+    /// Sends the job to a supervisor. Without `output`, the command inherits the supervisor's.
+    pub(super) async fn send(
+        &self,
+        input: &[u8],
+        output: Option<PipeWriter>,
+        supervisor: &mut UnixStream,
+    ) -> io::Result<()> {
+        let bytes = [&[0], &to_line(self)[..], input].concat();
+        let send = || {
+            let pipe = output.as_ref().map(AsFd::as_fd);
+            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+            let mut control = SendAncillaryBuffer::new(&mut space);
+            if pipe.is_some() {
+                control.push(SendAncillaryMessage::ScmRights(pipe.as_slice()));
+            }
+            Ok(sendmsg(&*supervisor, &[IoSlice::new(&bytes)], &mut control, SendFlags::empty())?)
+        };
+        let sent = supervisor.async_io(Interest::WRITABLE, send).await?;
+        supervisor.write_all(&bytes[sent..]).await
+    }
+}
+
+/// Reads the byte that precedes a job, and returns the pipe that it carries.
+fn receive_output(client: &UnixStream) -> io::Result<Option<OwnedFd>> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    recvmsg(client, &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::empty())?;
+    let Some(RecvAncillaryMessage::ScmRights(mut pipes)) = control.drain().next() else {
+        return Ok(None);
+    };
+    // Unlike the original, the copy is closed when a command starts.
+    pipes.next().map(|pipe| pipe.try_clone()).transpose()
+}
+
+fn to_line(message: &impl Serialize) -> Vec<u8> {
     let mut line = serde_json::to_vec(message).expect("plain data serializes to JSON");
     line.push(b'\n');
     line
@@ -84,7 +129,7 @@ pub(crate) fn is_requested() -> bool {
     std::env::args_os().skip(1).eq([ARGUMENT])
 }
 
-/// Supervises one run.
+/// Supervises runs, one at a time.
 pub(crate) fn run() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime
@@ -96,12 +141,22 @@ async fn serve() -> io::Result<()> {
     let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let mut client = BufReader::new(UnixStream::from_std(socket)?);
-    let report =
-        supervise(&mut client).await.unwrap_or_else(|error| Report::Failed(error.to_string()));
-    client.write_all(&to_line(&report)).await
+    descendants::adopt_orphans();
+    let mut is_first = true;
+    loop {
+        let report = supervise(&mut client, std::mem::take(&mut is_first))
+            .await
+            .unwrap_or_else(|error| Report::Failed(error.to_string()));
+        client.write_all(&to_line(&report)).await?;
+        if !matches!(report, Report::Exited { is_idle: true, .. }) {
+            return Ok(());
+        }
+    }
 }
 
-async fn supervise(client: &mut BufReader<UnixStream>) -> io::Result<Report> {
+async fn supervise(client: &mut BufReader<UnixStream>, is_first: bool) -> io::Result<Report> {
+    let socket = client.get_ref();
+    let output = socket.async_io(Interest::READABLE, || receive_output(socket)).await?;
     let mut line = String::new();
     client.read_line(&mut line).await?;
     let job: Job = serde_json::from_str(&line)?;
@@ -110,13 +165,17 @@ async fn supervise(client: &mut BufReader<UnixStream>) -> io::Result<Report> {
     if has_given_up(client) {
         return Ok(Report::Terminated);
     }
-    forward_signals(job.client)?;
-    let mut run = Run::start(&job, input)?;
+    if is_first {
+        forward_signals(job.client)?;
+    }
+    let mut run = Run::start(&job, input, output)?;
     let started = Report::Started { group: run.group.as_raw_nonzero().get() };
     _ = client.write_all(&to_line(&started)).await;
     let is_graceful = tokio::select! {
         biased;
-        wait_status = run.wait_for_command() => return Ok(Report::Exited { wait_status }),
+        wait_status = run.wait_for_command() => {
+            return Ok(Report::Exited { wait_status, is_idle: !run.reap() });
+        }
         request = client.read_u8() => request.is_ok(),
     };
     if is_graceful {
@@ -147,8 +206,12 @@ fn forward_signals(client: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn spawn(job: &Job) -> io::Result<Child> {
+fn spawn(job: &Job, output: Option<OwnedFd>) -> io::Result<Child> {
     let start = |command: &mut Command| {
+        if let Some(output) = &output {
+            command.stdout(output.try_clone()?).stderr(output.try_clone()?);
+        }
+        command.envs(job.environment.iter().cloned());
         command.args(&job.arguments).stdin(Stdio::piped()).process_group(0).spawn()
     };
     match start(&mut Command::new(&job.program)) {
@@ -169,10 +232,9 @@ struct Run {
 }
 
 impl Run {
-    fn start(job: &Job, input: Vec<u8>) -> io::Result<Run> {
-        descendants::adopt_orphans();
+    fn start(job: &Job, input: Vec<u8>, output: Option<OwnedFd>) -> io::Result<Run> {
         let exits = unix::signal(SignalKind::child())?;
-        let mut child = spawn(job)?;
+        let mut child = spawn(job, output)?;
         if let Some(stdin) = child.stdin.take() {
             // A command need not read its input.
             tokio::spawn(async move { ChildStdin::from_std(stdin)?.write_all(&input).await });

@@ -120,6 +120,26 @@ fn daemon_of_a_finished_run_survives_the_interruption_of_the_next() {
 }
 
 #[test]
+fn supervisor_is_kept_until_it_is_killed_or_a_run_leaves_a_process_behind() {
+    let (machine, _a) = start_one(&[]);
+    let script = "[ $SERF_USER_EVENT = daemon ] && (setsid sleep 600 >&- 2>&- & echo $! > pid); \
+                  echo $PPID > $SERF_USER_EVENT; echo $SERF_USER_EVENT";
+    let handler = Process::handle(&machine, &["user"], &["--", "sh", "-c", script]);
+    let supervisor_of = |event| {
+        send(&machine, "a", event);
+        // The output is printed when the run is over.
+        handler.wait_for_output(event);
+        read(&machine.path(event))
+    };
+    let [first, daemon, next] = ["first", "daemon", "next"].map(supervisor_of);
+    assert!(first == daemon && daemon != next);
+    assert!(kill("-KILL", next.trim()));
+    wait::until("it is reaped", || !Path::new("/proc").join(next.trim()).exists());
+    assert_ne!(supervisor_of("last"), next);
+    kill("-TERM", read(&machine.path("pid")).trim());
+}
+
+#[test]
 #[ignore = "needs root"]
 fn process_1_reaps_orphans() {
     require_root();
