@@ -1,16 +1,19 @@
 use crate::{Checksum, Position, Span};
 
-/// The maximum number of entries in a block. A checksum of n entries adds up n / 512 blocks and two
+/// The maximum number of entries in a block. A checksum of n entries adds up n / 256 blocks and two
 /// partial blocks.
-const MAX_BLOCK_LEN: usize = 512;
+const MAX_BLOCK_LEN: usize = 256;
 /// The number of entries by which a block's capacity grows. Doubling would often leave half a block
 /// unused.
 const GROWTH_STEP: usize = 32;
+/// The number of entries that a search scans before it bisects. A hash is rarely further from its
+/// estimate, but uneven or chosen positions can be.
+const MAX_SCAN: usize = 24;
 
 /// A sorted collection of fingerprinted entries that computes the checksum of any range in roughly
 /// O(sqrt n).
 ///
-/// It is a list of sorted blocks. A lookup takes two binary searches, and an insertion moves half a
+/// It is a list of sorted blocks. A lookup takes logarithmic time, and an insertion moves half a
 /// block on average. Several entries may have the same position.
 #[derive(Clone, Debug)]
 pub struct ChecksumIndex<T> {
@@ -41,6 +44,23 @@ impl<T> Block<T> {
         let last = entries.last().map_or(Position::EDGE, |last| last.position);
         Block { entries, fingerprint_sum, last }
     }
+
+    /// Returns the offset of the first entry at or after `position`, which lies between `floor`
+    /// and the last entry. Most entries of a large index are not in cache, so a scan from an
+    /// interpolated offset is twice as fast as bisection.
+    fn find(&self, position: Position, floor: Position) -> usize {
+        let len = self.entries.len();
+        let spacing = ((self.last.0 - floor.0) / len as u64).saturating_add(1);
+        let estimate = (((position.0 - floor.0) / spacing) as usize).min(len - 1);
+        let is_before = |entry: &Entry<T>| entry.position < position;
+        let (lower, upper) = self.entries.split_at(estimate);
+        let found = if is_before(&upper[0]) {
+            upper.iter().take(MAX_SCAN).position(|entry| !is_before(entry)).map(|n| estimate + n)
+        } else {
+            lower.iter().rev().take(MAX_SCAN).position(is_before).map(|n| estimate - n)
+        };
+        found.unwrap_or_else(|| self.entries.partition_point(is_before))
+    }
 }
 
 impl<T> Default for ChecksumIndex<T> {
@@ -62,7 +82,25 @@ impl<T> ChecksumIndex<T> {
 
     /// Adds an entry.
     pub fn insert(&mut self, position: Position, fingerprint: u64, value: T) {
-        let (mut at, mut i) = self.find(position);
+        self.insert_at(self.find(position), Entry { position, fingerprint, value });
+    }
+
+    /// Replaces and returns the first entry at `position`, or adds an entry if there is none.
+    pub fn replace(&mut self, position: Position, fingerprint: u64, value: T) -> Option<T> {
+        let (at, i) = self.find(position);
+        let entry = Entry { position, fingerprint, value };
+        let Some(block) = self.blocks.get_mut(at).filter(|it| it.entries[i].position == position)
+        else {
+            self.insert_at((at, i), entry);
+            return None;
+        };
+        let old = std::mem::replace(&mut block.entries[i], entry);
+        block.fingerprint_sum =
+            block.fingerprint_sum.wrapping_sub(old.fingerprint).wrapping_add(fingerprint);
+        Some(old.value)
+    }
+
+    fn insert_at(&mut self, (mut at, mut i): (usize, usize), entry: Entry<T>) {
         if at == self.blocks.len() {
             // Append after the last entry. Most timestamps arrive in order, so a full block is kept
             // instead of split.
@@ -88,9 +126,9 @@ impl<T> ChecksumIndex<T> {
         if block.entries.len() == block.entries.capacity() {
             block.entries.reserve_exact(GROWTH_STEP);
         }
-        block.entries.insert(i, Entry { position, fingerprint, value });
-        block.fingerprint_sum = block.fingerprint_sum.wrapping_add(fingerprint);
-        block.last = block.last.max(position);
+        block.fingerprint_sum = block.fingerprint_sum.wrapping_add(entry.fingerprint);
+        block.last = block.last.max(entry.position);
+        block.entries.insert(i, entry);
         self.len += 1;
     }
 
@@ -176,12 +214,8 @@ impl<T> ChecksumIndex<T> {
     /// Returns the block index and offset of the first entry at or after `position`.
     fn find(&self, position: Position) -> (usize, usize) {
         let at = self.blocks.partition_point(|block| block.last < position);
-        (
-            at,
-            self.blocks.get(at).map_or(0, |block| {
-                block.entries.partition_point(|entry| entry.position < position)
-            }),
-        )
+        let floor = at.checked_sub(1).map_or(Position::EDGE, |before| self.blocks[before].last);
+        (at, self.blocks.get(at).map_or(0, |block| block.find(position, floor)))
     }
 
     fn bounds(&self, span: Span) -> ((usize, usize), (usize, usize)) {
@@ -252,6 +286,25 @@ mod tests {
             assert_eq!(index.at(from).count(), plain.iter().filter(|x| x.0 == from).count());
         }
         assert_eq!(index.sum(Span::ALL).count, plain.len() as u64);
+    }
+
+    #[test]
+    fn replacing_matches_a_map_however_the_positions_are_distributed() {
+        let even = |n| Position(mix(n), 0);
+        let exponential = |n: u64| Position(1 << (n % 64), n);
+        let extreme = |n: u64| Position(if n < 1000 { 0 } else { u64::MAX }, n);
+        for position_of in [even, exponential, extreme] {
+            let mut rng = Rng::seeded(3);
+            let mut index = ChecksumIndex::default();
+            let mut plain = std::collections::BTreeMap::new();
+            for i in 0..4000 {
+                let position = position_of(u64::from(rng.below(2000)));
+                assert_eq!(index.replace(position, i, i), plain.insert(position, i));
+            }
+            assert!(index.iter(Span::ALL).eq(plain.iter().map(|(position, i)| (*position, i))));
+            let sum = Checksum { count: plain.len() as u64, prints: plain.values().sum() };
+            assert_eq!(index.sum(Span::ALL), sum);
+        }
     }
 
     #[test]
