@@ -13,26 +13,28 @@ const GROWTH_STEP: usize = 32;
 /// The index is a list of sorted blocks: a lookup is two binary searches, and an insert moves half
 /// a block on average. With a million rows most are not in cache, so a block is searched through a
 /// contiguous array of the four bytes that follow its keys' common prefix.
-#[derive(Debug, Default)]
-pub(crate) struct KeyIndex {
-    blocks: Vec<Block>,
+///
+/// `T` is a row, or a row with further fields.
+#[derive(Debug)]
+pub struct KeyIndex<T = Row> {
+    blocks: Vec<Block<T>>,
     len: usize,
 }
 
 #[derive(Debug)]
-struct Block {
+struct Block<T> {
     /// A lower bound on this block's keys, greater than all keys in the previous block. Empty for
     /// the first block.
     from: Box<[u8]>,
-    rows: Vec<Row>,
+    rows: Vec<T>,
     /// The length of the prefix that all keys in the block share.
     prefix_len: usize,
     /// For each row, the four key bytes after the common prefix, as a big-endian integer.
     heads: Vec<u32>,
 }
 
-impl Block {
-    fn new(from: &[u8], rows: Vec<Row>) -> Block {
+impl<T: AsRef<Row>> Block<T> {
+    fn new(from: &[u8], rows: Vec<T>) -> Block<T> {
         let mut block = Block { from: from.into(), rows, prefix_len: 0, heads: Vec::new() };
         block.reindex();
         block
@@ -41,17 +43,17 @@ impl Block {
     /// Recomputes the common prefix and `heads`.
     fn reindex(&mut self) {
         let [Some(first), Some(last)] = [self.rows.first(), self.rows.last()] else { return };
-        let pairs = first.key_bytes().iter().zip(last.key_bytes());
+        let pairs = key_of(first).iter().zip(key_of(last));
         self.prefix_len = pairs.take_while(|(one, other)| one == other).count();
         self.heads = Vec::with_capacity(self.rows.capacity());
-        self.heads.extend(self.rows.iter().map(|row| head(&row.key_bytes()[self.prefix_len..])));
+        self.heads.extend(self.rows.iter().map(|row| head(&key_of(row)[self.prefix_len..])));
     }
 
     /// Returns the index of `key`, or its insertion point as the error.
     fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let Some(first) = self.rows.first() else { return Err(0) };
         let shared_len = key.len().min(self.prefix_len);
-        match key[..shared_len].cmp(&first.key_bytes()[..self.prefix_len]) {
+        match key[..shared_len].cmp(&key_of(first)[..self.prefix_len]) {
             Ordering::Less => return Err(0),
             Ordering::Greater => return Err(self.rows.len()),
             Ordering::Equal => {}
@@ -59,19 +61,18 @@ impl Block {
         let head = head(&key[shared_len..]);
         let from = self.heads.partition_point(|other| *other < head);
         let same = self.heads[from..].partition_point(|other| *other == head);
-        let found = self.rows[from..from + same].binary_search_by(|row| row.key_bytes().cmp(key));
+        let found = self.rows[from..from + same].binary_search_by(|row| key_of(row).cmp(key));
         found.map(|i| from + i).map_err(|i| from + i)
     }
 
-    fn insert(&mut self, i: usize, row: Row) {
+    fn insert(&mut self, i: usize, row: T) {
         if self.rows.len() == self.rows.capacity() {
             self.rows.reserve_exact(GROWTH_STEP);
             self.heads.reserve_exact(GROWTH_STEP);
         }
         let first = self.rows.first().unwrap_or(&row);
-        let has_prefix = row.key_bytes().starts_with(&first.key_bytes()[..self.prefix_len]);
-        self.heads
-            .insert(i, if has_prefix { head(&row.key_bytes()[self.prefix_len..]) } else { 0 });
+        let has_prefix = key_of(&row).starts_with(&key_of(first)[..self.prefix_len]);
+        self.heads.insert(i, if has_prefix { head(&key_of(&row)[self.prefix_len..]) } else { 0 });
         self.rows.insert(i, row);
         // The first few keys of a sequence share a longer prefix than later ones, so the prefix is
         // recomputed as the block grows.
@@ -86,6 +87,11 @@ impl Block {
     }
 }
 
+#[inline]
+fn key_of(row: &impl AsRef<Row>) -> &[u8] {
+    row.as_ref().key_bytes()
+}
+
 /// Returns the first four bytes, zero-padded, as an integer that sorts in byte order.
 fn head(bytes: &[u8]) -> u32 {
     u32::from_be_bytes(padded(bytes))
@@ -98,46 +104,68 @@ fn padded<const N: usize>(bytes: &[u8]) -> [u8; N] {
     head
 }
 
+impl<T> Default for KeyIndex<T> {
+    fn default() -> Self {
+        KeyIndex { blocks: Vec::new(), len: 0 }
+    }
+}
+
 impl KeyIndex {
     /// Builds the index of rows with distinct keys, several times faster than inserting them in a
     /// random order.
     pub(crate) fn of(rows: Vec<Row>) -> KeyIndex {
         let first = rows.first().map_or(&[][..], Row::key_bytes);
-        let shared =
-            |row: &Row| first.iter().zip(row.key_bytes()).take_while(|(a, b)| a == b).count();
+        let shared = |row: &Row| first.iter().zip(key_of(row)).take_while(|(a, b)| a == b).count();
         let prefix_len = rows.iter().map(shared).min().unwrap_or(0);
         // Most comparisons then end at the head, without reading a row that is not in cache.
-        let with_head =
-            |row: Row| (u128::from_be_bytes(padded(&row.key_bytes()[prefix_len..])), row);
+        let with_head = |row: Row| (u128::from_be_bytes(padded(&key_of(&row)[prefix_len..])), row);
         let mut sorted = Vec::from_iter(rows.into_iter().map(with_head));
         sorted.sort_unstable_by(|a, b| {
             a.0.cmp(&b.0).then_with(|| a.1.key_bytes().cmp(b.1.key_bytes()))
         });
-        let mut index = KeyIndex { blocks: Vec::new(), len: sorted.len() };
-        let mut rest = sorted.into_iter().map(|(_, row)| row);
-        while let Some(first) = rest.next() {
-            let from = if index.blocks.is_empty() { &[][..] } else { first.key_bytes() };
-            let rows = std::iter::once(first.clone()).chain(rest.by_ref().take(MAX_BLOCK_ROWS - 1));
-            index.blocks.push(Block::new(from, rows.collect()));
-        }
+        let mut index = KeyIndex::default();
+        index.insert_run(sorted.into_iter().map(|(_, row)| row));
         index
+    }
+}
+
+impl<T: AsRef<Row>> KeyIndex<T> {
+    /// Inserts rows without comparing them. Their keys must ascend, and the index must have no key
+    /// from the first of them to the last.
+    pub fn insert_run(&mut self, run: impl ExactSizeIterator<Item = T>) {
+        self.len += run.len();
+        let mut run = run.peekable();
+        let Some(first) = run.peek() else { return };
+        let (at, i) = self.before(key_of(first));
+        let mut later = self.blocks.split_off(at).into_iter();
+        let mut lower = later.next().map(|block| block.rows).unwrap_or_default();
+        let upper = lower.split_off(i);
+        let mut rows = lower.into_iter().chain(run).chain(upper).peekable();
+        while let Some(first) = rows.peek() {
+            let from = if self.blocks.is_empty() { Vec::new() } else { key_of(first).to_vec() };
+            self.blocks.push(Block::new(&from, rows.by_ref().take(MAX_BLOCK_ROWS).collect()));
+        }
+        // The run may have passed the lower bound of the next block.
+        let next = later.next().map(|next| Block { from: key_of(&next.rows[0]).into(), ..next });
+        self.blocks.extend(next.into_iter().chain(later));
     }
 
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&Row> {
+    /// Returns the row with this key.
+    pub fn get(&self, key: &[u8]) -> Option<&T> {
         let (at, i) = self.find(key);
         self.blocks.get(at)?.rows.get(i.ok()?)
     }
 
     /// Inserts a row. Returns `true` if it replaced a row with the same key.
-    pub(crate) fn replace(&mut self, row: Row) -> bool {
+    pub fn replace(&mut self, row: T) -> bool {
         if self.blocks.is_empty() {
             self.blocks.push(Block::new(&[], Vec::new()));
         }
-        let (mut at, i) = self.find(row.key_bytes());
+        let (mut at, i) = self.find(key_of(&row));
         let mut i = match i {
             Ok(i) => {
                 self.blocks[at].rows[i] = row;
@@ -155,8 +183,8 @@ impl KeyIndex {
                 self.blocks[at].rows.shrink_to_fit();
                 self.blocks[at].reindex();
             }
-            let from = rest.first().unwrap_or(&row).clone();
-            self.blocks.insert(at + 1, Block::new(from.key_bytes(), rest));
+            let from = key_of(rest.first().unwrap_or(&row)).to_vec();
+            self.blocks.insert(at + 1, Block::new(&from, rest));
             if i > half || is_last {
                 at += 1;
                 i -= half;
@@ -167,7 +195,8 @@ impl KeyIndex {
         false
     }
 
-    pub(crate) fn remove(&mut self, key: &[u8]) {
+    /// Removes the row with this key, if there is one.
+    pub fn remove(&mut self, key: &[u8]) {
         let (at, Ok(i)) = self.find(key) else { return };
         self.blocks[at].remove(i);
         self.len -= 1;
@@ -179,16 +208,39 @@ impl KeyIndex {
         }
     }
 
-    /// Returns the rows from a lower bound onwards, in key order.
-    pub(crate) fn from(&self, from: Bound<&[u8]>) -> impl Iterator<Item = &Row> {
-        let (at, i) = match from {
+    /// Returns the rows between two bounds, in key order.
+    pub fn range(
+        &self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+    ) -> impl Iterator<Item = &T> + use<'_, T> {
+        let start = match from {
             Bound::Unbounded => (0, 0),
-            Bound::Included(key) => (self.find(key).0, self.find(key).1.unwrap_or_else(|i| i)),
-            Bound::Excluded(key) => {
-                (self.find(key).0, self.find(key).1.map_or_else(|i| i, |i| i + 1))
-            }
+            Bound::Included(key) => self.before(key),
+            Bound::Excluded(key) => self.after(key),
         };
-        self.blocks.get(at..).unwrap_or_default().iter().flat_map(|block| &block.rows).skip(i)
+        let end = start.max(match to {
+            Bound::Unbounded => (self.blocks.len(), 0),
+            Bound::Included(key) => self.after(key),
+            Bound::Excluded(key) => self.before(key),
+        });
+        self.blocks.iter().enumerate().take(end.0 + 1).skip(start.0).flat_map(move |(at, block)| {
+            let from = if at == start.0 { start.1 } else { 0 };
+            let to = if at == end.0 { end.1 } else { block.rows.len() };
+            &block.rows[from..to]
+        })
+    }
+
+    /// Returns the block and index at which the keys below `key` end.
+    fn before(&self, key: &[u8]) -> (usize, usize) {
+        let (at, i) = self.find(key);
+        (at, i.unwrap_or_else(|i| i))
+    }
+
+    /// Returns the block and index at which the keys above `key` begin.
+    fn after(&self, key: &[u8]) -> (usize, usize) {
+        let (at, i) = self.find(key);
+        (at, i.map_or_else(|i| i, |i| i + 1))
     }
 
     /// Returns the block that `key` belongs to, and its index or insertion point in that block.
@@ -233,12 +285,14 @@ mod tests {
                     keys.get(key.as_bytes()).map(Row::key),
                     model.get(&key).map(String::as_str)
                 );
-                for from in [Bound::Included(&key), Bound::Excluded(&key), Bound::Unbounded] {
-                    let rows = keys.from(from.map(|key| key.as_bytes())).map(Row::key);
-                    assert!(
-                        rows.eq(model.range::<String, _>((from, Bound::Unbounded))),
-                        "{from:?}"
-                    );
+                let end = format!("{key}5").max(format!("{:04}", rng.below(5000)));
+                let bounds = |key| [Bound::Included(key), Bound::Excluded(key), Bound::Unbounded];
+                for from in bounds(&key) {
+                    for to in bounds(&end) {
+                        let rows = keys.range(from.map(String::as_bytes), to.map(String::as_bytes));
+                        let expected = model.range::<String, _>((from, to));
+                        assert!(rows.map(Row::key).eq(expected), "{from:?} {to:?}");
+                    }
                 }
             }
         }
@@ -262,8 +316,24 @@ mod tests {
                 assert_eq!(keys.replace(row(added, "")), !model.insert(added.into()));
             }
             assert_eq!(keys.len(), model.len());
-            assert!(keys.from(Bound::Unbounded).map(Row::key).eq(&model));
+            assert!(keys.range(Bound::Unbounded, Bound::Unbounded).map(Row::key).eq(&model));
             assert!(model.iter().all(|key| keys.get(key.as_bytes()).is_some()));
+        }
+    }
+
+    #[test]
+    fn a_run_fills_any_gap() {
+        let key = |i| format!("{i:04}");
+        let rows = |range: std::ops::Range<usize>| range.map(|i| row(&key(i), ""));
+        for gap in [0..0, 0..700, 100..101, 400..600, 512..1024, 520..1900, 1500..2000, 0..2000] {
+            let mut keys = KeyIndex::of(rows(0..2000).collect());
+            for i in gap.clone() {
+                keys.remove(key(i).as_bytes());
+            }
+            keys.insert_run(rows(gap.clone()));
+            let all = keys.range(Bound::Unbounded, Bound::Unbounded);
+            assert!(keys.len() == 2000 && all.cloned().eq(rows(0..2000)), "{gap:?}");
+            assert!((0..2000).all(|i| keys.get(key(i).as_bytes()).is_some()), "{gap:?}");
         }
     }
 

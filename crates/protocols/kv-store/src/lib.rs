@@ -73,6 +73,7 @@ pub use counters::Counters;
 pub use generation::{Generation, PURGE_WRITER};
 pub use item::{Gone, Item};
 pub use key_hash::KeyHash;
+pub use keys::KeyIndex;
 pub use kv::{
     Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, MergeEffect, Mutation, Timer,
 };

@@ -110,17 +110,20 @@ impl Row {
         u64::from_be_bytes(self.0[at..at + 8].try_into().expect("the slice has eight bytes"))
     }
 
+    #[inline]
     fn key_field(&self) -> u16 {
         u16::from_be_bytes([self.0[KEY_FIELD.start], self.0[KEY_FIELD.start + 1]])
     }
 
     /// Returns the start and end offsets of the key.
+    #[inline]
     fn key_range(&self) -> (usize, usize) {
         let generation = if self.key_field() & HAS_GENERATION == 0 { 0 } else { GENERATION_SIZE };
         let start = self.header_size() + generation;
         (start, start + usize::from(self.key_field() & !(HAS_TTL | HAS_GENERATION)))
     }
 
+    #[inline]
     fn header_size(&self) -> usize {
         if self.key_field() & HAS_TTL == 0 { HEADER_SIZE } else { HEADER_SIZE + LIFETIME_SIZE }
     }
@@ -138,9 +141,17 @@ impl Row {
     }
 
     /// Returns the key without validating it as UTF-8.
+    #[inline]
     pub fn key_bytes(&self) -> &[u8] {
         let (start, end) = self.key_range();
         &self.0[start..end]
+    }
+
+    #[inline]
+    pub(crate) fn key_starts_with(&self, prefix: &str) -> bool {
+        let key = self.key_bytes();
+        // With AVX-512, `memcmp` takes 200 ns for the dangling pointer of an empty string.
+        prefix.is_empty() || key.starts_with(prefix.as_bytes())
     }
 
     /// Returns the key.
@@ -155,6 +166,12 @@ impl Row {
 
     pub(crate) fn key_hash(&self) -> KeyHash {
         KeyHash::of(self.key())
+    }
+}
+
+impl AsRef<Row> for Row {
+    fn as_ref(&self) -> &Row {
+        self
     }
 }
 

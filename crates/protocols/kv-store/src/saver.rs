@@ -346,7 +346,7 @@ impl Saver {
                 row
             });
             size += 17 + value.as_ref().map_or(0, Vec::len);
-            batch.push((encoded(vec![ITEM], &hash), value));
+            batch.push(([&[ITEM][..], &hash.0.to_be_bytes()].concat(), value));
             while let Some((id, value)) = table.take_dirty(hash) {
                 size += value.as_ref().map_or(0, Vec::len);
                 batch.push((displaced_key(id), value));

@@ -253,13 +253,14 @@ impl Table {
     pub fn scan<'a>(
         &'a self,
         prefix: &'a str,
-        after: Option<&'a str>,
-    ) -> impl Iterator<Item = &'a Row> {
+        after: Option<&str>,
+    ) -> impl Iterator<Item = &'a Row> + use<'a> {
         let from = match after {
             Some(after) if after >= prefix => Bound::Excluded(after.as_bytes()),
             _ => Bound::Included(prefix.as_bytes()),
         };
-        self.keys.from(from).take_while(move |row| row.key().starts_with(prefix))
+        let rows = self.keys.range(from, Bound::Unbounded);
+        rows.take_while(move |row| row.key_starts_with(prefix))
     }
 
     /// Returns up to `limit` changes after the cursor `from` to keys that start with `prefix`.
@@ -337,13 +338,19 @@ impl Table {
     /// Does the rest of [`set`](Table::set), without adding a value to the index by key. Every
     /// change to the data goes through here.
     fn set_unindexed(&mut self, hash: KeyHash, entry: Option<Entry>, existed: bool) {
-        let old = self.rows.remove(hash.position(), |_, _| true);
+        let old = match &entry {
+            Some(entry) => {
+                let fingerprint = key_version(hash, entry.version()).fingerprint(hash.position().0);
+                self.sketch.insert(Symbol::new(hash.position().0, fingerprint));
+                self.rows.replace(hash.position(), fingerprint, entry.clone())
+            }
+            None => self.rows.remove(hash.position(), |_, _| true),
+        };
         self.undated.remove(&hash);
         self.unconfirmed.remove(hash);
         let value = old.as_ref().and_then(Entry::row);
-        let is_shared = |row: Option<&Row>| {
-            row.is_some_and(|row| row.key_bytes().starts_with(SHARED_PREFIX.as_bytes()))
-        };
+        let is_shared =
+            |row: Option<&Row>| row.is_some_and(|row| row.key_starts_with(SHARED_PREFIX));
         let was_shared = is_shared(value);
         let now_shared = is_shared(entry.as_ref().and_then(Entry::row));
         self.shared = (
@@ -372,7 +379,7 @@ impl Table {
             }
             other => {
                 if let Some(row) = value {
-                    self.keys.remove(row.key().as_bytes());
+                    self.keys.remove(row.key_bytes());
                     self.journal.delete(row.key(), other.map_or(row.version(), |other| other.1));
                 }
             }
@@ -382,9 +389,6 @@ impl Table {
             if let Some(until) = entry.until() {
                 self.deadlines.insert((until, hash));
             }
-            let fingerprint = key_version(hash, entry.version()).fingerprint(hash.position().0);
-            self.sketch.insert(Symbol::new(hash.position().0, fingerprint));
-            self.rows.insert(hash.position(), fingerprint, entry);
         }
     }
 

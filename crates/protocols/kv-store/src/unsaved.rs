@@ -1,5 +1,9 @@
 use crate::key_hash::KeyHash;
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The number of keys for which an empty queue keeps its memory: those of the largest write.
+const IDLE_CAPACITY: usize = 1024;
 
 /// The keys whose changes are not on disk yet, ordered by log position. Positions are assigned
 /// consecutively from one.
@@ -8,7 +12,8 @@ use std::collections::BTreeMap;
 /// value.
 #[derive(Debug, Default)]
 pub(crate) struct Unsaved {
-    positions: BTreeMap<u64, DirtyKey>,
+    /// The keys at the positions up to `last`.
+    queue: VecDeque<DirtyKey>,
     hashes: BTreeMap<KeyHash, u64>,
     last: u64,
 }
@@ -25,13 +30,14 @@ impl Unsaved {
     /// Queues a changed key and returns its position. The change is durable once the log has
     /// reached that position.
     pub(crate) fn add(&mut self, hash: KeyHash) -> u64 {
-        if let Some(position) = self.hashes.get(&hash) {
-            return *position;
+        match self.hashes.entry(hash) {
+            Entry::Occupied(position) => *position.get(),
+            Entry::Vacant(position) => {
+                self.last += 1;
+                self.queue.push_back(DirtyKey { hash, batch_end: self.last });
+                *position.insert(self.last)
+            }
         }
-        self.last += 1;
-        self.positions.insert(self.last, DirtyKey { hash, batch_end: self.last });
-        self.hashes.insert(hash, self.last);
-        self.last
     }
 
     /// Requires these keys to be written in one atomic batch.
@@ -40,7 +46,9 @@ impl Unsaved {
         let (first, last) = positions.fold((u64::MAX, 0), |(first, last), position| {
             (first.min(position), last.max(position))
         });
-        if let Some(first) = self.positions.get_mut(&first) {
+        if first <= last {
+            let index = self.queue.len() - 1 - (self.last - first) as usize;
+            let first = &mut self.queue[index];
             first.batch_end = first.batch_end.max(last);
         }
     }
@@ -48,9 +56,12 @@ impl Unsaved {
     /// Removes and returns the oldest key and its position. A later change to the key gets a new
     /// position.
     pub(crate) fn pop(&mut self) -> Option<(u64, DirtyKey)> {
-        let (position, first) = self.positions.pop_first()?;
+        let first = self.queue.pop_front()?;
         self.hashes.remove(&first.hash);
-        Some((position, first))
+        if self.queue.is_empty() {
+            self.queue.shrink_to(IDLE_CAPACITY);
+        }
+        Some((self.last - self.queue.len() as u64, first))
     }
 
     /// Returns the last position that was assigned.
@@ -59,7 +70,7 @@ impl Unsaved {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.positions.len()
+        self.queue.len()
     }
 }
 

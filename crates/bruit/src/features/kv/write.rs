@@ -244,7 +244,9 @@ fn apply(
     let mut mutations = Vec::new();
     let mut optional = Vec::new();
     for change in changes {
-        let current = kv.table().row(&change.key).map(Row::version);
+        let is_conditional = change.optional || !change.modifiers.is_empty();
+        let row = if is_conditional { kv.table().row(&change.key) } else { None };
+        let current = row.map(Row::version);
         let ttl = change.ttl();
         let only_if = change.condition(current);
         if change.optional && current.is_none() && only_if.is_none() {

@@ -207,7 +207,6 @@ impl Kv {
         let mut growth = 0;
         let mut keys = BTreeSet::new();
         for mutation in mutations {
-            let current = table.row(&mutation.key);
             if !keys.insert(&mutation.key) {
                 return Err(Refused::Twice(mutation.key.clone()));
             }
@@ -218,20 +217,20 @@ impl Kv {
             {
                 return Err(Refused::Life);
             }
-            let version = current.map(Row::version);
+            let version = || table.row(&mutation.key).map(Row::version);
             let is_satisfied = match mutation.only_if {
                 None => true,
-                Some(Expected::Nothing) => version.is_none(),
-                Some(Expected::Version(expected)) => version == Some(expected),
+                Some(Expected::Nothing) => version().is_none(),
+                Some(Expected::Version(expected)) => version() == Some(expected),
             };
             if !is_satisfied {
-                return Err(Refused::Changed(mutation.key.clone(), version));
+                return Err(Refused::Changed(mutation.key.clone(), version()));
             }
             match &mutation.value {
                 Some(value) => {
                     growth += table.size_change(&mutation.key, value.len()).max(0) as u64
                 }
-                None if current.is_none() => return Err(Refused::Unknown(mutation.key.clone())),
+                None if version().is_none() => return Err(Refused::Unknown(mutation.key.clone())),
                 None => {}
             }
         }

@@ -78,6 +78,10 @@ impl Subscriptions {
         Subscription { all: self, interest, receiver: sender.subscribe(), sender }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.channels().is_empty()
+    }
+
     pub(super) fn wake(&self, name: &str) {
         for sender in Interest::name(name).enclosing(&self.channels()) {
             sender.send_replace(None);

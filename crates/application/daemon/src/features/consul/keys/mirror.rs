@@ -1,7 +1,7 @@
 //! The replica's keys with their indexes.
 //!
 //! The mirror follows the replica's journal, so it numbers writes, expiries and repairs alike, in
-//! the order in which this agent applied them. It shares the replica's rows, and adds about 50
+//! the order in which this agent applied them. It shares the replica's rows, and adds about 30
 //! bytes for each key.
 
 use super::counter::{MAX_INDEX, random_start};
@@ -9,45 +9,22 @@ use super::deletions::Deletions;
 use crate::features::consul::interest::{END, Interest, Subscriptions};
 use bruit::kv::{Cursor, PAGE};
 use bruit::stacks::Stack;
-use bruit::stacks::kv::{Change, Row};
+use bruit::stacks::kv::{Change, KeyIndex, Row};
 use bruit::{CallError, Node};
-use std::borrow::Borrow;
-use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-/// A row with its indexes. It compares by its key.
+/// A row with its indexes.
 pub(super) struct Indexed {
     pub(super) row: Row,
     pub(super) created: u32,
     pub(super) modified: u32,
 }
 
-impl Borrow<[u8]> for Indexed {
-    fn borrow(&self) -> &[u8] {
-        self.row.key_bytes()
+impl AsRef<Row> for Indexed {
+    fn as_ref(&self) -> &Row {
+        &self.row
     }
 }
-
-impl Ord for Indexed {
-    fn cmp(&self, other: &Indexed) -> Ordering {
-        self.row.key_bytes().cmp(other.row.key_bytes())
-    }
-}
-
-impl PartialOrd for Indexed {
-    fn partial_cmp(&self, other: &Indexed) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Indexed {
-    fn eq(&self, other: &Indexed) -> bool {
-        self.cmp(other).is_eq()
-    }
-}
-
-impl Eq for Indexed {}
 
 /// How far the mirror has read the replica.
 #[derive(Clone, Default)]
@@ -85,7 +62,10 @@ impl Position {
         }
         let after = if cursor.is_some() { self.scan_after } else { Some(String::new()) };
         let page = after.map(|after| {
-            let rows = kv.table().scan("", Some(&after)).take(PAGE).cloned().collect();
+            // The scan loads the rows into the cache, several at a time. An atomic clone in the
+            // same loop would wait for each of them in turn.
+            let rows = Vec::from_iter(kv.table().scan("", Some(&after)).take(PAGE));
+            let rows = rows.into_iter().cloned().collect();
             Page { after, rows }
         });
         Ok(Update { changes, cursor: end, page })
@@ -93,7 +73,7 @@ impl Position {
 }
 
 pub(super) struct Mirror {
-    rows: BTreeSet<Indexed>,
+    rows: KeyIndex<Indexed>,
     deletions: Deletions,
     position: Position,
     /// The index of a key that has not existed since the start.
@@ -104,7 +84,7 @@ pub(super) struct Mirror {
 impl Mirror {
     pub(super) fn new(first: u32) -> Mirror {
         Mirror {
-            rows: BTreeSet::new(),
+            rows: KeyIndex::default(),
             deletions: Deletions::default(),
             position: Position::default(),
             first,
@@ -126,7 +106,7 @@ impl Mirror {
     }
 
     fn range(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Rows<'_> {
-        self.rows.range::<[u8], _>((from, to))
+        Box::new(self.rows.range(from, to))
     }
 
     pub(super) fn select(&self, interest: &Interest) -> Rows<'_> {
@@ -187,11 +167,16 @@ impl Mirror {
         let index = self.latest + 1;
         // In the first scan, all keys are new.
         if self.range(Excluded(after.as_bytes()), end).next().is_none() {
-            for row in rows {
+            if !rows.is_empty() {
                 self.latest = index;
-                waiting.wake(row.key());
-                self.rows.insert(Indexed { row, created: index, modified: index });
             }
+            if !waiting.is_empty() {
+                for row in &rows {
+                    waiting.wake(row.key());
+                }
+            }
+            let indexed = |row| Indexed { row, created: index, modified: index };
+            self.rows.insert_run(rows.into_iter().map(indexed));
             return last;
         }
         let gone: Vec<Change> = self
@@ -228,7 +213,7 @@ impl Mirror {
     }
 }
 
-pub(super) type Rows<'a> = std::collections::btree_set::Range<'a, Indexed>;
+pub(super) type Rows<'a> = Box<dyn Iterator<Item = &'a Indexed> + Send + 'a>;
 
 #[cfg(test)]
 mod tests {
