@@ -426,18 +426,21 @@ fn payload_of(text: Option<&str>) -> Result<Vec<u8>> {
 
 fn print_reply(command: &Client, reply: Reply, format: Output) -> Result<ExitCode, Failure> {
     let value = reply.into_body()?;
-    match (format, &value) {
-        (Output::Text, _) => print::text(command, &value)?,
-        (Output::Jsonl, Value::Array(all)) => {
-            for item in all {
-                output::json(item);
+    output::buffered(|| {
+        match (format, &value) {
+            (Output::Text, _) => print::text(command, &value)?,
+            (Output::Jsonl, Value::Array(all)) => {
+                for item in all {
+                    output::json(item);
+                }
             }
+            _ if matches!(command, Client::Config { origin: false }) => {
+                output::json(&listing::without_origins(&value))
+            }
+            _ => output::json(&value),
         }
-        _ if matches!(command, Client::Config { origin: false }) => {
-            output::json(&listing::without_origins(&value))
-        }
-        _ => output::json(&value),
-    }
+        Ok::<_, Failure>(())
+    })?;
     exit_code(command, &value).map(ExitCode::from)
 }
 

@@ -78,17 +78,19 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     };
     let mut reader = Reader::new(keys, options, &found);
     let mut decoded_count = 0;
-    for one in &found {
-        match (reader.read(&one.bytes), one.at) {
-            (Ok(decoded), _) => {
-                print(one, &decoded, format);
-                decoded_count += 1;
+    output::buffered(|| {
+        for one in &found {
+            match (reader.read(&one.bytes), one.at) {
+                (Ok(decoded), _) => {
+                    print(one, &decoded, format);
+                    decoded_count += 1;
+                }
+                // A capture may contain other traffic.
+                (Err(_), Position::Packet(_)) => *skips.entry(Skipped::Foreign).or_default() += 1,
+                (Err(error), at) => errors.push((at, error.0.into())),
             }
-            // A capture may contain other traffic.
-            (Err(_), Position::Packet(_)) => *skips.entry(Skipped::Foreign).or_default() += 1,
-            (Err(error), at) => errors.push((at, error.0.into())),
         }
-    }
+    });
     for (reason, count) in &skips {
         eprintln!("bruit: skipped {count} packet{}: {reason}", if *count == 1 { "" } else { "s" });
     }

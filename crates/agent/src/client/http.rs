@@ -15,6 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use std::convert::identity;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout};
@@ -52,10 +53,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// The agent's response. The body is kept as JSON, so that `-o json` also prints the fields that
 /// this version does not know.
-pub(super) struct Reply {
+pub(super) struct Reply<T = Value> {
     pub(super) status: u16,
-    pub(super) value: Value,
+    pub(super) value: T,
 }
+
+/// A successful response whose body is a `T`, or an error response.
+pub(super) type Typed<T> = Result<Reply<T>, Reply>;
 
 impl Reply {
     pub(super) fn is_success(&self) -> bool {
@@ -89,16 +93,17 @@ impl Reply {
 
 /// Decodes a response body or a stream event.
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
-    T::deserialize(body).map_err(|e| {
-        let why = super::print::sanitize(&bruit_http::abridge(&e.to_string()));
-        Failure::new(
-            exit::FAILED,
-            format!(
-                "cannot decode the agent's response: {why}; use the agent's version of this \
-                 command"
-            ),
-        )
-    })
+    T::deserialize(body).map_err(|e| undecodable(&e))
+}
+
+fn undecodable(error: &serde_json::Error) -> Failure {
+    let why = super::print::sanitize(&bruit_http::abridge(&error.to_string()));
+    Failure::new(
+        exit::FAILED,
+        format!(
+            "cannot decode the agent's response: {why}; use the agent's version of this command"
+        ),
+    )
 }
 
 impl Socket {
@@ -210,12 +215,21 @@ pub(super) struct Connection {
 impl Connection {
     /// Sends a request, and repeats a read that the agent is too busy for.
     pub(super) async fn request(&mut self, request: &Request) -> Result<Reply, Failure> {
+        Ok(self.request_as(request).await?.unwrap_or_else(identity))
+    }
+
+    /// Like [`request`](Connection::request), but decodes a successful response directly, which is
+    /// several times faster than through a [`Value`].
+    pub(super) async fn request_as<T: DeserializeOwned>(
+        &mut self,
+        request: &Request,
+    ) -> Result<Typed<T>, Failure> {
         let start = Instant::now();
         loop {
-            let reply = self.request_once(request).await?;
-            if request.method != "GET" || reply.status != 429 {
-                return Ok(reply);
-            }
+            let reply = match self.request_once(request).await? {
+                Err(reply) if request.method == "GET" && reply.status == 429 => reply,
+                outcome => return Ok(outcome),
+            };
             if start.elapsed() >= BUSY_TIMEOUT {
                 return Err(Failure { code: exit::TIMEOUT, ..super::error_response(&reply) });
             }
@@ -223,16 +237,30 @@ impl Connection {
         }
     }
 
-    async fn request_once(&mut self, request: &Request) -> Result<Reply, Failure> {
+    async fn request_once<T: DeserializeOwned>(
+        &mut self,
+        request: &Request,
+    ) -> Result<Typed<T>, Failure> {
         let endpoint = self.endpoint.clone();
         let exchange = async {
             let response = self.send(request, None).await?;
+            let is_success = response.status().is_success();
             let status = response.status().as_u16();
             let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
             let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
-            let value =
-                serde_json::from_slice(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
-            self.unless_token_replaced(Reply { status, value })
+            let invalid = |e: serde_json::Error| {
+                if e.is_data() { undecodable(&e) } else { foreign_response(&endpoint, status) }
+            };
+            // One pass over the body is faster than the parser's check of each string.
+            let text = str::from_utf8(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
+            if is_success {
+                return Ok(Ok(Reply {
+                    status,
+                    value: serde_json::from_str(text).map_err(invalid)?,
+                }));
+            }
+            let value = serde_json::from_str(text).map_err(invalid)?;
+            self.unless_token_replaced(Reply { status, value }).map(Err)
         };
         let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
         with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange)

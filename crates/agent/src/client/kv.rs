@@ -5,16 +5,20 @@ mod import;
 mod progress;
 mod purge;
 
-use super::http::{decode, escape};
+use super::http::{Typed, decode, escape};
 use super::{Failure, Reply, Request, error_response, find, follow, print, searching};
 use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
 use crate::exit;
 use crate::output;
+use crate::text::sanitize_json;
 use bruit::kv::MAX_VALUE;
 use bruit_api::kv::{Batch, Change, Entry, MergePreview, Page};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use std::convert::identity;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
@@ -64,22 +68,24 @@ pub(super) async fn run(
             let done =
                 change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options)
                     .await?;
-            if text { print::kv::deleted(keys, &decode(&done)?) } else { output::json(&done) }
+            if text {
+                let written = decode(&done)?;
+                output::buffered(|| print::kv::deleted(keys, &written))
+            } else {
+                output::json(&done)
+            }
         }
         KvCommand::Ls { prefix } => list(agent, prefix, format).await?,
         KvCommand::Export { prefix } => {
-            let mut pages = Pages::new(prefix, None);
             let mut is_empty = true;
-            while let Some(page) = pages.next(agent).await? {
-                is_empty &= page.is_empty();
-                for entry in &page {
-                    let entry: Entry = decode(entry)?;
-                    if !bruit::stacks::Stack::is_reserved_in_kv(&entry.key) {
-                        let left = entry.left_ms.map(|left| Duration::from_millis(left.max(1)));
-                        output::json(&Change::put(&entry.key, &entry.bytes(), left));
-                    }
+            print_entries(agent, prefix, None, |entry: Entry| {
+                is_empty = false;
+                if !bruit::stacks::Stack::is_reserved_in_kv(&entry.key) {
+                    let left = entry.left_ms.map(|left| Duration::from_millis(left.max(1)));
+                    output::json(&Change::put(&entry.key, &entry.bytes(), left));
                 }
-            }
+            })
+            .await?;
             if is_empty && !prefix.is_empty() {
                 eprintln!(
                     "bruit: warning: no key has the prefix {prefix:?}; to save all keys, run \
@@ -152,12 +158,22 @@ async fn call(agent: Option<&str>, request: &Request) -> Result<Value, Failure> 
 
 /// Sends a request, and retries it for a while if the node is not synced or is busy.
 async fn exchange(agent: Option<&str>, request: &Request) -> Result<Reply, Failure> {
+    Ok(exchange_as(agent, request).await?.unwrap_or_else(identity))
+}
+
+/// Like [`exchange`], for a successful response of a known type.
+async fn exchange_as<T: DeserializeOwned>(
+    agent: Option<&str>,
+    request: &Request,
+) -> Result<Typed<T>, Failure> {
     let start = Instant::now();
     loop {
-        let reply = find::agent(agent).await?.request(request).await?;
-        if !is_temporary(&reply) || start.elapsed() >= RETRY_TIMEOUT {
-            return Ok(reply);
+        let mut connection = find::agent(agent).await?.into_checked_connection().await?;
+        let outcome = connection.request_as(request).await?;
+        if !outcome.as_ref().is_err_and(is_temporary) || start.elapsed() >= RETRY_TIMEOUT {
+            return Ok(outcome);
         }
+        drop(connection);
         // The agent logs every write, so only its probe is polled while it has no cluster.
         loop {
             sleep(RETRY_INTERVAL).await;
@@ -186,16 +202,17 @@ fn is_temporary(reply: &Reply) -> bool {
 /// Returns the failure for an error response of the key-value store, or `None` for a successful
 /// one.
 pub(super) fn failure_of(reply: &Reply) -> Option<Failure> {
-    if reply.is_success() {
-        return None;
-    }
+    (!reply.is_success()).then(|| store_failure(reply))
+}
+
+fn store_failure(reply: &Reply) -> Failure {
     let failure = error_response(reply);
     let code = match reply.status {
         _ if is_temporary(reply) => exit::TIMEOUT,
         413 | 422 | 507 => exit::CONFLICT,
         _ => failure.code,
     };
-    Some(Failure { code, ..failure })
+    Failure { code, ..failure }
 }
 
 async fn change_all(
@@ -255,44 +272,44 @@ fn unreadable(name: &str, error: &io::Error, help: &str) -> Failure {
     Failure::new(BAD_CONFIG, format!("bruit: cannot read {name}: {error}{help}"))
 }
 
-/// A paginated listing of entries in key order.
-struct Pages {
-    path: String,
-    after: Option<String>,
-}
-
-impl Pages {
-    /// Lists the keys under `prefix`. Values are truncated to `cut` bytes, if given.
-    fn new(prefix: &str, cut: Option<usize>) -> Pages {
-        let cut = cut.map_or_else(String::new, |cut| format!("&cut={cut}"));
-        Pages { path: format!("/v1/kv?prefix={}{cut}", escape(prefix)), after: None }
-    }
-
-    async fn next(&mut self, agent: Option<&str>) -> Result<Option<Vec<Value>>, Failure> {
-        let after = self
-            .after
-            .as_ref()
-            .map_or_else(String::new, |after| format!("&after={}", escape(after)));
-        let page = call(agent, &Request::get(self.path.clone() + &after)).await?;
-        let Page { keys, next, .. } = decode::<Page<Value>>(&page)?;
-        self.after = next;
-        Ok(Some(keys).filter(|keys| !keys.is_empty()))
-    }
-}
-
-/// Prints each page as it arrives, because the store may be too large to buffer.
-async fn list(agent: Option<&str>, prefix: &str, format: Output) -> Result<(), Failure> {
-    let mut pages = Pages::new(prefix, (format == Output::Text).then_some(PREVIEW_BYTES));
-    let mut separator = "[";
-    while let Some(page) = pages.next(agent).await? {
-        for entry in &page {
-            match format {
-                Output::Text => println!("{}", print::kv::line(&decode(entry)?)),
-                Output::Jsonl => output::json(entry),
-                Output::Json => print!("{}{entry}", std::mem::replace(&mut separator, ",")),
+/// Prints the entries under `prefix` in key order, page by page, because the store may be too large
+/// to buffer. Values are truncated to `cut` bytes, if given.
+async fn print_entries<E: DeserializeOwned>(
+    agent: Option<&str>,
+    prefix: &str,
+    cut: Option<usize>,
+    mut print: impl FnMut(E),
+) -> Result<(), Failure> {
+    let cut = cut.map_or_else(String::new, |cut| format!("&cut={cut}"));
+    let mut after = String::new();
+    loop {
+        let request = Request::get(format!("/v1/kv?prefix={}{cut}{after}", escape(prefix)));
+        let reply = exchange_as(agent, &request).await?.map_err(|reply| store_failure(&reply))?;
+        let Page { keys, next, .. } = reply.value;
+        output::buffered(|| {
+            for entry in keys {
+                print(entry);
             }
-        }
+        });
+        let Some(next) = next else { return Ok(()) };
+        after = format!("&after={}", escape(&next));
     }
+}
+
+async fn list(agent: Option<&str>, prefix: &str, format: Output) -> Result<(), Failure> {
+    if format == Output::Text {
+        let print = |entry| println!("{}", print::kv::line(&entry));
+        return print_entries(agent, prefix, Some(PREVIEW_BYTES), print).await;
+    }
+    let mut separator = "[";
+    print_entries(agent, prefix, None, |entry: Box<RawValue>| {
+        let entry = sanitize_json(entry.get());
+        match format {
+            Output::Json => print!("{}{entry}", std::mem::replace(&mut separator, ",")),
+            _ => println!("{entry}"),
+        }
+    })
+    .await?;
     if format == Output::Json {
         println!("{}]", if separator == "[" { "[" } else { "" });
     }

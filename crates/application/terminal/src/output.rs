@@ -4,7 +4,8 @@ use crate::text::sanitize_json;
 use clap::error::ErrorKind;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
-use std::io::{self, IsTerminal, Write};
+use std::cell::RefCell;
+use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::process::ExitCode;
 
 /// Replaces the standard macro, which would panic if standard output cannot be written.
@@ -26,6 +27,7 @@ macro_rules! println {
 macro_rules! eprintln {
     ($($args:tt)*) => {{
         use std::io::Write as _;
+        $crate::output::flush_buffer();
         _ = writeln!(std::io::stderr(), $($args)*);
     }};
 }
@@ -52,9 +54,38 @@ impl Format {
 /// The status that a shell reports for a process that SIGPIPE ended.
 const BROKEN_PIPE: i32 = 141;
 
+/// The size of the blocks in which [`buffered`] output is written: the capacity of a pipe.
+const BLOCK_BYTES: usize = 64 << 10;
+
+thread_local! {
+    static BUFFER: RefCell<Option<BufWriter<Stdout>>> = const { RefCell::new(None) };
+}
+
 /// Writes to standard output, or ends the process.
 pub fn write(text: std::fmt::Arguments<'_>) {
-    checked(io::stdout().write_fmt(text));
+    checked(BUFFER.with_borrow_mut(|buffer| match buffer {
+        Some(buffer) => buffer.write_fmt(text),
+        None => io::stdout().write_fmt(text),
+    }));
+}
+
+/// Runs `print`, and writes its output in blocks instead of line by line. All of it is written on
+/// return, so `print` should not wait for anything.
+pub fn buffered<T>(print: impl FnOnce() -> T) -> T {
+    flush_buffer();
+    let outer = BUFFER.replace(Some(BufWriter::with_capacity(BLOCK_BYTES, io::stdout())));
+    let result = print();
+    flush_buffer();
+    BUFFER.set(outer);
+    result
+}
+
+/// Writes what [`buffered`] has held back, so that a message on standard error follows it.
+pub fn flush_buffer() {
+    if let Some(mut buffer) = BUFFER.take() {
+        checked(buffer.flush());
+        BUFFER.set(Some(buffer));
+    }
 }
 
 /// Unwraps the result of a write to standard output. On failure it ends the process, silently if

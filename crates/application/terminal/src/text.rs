@@ -34,20 +34,21 @@ fn needs_escape(c: char) -> bool {
 /// Escapes control characters, so that text from other nodes cannot inject terminal escape
 /// sequences or reorder a line.
 pub fn sanitize(text: &str) -> String {
-    let escape =
-        |c: char| if needs_escape(c) { c.escape_default().to_string() } else { c.to_string() };
-    text.chars().map(escape).collect()
+    escape_with(text, |c| c.escape_default().to_string())
 }
 
 /// Escapes the same characters in compact JSON, without changing its value.
 pub fn sanitize_json(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for c in json.chars() {
-        if needs_escape(c) {
-            escaped += &format!("\\u{:04x}", u32::from(c))
-        } else {
-            escaped.push(c)
-        }
+    escape_with(json, |c| format!("\\u{:04x}", u32::from(c)))
+}
+
+fn escape_with(text: &str, escape: fn(char) -> String) -> String {
+    let plain = text.bytes().position(|byte| !(b' '..=b'~').contains(&byte));
+    let (plain, rest) = text.split_at(plain.unwrap_or(text.len()));
+    let mut escaped = String::with_capacity(text.len());
+    escaped.push_str(plain);
+    for c in rest.chars() {
+        if needs_escape(c) { escaped.push_str(&escape(c)) } else { escaped.push(c) }
     }
     escaped
 }
@@ -133,9 +134,11 @@ pub fn table<const N: usize>(header: [String; N], rows: impl Iterator<Item = [St
 
 /// Prints each of `lines`.
 pub fn print_lines(lines: &[String]) {
-    for line in lines {
-        println!("{line}");
-    }
+    crate::output::buffered(|| {
+        for line in lines {
+            println!("{line}");
+        }
+    });
 }
 
 #[cfg(test)]

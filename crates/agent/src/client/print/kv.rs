@@ -58,11 +58,12 @@ fn preview(key: &str, text: Option<&str>, size: usize) -> String {
     let value = text.map_or_else(
         || binary(size),
         |text| {
-            let preview: String = text.chars().take(PREVIEW_CHARS).collect();
+            let end = text.char_indices().nth(PREVIEW_CHARS).map_or(text.len(), |(at, _)| at);
+            let preview = &text[..end];
             if preview.len() < size {
-                format!("{}... ({size} bytes)", sanitize(&preview))
+                format!("{}... ({size} bytes)", sanitize(preview))
             } else {
-                sanitize(&preview)
+                sanitize(preview)
             }
         },
     );

@@ -3,7 +3,7 @@
 
 mod body;
 mod conditions;
-mod grouped;
+mod list;
 mod merge;
 mod purge;
 mod read;
@@ -25,7 +25,7 @@ use std::sync::atomic::Ordering;
 
 pub(super) fn routes() -> Routes<Arc<Agent>> {
     vec![
-        ("GET", "/v1/kv", routing::get(read::list)),
+        ("GET", "/v1/kv", routing::get(list::list)),
         ("POST", "/v1/kv", body::large(routing::post(write::write))),
         ("DELETE", "/v1/kv", routing::delete(write::remove_prefix)),
         ("GET", "/v1/kv/{*key}", routing::get(read::get)),

@@ -26,18 +26,21 @@ static LARGE_BODIES: Semaphore = Semaphore::const_new(MAX_LARGE_BODIES);
 
 /// Raises the body limit of a route that takes values.
 pub(crate) fn large<S: Clone + Send + Sync + 'static>(route: MethodRouter<S>) -> MethodRouter<S> {
-    route.layer::<_, Infallible>(from_fn(receive)).layer(DefaultBodyLimit::max(MAX_BODY))
+    route.layer::<_, Infallible>(from_fn(receive))
 }
 
-/// Buffers the body and passes ownership on, so that the handler can free it before it waits for
-/// other nodes.
-async fn receive(request: Request, next: Next) -> Response {
+/// Buffers a large body and passes ownership on, so that the handler can free it before it waits
+/// for other nodes.
+async fn receive(mut request: Request, next: Next) -> Response {
+    DefaultBodyLimit::max(MAX_BODY).apply(&mut request);
     let length = request
         .headers()
         .get(header::CONTENT_LENGTH)
         .and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
-    let small = length.is_some_and(|length| length <= bruit_http::MAX_BODY);
-    let permit = if small { None } else { LARGE_BODIES.acquire().await.ok() };
+    if length.is_some_and(|length| length <= bruit_http::MAX_BODY) {
+        return next.run(request).await;
+    }
+    let permit = LARGE_BODIES.acquire().await.ok();
     let (parts, body) = request.into_parts();
     let body: Body = Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await;
     drop(permit);

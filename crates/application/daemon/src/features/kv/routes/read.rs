@@ -1,20 +1,19 @@
-//! Reading one key, and listing keys.
+//! Reading one key.
 
 use super::conditions::{Conditions, etag};
-use super::grouped::Listing;
 use crate::agent::Agent;
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bruit::kv::{Entry, MAX_VALUE, PAGE, Refused};
+use bruit::kv::{Entry, MAX_VALUE, Refused};
 use bruit::stacks::Stack;
 use bruit::stacks::kv::{Kv, Row};
 use bruit::{CallError, PeerId};
 use bruit_api::bytes;
-use bruit_api::kv::{self as api, GetQuery, ListQuery, Page};
+use bruit_api::kv::{self as api, GetQuery};
 use bruit_dashboard::Names;
-use bruit_http::{JsonResult, Path, Problem, Query, SMALL_BODY};
+use bruit_http::{Path, Problem, Query, SMALL_BODY};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -23,14 +22,37 @@ const MAX_TIME_MS: u64 = 253_402_300_799_999;
 /// A value of up to this size makes a small body even as JSON, which escapes some bytes as six.
 pub(super) const SMALL_VALUE: usize = SMALL_BODY / 8;
 
-/// Copies a row with up to `cut` bytes of its value, and one more, which shows that it is longer.
-pub(super) fn copy(kv: &Kv, row: &Row, cut: usize) -> Entry {
-    Entry {
-        key: row.key().into(),
-        value: row.value()[..row.value().len().min(cut.saturating_add(1))].to_vec(),
-        version: row.version(),
-        left: kv.table().remaining_ttl(row).map(Duration::from_millis),
-        via: kv.table().received_from(row),
+/// A row that is shared with the replica, and what only the replica can tell about it.
+pub(super) struct Stored {
+    pub(super) row: Row,
+    left: Option<Duration>,
+    via: Option<PeerId>,
+}
+
+impl Stored {
+    pub(super) fn of(kv: &Kv, row: &Row) -> Stored {
+        Stored {
+            row: row.clone(),
+            left: kv.table().remaining_ttl(row).map(Duration::from_millis),
+            via: kv.table().received_from(row),
+        }
+    }
+
+    /// Copies it with up to `cut` bytes of its value, and one more, which shows that it is longer.
+    pub(super) fn copy(&self, cut: usize) -> Entry {
+        let value = self.row.value();
+        Entry {
+            key: self.row.key().into(),
+            value: value[..value.len().min(cut.saturating_add(1))].to_vec(),
+            version: self.row.version(),
+            left: self.left,
+            via: self.via,
+        }
+    }
+
+    /// Returns the members that [`describe`] names for its copy.
+    pub(super) fn peers(&self) -> impl Iterator<Item = PeerId> + use<> {
+        [self.row.version().by].into_iter().chain(self.via)
     }
 }
 
@@ -52,34 +74,6 @@ pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
         at_ms: entry.version.at.wall().0,
         left_ms: entry.left.map(|left| left.as_millis() as u64),
         via: entry.via.map(|peer| names.name(peer)),
-    }
-}
-
-/// Returns one page of keys in byte order, and the key after which the next page begins.
-pub(super) async fn list(
-    State(agent): State<Arc<Agent>>,
-    Query(query): Query<ListQuery>,
-) -> JsonResult<Page> {
-    let ListQuery { prefix, after, limit, cut, delimiter } = query;
-    let limit = page_size(limit.unwrap_or(PAGE))?;
-    let cut = cut.unwrap_or(MAX_VALUE);
-    if let Some(delimiter) = delimiter {
-        return Listing { prefix, delimiter, after, limit, cut }.page(&agent).await.map(Json);
-    }
-    let entries = agent.node.kv().list(&prefix, after.as_deref(), limit).await?;
-    let ids = entries.iter().flat_map(peers).collect();
-    let names = agent.names.find(&agent.node, ids).await?;
-    let keys = entries.iter().map(|entry| describe(entry, cut, &names)).collect();
-    let next = entries.last().map(|last| last.key.clone());
-    Ok(Json(Page { keys, prefixes: None, next }))
-}
-
-/// Checks a `limit` parameter.
-pub(super) fn page_size(limit: usize) -> Result<usize, Problem> {
-    if (1..=PAGE).contains(&limit) {
-        Ok(limit)
-    } else {
-        Err(Problem::bad_request(format!("`limit` is {limit}: give 1 to {PAGE}")))
     }
 }
 
@@ -138,7 +132,7 @@ async fn find(agent: &Agent, key: &str, cut: usize) -> Result<Entry, CallError> 
     let read = move |stack: &Stack| -> Result<Entry, CallError> {
         let kv = stack.kv().ok_or(CallError::NoKv)?;
         let row = kv.get(&key)?.ok_or(Refused::Unknown(key))?;
-        Ok(copy(kv, row, cut))
+        Ok(Stored::of(kv, row).copy(cut))
     };
     agent.node.handle().inspect(read).await?
 }

@@ -4,7 +4,7 @@
 //! A stream reads only small values ahead. It takes a larger one from the store when the client is
 //! ready for it, within the memory budget and together with the other streams that need it.
 
-use super::read::{SMALL_VALUE, copy, describe, peers};
+use super::read::{SMALL_VALUE, Stored, describe, peers};
 use crate::agent::Agent;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -151,12 +151,12 @@ impl LargePut {
         let is_snapshot = self.cursor == Cursor::default();
         let row = kv.table().row(&self.key);
         if is_snapshot || row.is_some_and(|row| row.version() == self.version) {
-            return Some((WatchEvent::Put(copy(kv, row?, MAX_VALUE)), self.cursor));
+            return Some((WatchEvent::Put(Stored::of(kv, row?).copy(MAX_VALUE)), self.cursor));
         }
         kv.check_readable().ok()?;
         let mut found = kv.changes(self.cursor, &self.prefix, 1);
         let event = match found.changes.pop()? {
-            Change::Put(row) => WatchEvent::Put(copy(kv, &row, MAX_VALUE)),
+            Change::Put(row) => WatchEvent::Put(Stored::of(kv, &row).copy(MAX_VALUE)),
             Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
         };
         Some((event, found.next))

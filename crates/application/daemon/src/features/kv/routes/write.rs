@@ -2,7 +2,7 @@
 
 use super::body;
 use super::conditions::{Conditions, etag};
-use super::read::page_size;
+use super::list::page_size;
 use crate::agent::Agent;
 use crate::features::kv::{change, write_problem};
 use crate::settings::parse_duration;
