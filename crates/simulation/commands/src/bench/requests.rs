@@ -1,4 +1,4 @@
-//! `bruit bench requests`: compares replicated writes with etcd's, request forwarding with nginx's,
+//! `bruit bench requests`: compares the key-value store with etcd, request forwarding with nginx's,
 //! and the library's requests with hyper's.
 //!
 //! The servers of the first two are processes on loopback, and receive HTTP/1.1 requests on
@@ -20,14 +20,17 @@ use bruit_lab::bench::Sample;
 use futures_util::future::try_join_all;
 use hyper::body::Bytes;
 use indicatif::ProgressBar;
+use serde::Deserialize;
 use serde_json::json;
-use servers::Servers;
+use servers::{Servers, StoreApi};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// The number of concurrent clients in the measurements under load.
 const CLIENTS: usize = 64;
+/// How long the members of a store get to finish a change after it has been acknowledged.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 const SMALL_RESPONSE: &[u8] = &[b'x'; 100];
 const LARGE_RESPONSE_SIZE: usize = 1 << 20;
 
@@ -57,7 +60,7 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
         "request": requests.json(),
     });
     format.print(&report, || {
-        puts.print(&format!("a write to two of three disks, medians of {} trials", options.trials));
+        puts.print(&format!("a store of three members, medians of {} trials", options.trials));
         println!();
         forwarding.print(&format!("a forwarded request, medians of {} trials", options.trials));
         println!();
@@ -81,12 +84,12 @@ async fn measure(
     )
     .await?;
     for _ in 0..options.trials {
-        step(bar, "bruit: put");
-        puts.ours.push(put(&Servers::agents().await?, servers::bruit_put, options.span).await?);
+        step(bar, "bruit: store");
+        puts.ours.push(store(&Servers::agents().await?, &servers::BRUIT, options.span).await?);
         if let Some(etcd) = &puts.peer {
-            step(bar, "etcd: put");
+            step(bar, "etcd: store");
             puts.theirs.push(
-                put(&Servers::etcd(&etcd.program).await?, servers::etcd_put, options.span).await?,
+                store(&Servers::etcd(&etcd.program).await?, &servers::ETCD, options.span).await?,
             );
         }
         step(bar, "bruit: forward");
@@ -101,10 +104,13 @@ async fn measure(
     Ok(())
 }
 
-async fn put(servers: &Servers, request: fn(u64) -> Request, span: Duration) -> Result<Sample> {
+async fn store(servers: &Servers, api: &StoreApi, span: Duration) -> Result<Sample> {
     let mut load = Load { servers, span, sample: Sample::default() };
-    load.run("put", 1, request).await?;
-    load.run("put_64_clients", CLIENTS, request).await?;
+    let keys =
+        load.run("put", 1, api.put).await? + load.run("put_64_clients", CLIENTS, api.put).await?;
+    sleep(SETTLE_TIME).await;
+    load.run_over_keys("list", keys, api.list).await?;
+    load.run_over_keys("delete_prefix", keys, api.delete).await?;
     Ok(load.sample)
 }
 
@@ -116,6 +122,12 @@ async fn forward(servers: &Servers, span: Duration) -> Result<Sample> {
     Ok(load.sample)
 }
 
+/// A response, with the key after which the next page begins.
+#[derive(Deserialize)]
+struct Continued {
+    next: Option<String>,
+}
+
 struct Load<'a> {
     servers: &'a Servers,
     span: Duration,
@@ -124,8 +136,13 @@ struct Load<'a> {
 
 impl Load<'_> {
     /// Sends requests from concurrent clients in a closed loop. Records their latency, and the CPU
-    /// time of all servers.
-    async fn run(&mut self, name: &str, clients: usize, request: fn(u64) -> Request) -> Result<()> {
+    /// time of all servers. Returns their number.
+    async fn run(
+        &mut self,
+        name: &str,
+        clients: usize,
+        request: fn(u64) -> Request,
+    ) -> Result<usize> {
         let cpu_before = self.servers.processes.cpu()?;
         let end = Instant::now() + self.span;
         // Each client of each measurement numbers its requests in its own range.
@@ -143,6 +160,29 @@ impl Load<'_> {
         self.sample.record(&format!("{name}_p99_us"), percentile(&mut latencies, 99));
         self.sample
             .record(&format!("{name}_cpu_us"), cpu.as_micros() as f64 / latencies.len() as f64);
+        Ok(latencies.len())
+    }
+
+    /// Sends a request that concerns all `keys`, page by page. Records the time for each key.
+    async fn run_over_keys(
+        &mut self,
+        name: &str,
+        keys: usize,
+        request: fn(&str) -> Request,
+    ) -> Result<()> {
+        let mut api = ApiClient::connect_tcp(self.servers.address).await?;
+        let cpu_before = self.servers.processes.cpu()?;
+        let start = Instant::now();
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let (method, path, body) = request(&after);
+            next = serde_json::from_slice::<Continued>(&api.send(method, &path, body).await?)?.next;
+        }
+        let elapsed = start.elapsed();
+        sleep(SETTLE_TIME).await;
+        let cpu = self.servers.processes.cpu()? - cpu_before;
+        self.sample.record(&format!("{name}_key_us"), elapsed.as_micros() as f64 / keys as f64);
+        self.sample.record(&format!("{name}_key_cpu_us"), cpu.as_micros() as f64 / keys as f64);
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Bench {
     /// bruit is measured.
     #[command(after_long_help = include_str!("methods/serf.txt"))]
     Serf(SerfOptions),
-    /// Compare replicated writes with etcd, request forwarding with nginx, and the library's
+    /// Compare the key-value store with etcd, request forwarding with nginx, and the library's
     /// requests with hyper.
     ///
     /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not

@@ -22,12 +22,34 @@ fn key(number: u64) -> String {
     format!("bench/{number:018}")
 }
 
-pub(super) fn bruit_put(number: u64) -> Request {
-    ("PUT", format!("/v1/kv/{}?ack=2", key(number)), VALUE.into())
+/// The requests of a key-value store.
+pub(super) struct StoreApi {
+    pub(super) put: fn(u64) -> Request,
+    /// Lists the keys of all puts, after the given one.
+    pub(super) list: fn(&str) -> Request,
+    /// Deletes them.
+    pub(super) delete: fn(&str) -> Request,
 }
 
-/// Returns a put for etcd's JSON gateway.
-pub(super) fn etcd_put(number: u64) -> Request {
+pub(super) const BRUIT: StoreApi = StoreApi {
+    put: |number| ("PUT", format!("/v1/kv/{}?ack=2", key(number)), VALUE.into()),
+    list: |after| ("GET", format!("/v1/kv?prefix=bench/&after={after}"), Bytes::new()),
+    delete: |_| ("DELETE", "/v1/kv?prefix=bench/&ack=2".into(), Bytes::new()),
+};
+
+/// etcd's JSON gateway, which needs no pages.
+pub(super) const ETCD: StoreApi = StoreApi {
+    put: etcd_put,
+    list: |_| etcd_range("/v3/kv/range"),
+    delete: |_| etcd_range("/v3/kv/deleterange"),
+};
+
+fn etcd_range(path: &str) -> Request {
+    let [key, end] = ["bench/", "bench0"].map(|key| BASE64_STANDARD.encode(key));
+    ("POST", path.into(), json!({ "key": key, "range_end": end }).to_string().into())
+}
+
+fn etcd_put(number: u64) -> Request {
     let body = json!({
         "key": BASE64_STANDARD.encode(key(number)),
         "value": BASE64_STANDARD.encode(VALUE),
