@@ -116,3 +116,39 @@ async fn sweep(pool: Weak<Pool>, interval: Duration) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn an_idle_connection_is_reused_until_it_is_closed_or_expires() {
+        const HOUR: Duration = Duration::from_secs(3_600);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let pool = Pool::new(HOUR, HOUR, 2);
+        let mut servers = Vec::new();
+        for _ in 0..3 {
+            let mut connection = pool.connect(&address).await.unwrap();
+            connection.sender.ready().await.unwrap();
+            connection.release();
+            servers.push(listener.accept().await.unwrap().0);
+        }
+        assert_eq!(servers[0].read(&mut [0]).await.unwrap(), 0, "the oldest makes room");
+
+        servers.pop();
+        while pool.idle()[address.as_str()][1].sender.is_ready() {
+            tokio::task::yield_now().await;
+        }
+        let open = pool.reuse(&address).unwrap();
+        assert!(pool.reuse(&address).is_none());
+        open.release();
+
+        tokio::time::pause();
+        sleep(3 * HOUR).await;
+        assert!(pool.idle().is_empty());
+        assert_eq!(servers[1].read(&mut [0]).await.unwrap(), 0);
+    }
+}
