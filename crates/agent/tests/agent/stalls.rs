@@ -5,6 +5,7 @@ use crate::http::post;
 use crate::machine::{Agent, Machine, assert_exit, text};
 use crate::metrics::metric;
 use crate::wait::{self, poll};
+use serde_json::json;
 use std::io::{BufRead, BufReader};
 use std::os::unix::net::UnixDatagram;
 use std::process::Output;
@@ -18,14 +19,15 @@ fn start_with_blocked_stderr(machine: &Machine) -> Agent {
         "--bind",
         "127.0.0.1:0",
     ]));
-    wait::until("the agent starts", || machine.bruit(&["info"]).status.success());
+    wait::until("the agent starts", || machine.bruit(&["wait"]).status.success());
     agent
 }
 
-/// Makes the agent log this many lines of 4 kB each.
+/// Makes the agent log this many lines of 3 kB each.
 fn log_lines(machine: &Machine, lines: usize) {
-    let path = format!("/v1/{}", "x".repeat(4_000));
-    (0..lines).for_each(|_| assert_eq!(post(machine, "POST", &path, "{}").0, 404));
+    let changes = ["€", "₹", "₩"].map(|sign| json!({ "key": sign.repeat(330), "value": "" }));
+    let batch = json!({ "changes": changes }).to_string();
+    (0..lines).for_each(|_| assert_eq!(post(machine, "POST", "/v1/kv", &batch).0, 200));
 }
 
 #[test]
@@ -36,7 +38,7 @@ fn blocked_stderr_drops_log_lines_and_reports_the_gap() {
     assert_eq!(
         metric(&machine, "bruit_log_dropped_total"),
         0,
-        "80 KiB fit into the 320 KiB of buffers"
+        "60 KiB fit into the 320 KiB of buffers"
     );
     log_lines(&machine, 100);
     let missing = metric(&machine, "bruit_log_dropped_total");
