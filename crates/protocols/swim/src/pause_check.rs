@@ -143,6 +143,7 @@ impl Swim {
             (StreamEvent::Closed(why), Host::Accepting(until))
                 if is_open && why != CloseReason::Late =>
             {
+                self.active.suspicions.log.exited(peer);
                 Host::Accepting(until.min(cx.now + self.probe_timeout() / 2))
             }
             (StreamEvent::Closed(_), Host::Unknown) => Host::Closed,
@@ -150,7 +151,7 @@ impl Swim {
         };
         self.active.suspicions.set_host(peer, host);
         if event == StreamEvent::Closed(CloseReason::Refused) {
-            self.active.suspicions.log.observed(peer, Silence::Exited);
+            self.active.suspicions.log.exited(peer);
         }
         if event == StreamEvent::Opened {
             self.active.pause_checks.connections[index].is_open = true;

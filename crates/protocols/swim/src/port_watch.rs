@@ -16,7 +16,7 @@
 
 use crate::survey::shuffle;
 use crate::sync::IDLE_TIMEOUT;
-use crate::{Message, Silence, Status, Swim};
+use crate::{Message, Status, Swim};
 use bruit_proto::{
     Class, CloseReason, Context, PeerId, Peers, Record, Rng, StreamEvent, StreamId, Time,
 };
@@ -234,7 +234,7 @@ impl Swim {
                 if let Some(peer) = target.filter(|peer| {
                     why == CloseReason::Refused && self.may_confirm(*peer, incarnation)
                 }) {
-                    self.active.suspicions.log.observed(peer, Silence::Exited);
+                    self.active.suspicions.log.exited(peer);
                     self.begin_confirmation(cx, peer, incarnation);
                 }
             }

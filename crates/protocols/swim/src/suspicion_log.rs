@@ -155,6 +155,13 @@ impl SuspicionLog {
         }
     }
 
+    /// Records that the port of `peer` is closed, which supersedes an earlier pause.
+    pub(crate) fn exited(&mut self, peer: PeerId) {
+        if let Some(entry) = self.entry_mut(peer) {
+            entry.silence = Silence::Exited;
+        }
+    }
+
     /// Returns each record with the evidence about its member's host.
     pub(crate) fn silences(&self) -> impl Iterator<Item = (&SuspicionRecord, Silence)> {
         self.0.iter().map(|entry| (&entry.record, entry.silence))
@@ -380,5 +387,15 @@ mod tests {
             let expected = RecoveryEvidence { pauses: 0, accuser: Some(PeerId(2)), is_confirmed };
             assert_eq!(log.0[0].recoveries.unwrap().detail, expected);
         }
+    }
+
+    #[test]
+    fn an_exit_supersedes_a_pause() {
+        let mut log = SuspicionLog::NONE;
+        log.open(PeerId(1), 0, NOW, None, 0);
+        log.accepted(PeerId(1), NOW);
+        log.exited(PeerId(1));
+        log.observed(PeerId(1), Silence::Unreachable);
+        assert!(log.silences().map(|(_, silence)| silence).eq([Silence::Exited]));
     }
 }
