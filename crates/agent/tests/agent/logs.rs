@@ -67,6 +67,7 @@ fn a_change_is_logged_with_its_keys_but_never_its_values() {
     let batch = json!({ "changes": changes }).to_string();
     assert_eq!(post(&machine, "POST", "/v1/kv", &batch).0, 200);
     assert_eq!(post(&machine, "POST", "/v1/kv", r#"{"changes": ["secret"]}"#).0, 400);
+    assert_exit(&machine.run("kv del d"), 0);
     assert_exit(&machine.run("kv del --prefix flags/"), 0);
     for value in [1, 1, 2, 2] {
         let gauge = json!({ "value": value }).to_string();
@@ -75,6 +76,7 @@ fn a_change_is_logged_with_its_keys_but_never_its_values() {
     let log = agent.terminate();
     assert_has_line(&log, &["by=user", "flags/loyalty"]);
     assert_has_line(&log, &["by=user", "changes=4", r#"keys="a, b, c""#]);
+    assert_has_line(&log, &["by=user", "deletes=1", r#"keys="d""#]);
     assert_has_line(&log, &["by=user", "DELETE", r#"prefix="flags/""#]);
     assert_has_line(&log, &["by=user", "refused", "invalid request body"]);
     assert_eq!(log.matches("/v1/aggregates/load").count(), 2, "{log}");

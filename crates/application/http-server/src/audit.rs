@@ -32,16 +32,18 @@ pub struct Audit(Arc<Mutex<Notes>>);
 #[derive(Default)]
 struct Notes {
     changes: Option<usize>,
+    deletes: Option<usize>,
     keys: Option<String>,
     prefix: Option<String>,
     is_unchanged: bool,
 }
 
 impl Audit {
-    /// Names the keys of a batch.
-    pub fn keys<'a>(&self, keys: impl ExactSizeIterator<Item = &'a str>) {
+    /// Names the keys of a batch, and counts those that it deletes.
+    pub fn keys<'a>(&self, keys: impl ExactSizeIterator<Item = &'a str>, deletes: usize) {
         let mut notes = lock(&self.0);
         notes.changes = Some(keys.len());
+        notes.deletes = (deletes > 0).then_some(deletes);
         notes.keys = Some(Vec::from_iter(keys.take(MAX_NAMED_KEYS).map(abridge)).join(", "));
     }
 
@@ -85,8 +87,12 @@ impl Entry {
 
 /// Returns whether a request that failed with this status has had no effect.
 fn is_refusal(status: StatusCode) -> bool {
-    status.is_client_error()
-        || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE)
+    let refusals = [
+        StatusCode::NOT_IMPLEMENTED,
+        StatusCode::SERVICE_UNAVAILABLE,
+        StatusCode::INSUFFICIENT_STORAGE,
+    ];
+    status.is_client_error() || refusals.contains(&status)
 }
 
 impl Drop for Entry {
@@ -107,6 +113,7 @@ impl Drop for Entry {
                     path = &*abridge(self.uri.path()),
                     prefix = notes.prefix,
                     changes = notes.changes,
+                    deletes = notes.deletes,
                     keys = notes.keys,
                     by = %self.caller,
                     status = status.map(|status| status.as_u16()),

@@ -28,7 +28,7 @@ struct Idle {
 }
 
 /// The slot held by one connection. The connection counts as idle unless a [`RequestGuard`] exists
-/// for it.
+/// for it, and also while a request waits for its body.
 pub struct Permit {
     limit: Arc<ConnectionLimit>,
     evicted: Arc<Notify>,
@@ -90,13 +90,18 @@ impl ConnectionLimit {
 impl Permit {
     /// Marks the connection as busy until the returned guard is dropped.
     pub fn begin_request(self: &Arc<Self>) -> RequestGuard {
-        if let Some(idle_key) = lock(&self.idle_key).take() {
-            lock(&self.limit.idle).connections.remove(&idle_key);
-        }
+        self.mark_busy();
         RequestGuard(Arc::clone(self))
     }
 
-    fn mark_idle(&self) {
+    pub(super) fn mark_busy(&self) {
+        if let Some(idle_key) = lock(&self.idle_key).take() {
+            lock(&self.limit.idle).connections.remove(&idle_key);
+        }
+    }
+
+    pub(super) fn mark_idle(&self) {
+        self.mark_busy();
         let mut idle = lock(&self.limit.idle);
         let idle_key = idle.next;
         idle.next += 1;
@@ -112,9 +117,7 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if let Some(idle_key) = lock(&self.idle_key).take() {
-            lock(&self.limit.idle).connections.remove(&idle_key);
-        }
+        self.mark_busy();
     }
 }
 

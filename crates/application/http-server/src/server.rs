@@ -386,7 +386,8 @@ async fn handle_connection(
         let response = match &app.handler {
             Handler::Router(router) => {
                 request.extensions_mut().insert(caller.clone());
-                router.call(request).left_future()
+                let permit = Arc::clone(&permit);
+                router.call(request.map(|body| AwaitedBody { body, permit })).left_future()
             }
             Handler::Proxy(proxy) => proxy(request.map(Body::new), &caller).map(Ok).right_future(),
         };
@@ -421,6 +422,36 @@ async fn handle_connection(
     let _ = connection.await;
 }
 
+/// A request body whose connection counts as idle while the client is slow to send it.
+struct AwaitedBody {
+    body: Incoming,
+    permit: Arc<Permit>,
+}
+
+impl hyper::body::Body for AwaitedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        if frame.is_pending() {
+            self.permit.mark_idle()
+        } else {
+            self.permit.mark_busy()
+        }
+        frame
+    }
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
 /// A response body that keeps its connection marked as busy until the body has been sent.
 struct GuardedBody {
     body: Body,
@@ -448,7 +479,7 @@ impl hyper::body::Body for GuardedBody {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
     /// The bytes that a connection accepts before a write to a client that reads nothing would
     /// block.
@@ -469,17 +500,38 @@ mod tests {
         );
     }
 
+    /// Serves a new connection, and returns the client's end.
+    async fn connect(limit: &Arc<ConnectionLimit>, router: Router) -> DuplexStream {
+        let (client, stream) = tokio::io::duplex(BUFFER_SIZE);
+        let permit = limit.acquire().await;
+        let caller = Caller::Process { user: 0, pid: None, trusted: true };
+        let app = App { handler: router.into(), budget: None, header_case: HeaderCase::Lower };
+        let (running, shutdown) = watch::channel(());
+        Throttle::new().spawn(|place| async move {
+            let stream = Box::new(stream);
+            handle_connection(stream, caller, permit, place, app, shutdown, Purpose::Api).await;
+            drop(running);
+        });
+        client
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_can_be_evicted_only_until_its_body_has_arrived() {
+        let router = Router::new().fallback(async |_: Bytes| std::future::pending::<()>().await);
+        for (rest, is_evicted) in [("", true), ("b", false)] {
+            let limit = ConnectionLimit::new(1);
+            let mut client = connect(&limit, router.clone()).await;
+            for part in ["PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\na", rest] {
+                client.write_all(part.as_bytes()).await.unwrap();
+                sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(timeout(Duration::from_secs(5), limit.acquire()).await.is_ok(), is_evicted);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn an_idle_connection_outlives_the_limits_of_clients_and_is_then_closed() {
-        let (mut client, stream) = tokio::io::duplex(BUFFER_SIZE);
-        let permit = ConnectionLimit::new(1).acquire().await;
-        let caller = Caller::Process { user: 0, pid: None, trusted: true };
-        let app =
-            App { handler: Router::new().into(), budget: None, header_case: HeaderCase::Lower };
-        let (_running, shutdown) = watch::channel(());
-        Throttle::new().spawn(|place| {
-            handle_connection(Box::new(stream), caller, permit, place, app, shutdown, Purpose::Api)
-        });
+        let mut client = connect(&ConnectionLimit::new(1), Router::new()).await;
         let mut response = [0; 1024];
         for pause in [0, 10, 30, 60, 90, 120] {
             sleep(Duration::from_secs(pause)).await;

@@ -144,7 +144,8 @@ pub(super) async fn write(
 ) -> Result<Response, Problem> {
     Conditions::refuse(&headers)?;
     let Batch { changes, ack, wait } = body::batch(body)?;
-    audit.keys(changes.iter().map(|change| change.key.as_str()));
+    let deletes = changes.iter().filter(|change| change.delete).count();
+    audit.keys(changes.iter().map(|change| change.key.as_str()), deletes);
     changes.iter().try_for_each(|change| caller.require_key(&change.key))?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
