@@ -174,7 +174,7 @@ fn requests_bench_measures_all_systems() {
     let report = report(Command::new(BRUIT), "requests --trials 1 --for 10ms");
     for (part, figures) in [
         ("put", ["put_p50_us", "put_64_clients_p50_us"]),
-        ("put", ["list_key_us", "delete_prefix_key_cpu_us"]),
+        ("put", ["list_key_us", "delete_prefix_key_us"]),
         ("forward", ["small_p50_us", "large_p50_us"]),
     ] {
         assert_positive(&report[part]["bruit"], &figures);
