@@ -44,6 +44,36 @@ fn every_link_resolves() {
     assert_none("broken links", &broken);
 }
 
+/// A data directory may hold the only copy of some keys.
+#[test]
+fn every_remedy_that_empties_a_data_directory_exports_it_first() {
+    /// How many words before the instruction may mention the export.
+    const DISTANCE: usize = 30;
+    let mut careless = Vec::new();
+    for file in files_with(&["md", "rs"]) {
+        if !file.path.starts_with("docs/") && !file.is_source() {
+            continue;
+        }
+        let text = file.text.to_lowercase();
+        let words: Vec<&str> =
+            text.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_empty()).collect();
+        for at in 0..words.len() {
+            let ["empty" | "emptying" | "wipe", "the" | "its" | "their" | "this", rest @ ..] =
+                &words[at..]
+            else {
+                continue;
+            };
+            let context = &words[at.saturating_sub(DISTANCE)..at];
+            if rest.iter().take(4).any(|word| word.starts_with("director"))
+                && !context.contains(&"export")
+            {
+                careless.push(format!("{}: after \"{}\"", file.path, context.join(" ")));
+            }
+        }
+    }
+    assert_none("remedies that empty a data directory without an export", &careless);
+}
+
 #[test]
 fn every_mentioned_path_exists() {
     let mut missing = Vec::new();

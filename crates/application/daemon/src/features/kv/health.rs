@@ -28,10 +28,11 @@ pub(super) const MAX_NAMES: usize = 5;
 
 /// The cause and the remedies for [`Awaiting::PurgedDonor`], with the cost of each.
 pub(super) const PURGED_DONOR: &str = "the reachable replicas cannot repair it, because they have missed its last purge; start a \
-     replica that has followed that purge; if none is left, either empty this agent's data \
-     directory, which undoes the writes and deletes that only it has, or run `bruit kv merge --yes \
-     --force`, after which the others may drop the old keys that this copy has lost, and save them \
-     in their kv-lost.jsonl";
+     replica that has followed that purge; if none is left, either back up this agent's data \
+     directory, since a damaged replica cannot export its keys, and then empty it, which undoes \
+     the writes and deletes that only it has, or run `bruit kv merge --yes --force`, after which \
+     the others may drop the old keys that this copy has lost, and save them in their \
+     kv-lost.jsonl";
 
 /// What to do about diverged replicas, up to the alternative of a merge.
 const END_DIVERGENCE: &str = "replace no machine, and compare a `bruit kv export` of each side; \
@@ -68,7 +69,8 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
     let foreign_seed = agent.node.refused_cluster().await?.filter(|it| it.is_seed).map(|refused| {
         format!(
             "{refused}, although it is a seed; correct `join` or DNS, or if both should be one \
-             cluster, stop the agents of the wrong one and empty their data directories"
+             cluster, save the keys of the wrong one with `bruit kv export`, stop its agents, \
+             empty their data directories, and import the keys that only it had"
         )
     });
     let split_brain =
@@ -124,7 +126,8 @@ fn separated_members(stack: &Stack) -> Option<String> {
     let conflicting = conflicting_names(stack).map(|names| {
         format!(
             "{names}: independently created database; {} merges it with this one; to discard a \
-             database instead, stop its agents and empty their data directories",
+             database instead, save its keys with `bruit kv export`, stop its agents and empty \
+             their data directories",
             merge_command(stack)
         )
     });
@@ -294,8 +297,9 @@ fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option
             let Some(names) = conflicting_names(stack) else { return diverged_members(stack) };
             return Some(format!(
                 "this agent has joined with a key-value database of its own, and the cluster has \
-                 another (on {names}); to discard this agent's keys, stop it and empty its data \
-                 directory; to add them to the cluster's, run {}",
+                 another (on {names}); to discard this agent's keys, save them with `bruit kv \
+                 export`, stop it and empty its data directory; to add them to the cluster's, run \
+                 {}",
                 merge_command(stack)
             ));
         }

@@ -44,7 +44,7 @@ fn problem(refusal: &InitRefusal, obstacle: Option<Obstacle>) -> Problem {
     let remedy = match (refusal, obstacle) {
         (InitRefusal::HasCluster | InitRefusal::SeedHasCluster(_), _) => {
             "a cluster is created only once, so run `bruit wait`, and see `bruit members`; a \
-             separate cluster needs empty data directories, and its own seeds and `label`"
+             separate cluster needs its own data directories, seeds and `label`"
                 .into()
         }
         (InitRefusal::UnresolvedSeed, _) => {
