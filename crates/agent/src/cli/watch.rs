@@ -36,6 +36,10 @@ pub(crate) enum WatchCommand {
         /// while the key does not exist.
         #[arg(long, conflicts_with = "prefix", value_parser = NonEmptyStringValueParser::new())]
         key: Option<String>,
+        /// Also run if the agent has restarted and reaches no other replica. Its copy is complete,
+        /// but may be older than the previous snapshot.
+        #[arg(long)]
+        stale: bool,
         #[command(flatten)]
         options: WatchOptions,
     },

@@ -71,11 +71,11 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
             super::service::check_name(name, selection.verbatim)?;
             (Source::Cluster(cluster::Source::service(name, selection)), options)
         }
-        WatchCommand::Kv { key: Some(key), options, .. } => {
-            (Source::Keys(keys::Source::key(key)), options)
+        WatchCommand::Kv { key: Some(key), stale, options, .. } => {
+            (Source::Keys(keys::Source::key(key, *stale)), options)
         }
-        WatchCommand::Kv { prefix, options, .. } => {
-            (Source::Keys(keys::Source::prefix(prefix)), options)
+        WatchCommand::Kv { prefix, stale, options, .. } => {
+            (Source::Keys(keys::Source::prefix(prefix, *stale)), options)
         }
     };
     let unusable = |why| {
@@ -184,7 +184,7 @@ async fn run_commands(
 impl Publisher {
     fn publish(&mut self, snapshot: &impl Serialize) {
         if self.problem.take().is_some() {
-            eprintln!("bruit: the agent is synced; watching");
+            eprintln!("bruit: the wait has ended; watching");
         }
         self.has_published = true;
         self.withdrawn = None;

@@ -1,5 +1,6 @@
 //! `bruit watch` and the filters of `bruit members`, against real agents.
 
+use crate::cluster::Cluster;
 use crate::machine::{Agent, Machine, assert_exit, assert_stderr, start_one, start_three};
 use crate::wait::{self, Deadline};
 use serde_json::{Value, json};
@@ -14,7 +15,7 @@ struct Watch {
 
 impl Watch {
     fn start(machine: &Machine, arguments: &str, script: &str) -> Watch {
-        let name = arguments.split(' ').next().unwrap();
+        let name = arguments.replace([' ', '/'], "-");
         let (output, log) =
             (machine.path(&format!("{name}.out")), machine.path(&format!("{name}.log")));
         let mut command = machine.command(&["watch"]);
@@ -198,6 +199,36 @@ fn a_watch_of_one_key_ignores_longer_keys() {
         watch.until(|keys| *keys == json!([])),
         [json!([{ "key": "colour", "value": "blue" }]), json!([])]
     );
+}
+
+#[test]
+fn only_a_stale_watch_runs_on_an_agent_that_has_restarted_alone() {
+    let cluster = Cluster::new("");
+    let agents = [cluster.start("a", &[]), cluster.start("b", &["a"])];
+    cluster.succeed("a", "wait --replicas 2 --timeout 2m");
+    cluster.succeed("a", "kv put key old --ack 2 --wait 50s");
+    drop(agents);
+    let _a = cluster.start("a", &[]);
+    let [strict, stale] =
+        ["kv", "kv --stale"].map(|arguments| Watch::start(&cluster.machine, arguments, "cat"));
+    stale.until(|keys| keys[0]["value"] == "old");
+    strict.until_logged("with --stale");
+    cluster.succeed("a", "kv put key new");
+    stale.until(|keys| keys[0]["value"] == "new");
+
+    let _b = cluster.start("b", &["a"]);
+    assert_eq!(strict.until(|keys| keys[0]["value"] == "new").len(), 1);
+}
+
+#[test]
+fn a_stale_watch_waits_for_a_complete_replica() {
+    let cluster = Cluster::new("");
+    let _a = cluster.start("a", &["b"]);
+    let watch = Watch::start(&cluster.machine, "kv --stale", "cat");
+    watch.until_logged("replica is not synced");
+    assert_eq!(fs::read_to_string(&watch.output).unwrap(), "");
+    let _b = cluster.start("b", &[]);
+    watch.until(|keys| *keys == json!([]));
 }
 
 /// The agent has no seeds and no data directory, so after its restart it takes itself for a new

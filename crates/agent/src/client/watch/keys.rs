@@ -11,10 +11,15 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use tokio::time::{Instant, timeout_at};
 
+/// The states of a complete replica.
+const READABLE: [SyncState; 2] = [SyncState::Synced, SyncState::CatchingUp];
+
 pub(super) struct Source<'a> {
     prefix: &'a str,
     /// Whether only the key that equals the prefix is watched.
     is_exact: bool,
+    /// Whether a replica that has no peer to catch up with is accepted.
+    accepts_stale: bool,
     /// The id of the database of the last snapshot, if other members held it too.
     replicated: Option<String>,
 }
@@ -31,12 +36,12 @@ struct Entry {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn prefix(prefix: &'a str) -> Source<'a> {
-        Source { prefix, is_exact: false, replicated: None }
+    pub(super) fn prefix(prefix: &'a str, accepts_stale: bool) -> Source<'a> {
+        Source { prefix, is_exact: false, accepts_stale, replicated: None }
     }
 
-    pub(super) fn key(key: &'a str) -> Source<'a> {
-        Source { prefix: key, is_exact: true, replicated: None }
+    pub(super) fn key(key: &'a str, accepts_stale: bool) -> Source<'a> {
+        Source { prefix: key, is_exact: true, accepts_stale, replicated: None }
     }
 
     /// Publishes snapshots for as long as the agent can be relied on.
@@ -47,7 +52,11 @@ impl<'a> Source<'a> {
     ) -> Result<Infallible, Failure> {
         // After a restart, a replica that is catching up may be older than the last snapshot. While
         // the stream lasts, it only moves forward.
-        self.check_replica(session.get("/v1/database").await?, &[SyncState::Synced])?;
+        let status: ReplicaStatus = session.get("/v1/database").await?;
+        // A restarted replica is ready before it is synced only if it reaches no other replica.
+        let allowed: &[_] =
+            if self.accepts_stale && status.ready { &READABLE } else { &[SyncState::Synced] };
+        self.check_replica(status, allowed)?;
         let mut changes = session
             .stream(&format!("/v1/database/stream?prefix={}&from=0-0", escape(self.prefix)))
             .await?;
@@ -65,8 +74,7 @@ impl<'a> Source<'a> {
                 None
             };
             let Some(change) = next else {
-                let readable = [SyncState::Synced, SyncState::CatchingUp];
-                self.check_replica(session.get("/v1/database").await?, &readable)?;
+                self.check_replica(session.get("/v1/database").await?, &READABLE)?;
                 if due.take().is_some() && is_complete {
                     publisher.publish(&entries.values().collect::<Vec<_>>());
                 }
@@ -110,7 +118,8 @@ impl<'a> Source<'a> {
     ) -> Result<(), Failure> {
         if !allowed.contains(&status.state) {
             let reason = status.reason.map_or_else(String::new, |reason| format!(": {reason}"));
-            return Err(unavailable(format!("the agent's replica is not synced{reason}")));
+            let hint = if status.ready { "; with --stale, a watch accepts this copy" } else { "" };
+            return Err(unavailable(format!("the agent's replica is not synced{reason}{hint}")));
         }
         // An agent that restarts without seeds or a data directory has an empty database of its own
         // until a member contacts it.
