@@ -2,7 +2,7 @@
 
 use bruit_daemon::kv::expected;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -91,7 +91,8 @@ pub(crate) enum KvCommand {
     ///
     /// The import is written in batches, and is not atomic as a whole. It stops at the first entry
     /// that is malformed (exit 78) or rejected (exit 7), with all earlier entries written, and can
-    /// be run again. `--ack` and `--wait` apply to each batch.
+    /// be run again. `--ack` and `--wait` apply to each batch. Once a batch has too few
+    /// acknowledgements, the rest is written without waiting, and the exit code is 5.
     Import {
         /// The file, or `-` for standard input.
         file: PathBuf,
@@ -100,6 +101,17 @@ pub(crate) enum KvCommand {
         #[command(flatten)]
         ack: AckOptions,
     },
+    /// Keep the keys under a prefix equal to those of another cluster.
+    ///
+    /// Copies values, deletes and remaining TTLs in one direction until it is stopped, and undoes
+    /// edits at the destination. It resumes by itself after any outage. It deletes a key only if the
+    /// source has its tombstone, and reports other extra keys. Keys under state/ are skipped.
+    ///
+    /// A token needs the scope read:kv:PREFIX, and at the destination also write:kv:PREFIX.
+    ///
+    /// Exits 4 if a token is refused. Exits 7 if a first run would overwrite keys, if both agents
+    /// belong to one cluster, or if the id of either cluster has changed.
+    Mirror(MirrorOptions),
     /// Merge independently created databases, or accept an incomplete copy.
     ///
     /// Where both databases have a key, the last write wins, and the other value is saved in
@@ -132,6 +144,34 @@ pub(crate) enum KvCommand {
     /// Exits 7 and changes nothing if a member is lost, or if another replica runs an older
     /// release, has a wrong clock, is not synced or does not answer.
     Purge(PurgeOptions),
+}
+
+/// The arguments of `bruit kv mirror`.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("direction").required(true)))]
+pub(crate) struct MirrorOptions {
+    /// Mirror the keys that start with this, such as `prices/`.
+    pub(crate) prefix: String,
+    /// Copy from the agent at this https URL to the local one. Repeat it to name other agents of
+    /// that cluster, which stand in for each other.
+    #[arg(long, value_name = "URL", group = "direction", value_delimiter = ',')]
+    pub(crate) from: Vec<String>,
+    /// Like --from, but copy from the local agent to that cluster.
+    #[arg(long, value_name = "URL", group = "direction", value_delimiter = ',')]
+    pub(crate) to: Vec<String>,
+    /// The file in which the mirror saves its progress and the ids of both clusters.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) cursor: PathBuf,
+    /// The file with the token for the other cluster.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) remote_token_file: Option<PathBuf>,
+    /// A PEM file with certificates to trust for the other cluster, besides the system's.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) remote_ca_file: Option<PathBuf>,
+    /// Make one pass that overwrites keys and deletes all that the source lacks, and exit. This also
+    /// accepts a new cluster id.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// The arguments of `bruit kv purge`.

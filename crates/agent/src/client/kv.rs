@@ -1,18 +1,21 @@
 //! `bruit kv`: the client of the key-value store.
 
+mod acks;
 mod delete;
 mod import;
+mod mirror;
 mod progress;
 mod purge;
 
 use super::http::{Typed, decode, escape};
 use super::{Failure, Reply, Request, error_response, find, follow, print, searching};
-use crate::cli::{AckOptions, KvCommand, Output, WriteOptions};
+use crate::cli::{KvCommand, Output, WriteOptions};
 use crate::exit;
 use crate::output;
 use crate::text::sanitize_json;
+use acks::Acks;
 use bruit::kv::MAX_VALUE;
-use bruit_api::kv::{Batch, Change, Entry, MergePreview, Page};
+use bruit_api::kv::{Change, Entry, MergePreview, Page};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
 use serde::de::DeserializeOwned;
@@ -52,12 +55,13 @@ pub(super) async fn run(
         }
         KvCommand::Put { key, value, ttl, options } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
-            let mut done = change_all(agent, vec![change], options).await?;
+            let mut done = change_all(agent, vec![change], options, format).await?;
             done["key"] = key.as_str().into();
             if text { print::kv::written(&decode(&done)?) } else { output::json(&done) }
         }
         KvCommand::Del { prefix, all, options, .. } if prefix.is_some() || *all => {
-            let deleted = delete::run(agent, prefix.as_deref(), &options.ack).await?;
+            let deleted =
+                delete::run(agent, prefix.as_deref(), Acks::new(&options.ack, format)).await?;
             if text {
                 println!("deleted {}", counted(deleted, "key"))
             } else {
@@ -65,9 +69,13 @@ pub(super) async fn run(
             }
         }
         KvCommand::Del { keys, options, .. } => {
-            let done =
-                change_all(agent, keys.iter().map(|key| Change::delete(key)).collect(), options)
-                    .await?;
+            let done = change_all(
+                agent,
+                keys.iter().map(|key| Change::delete(key)).collect(),
+                options,
+                format,
+            )
+            .await?;
             if text {
                 let written = decode(&done)?;
                 output::buffered(|| print::kv::deleted(keys, &written))
@@ -94,11 +102,7 @@ pub(super) async fn run(
             }
         }
         KvCommand::Import { file, conversions, ack } => {
-            let import::Imported { changes, warnings } =
-                import::run(agent, file, *conversions, ack).await?;
-            for warning in warnings.iter() {
-                eprintln!("bruit: warning: {warning}");
-            }
+            let changes = import::run(agent, file, *conversions, Acks::new(ack, format)).await?;
             if text {
                 println!("imported {}", counted(changes, "change"))
             } else {
@@ -118,6 +122,7 @@ pub(super) async fn run(
             })
             .await;
         }
+        KvCommand::Mirror(options) => return mirror::run(options, agent, format).await,
         KvCommand::Status => {
             let status = call(agent, &Request::get("/v1/database")).await?;
             if text { print::kv::status(&decode(&status)?) } else { output::json(&status) }
@@ -219,21 +224,14 @@ async fn change_all(
     agent: Option<&str>,
     mut changes: Vec<Change>,
     options: &WriteOptions,
+    format: Output,
 ) -> Result<Value, Failure> {
     for change in changes.iter_mut() {
         change.only_if.clone_from(&options.only_if);
     }
-    write_batch(agent, changes, &options.ack).await
-}
-
-async fn write_batch(
-    agent: Option<&str>,
-    changes: Vec<Change>,
-    ack: &AckOptions,
-) -> Result<Value, Failure> {
-    let wait = ack.nodes.map(|_| humantime::format_duration(ack.wait).to_string());
-    call(agent, &Request::with_body("POST", "/v1/kv", &Batch { changes, ack: ack.nodes, wait }))
-        .await
+    let mut acks = Acks::new(&options.ack, format);
+    let written = acks.write(agent, changes).await?;
+    acks.finish("").map(|()| written)
 }
 
 /// Returns the value that an argument stands for: standard input for `-`, a file's contents for

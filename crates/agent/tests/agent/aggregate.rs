@@ -182,11 +182,11 @@ fn watch_survives_crash_of_querying_agent() {
     // survivor.
     let [_, watch_b, watch_c] = &mut watches;
     drop(a);
-    watch_b.wait_for_line("5  (2 of 2 responded)");
-    watch_c.wait_for_line("5  (2 of 2 responded)");
+    watch_b.wait_for_line("5  (2 of 2 responded; 1 dead and not asked: a)");
+    watch_c.wait_for_line("5  (2 of 2 responded; 1 dead and not asked: a)");
     drop(c);
-    watch_b.wait_for_line("2  (1 of 1 responded)");
-    tops.wait_for_line("2 b  (1 of 1 responded)");
+    watch_b.wait_for_line("2  (1 of 1 responded; 2 dead and not asked: a, c)");
+    tops.wait_for_line("2 b  (1 of 1 responded; 2 dead and not asked: a, c)");
 }
 
 /// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is

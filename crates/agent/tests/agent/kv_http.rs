@@ -231,8 +231,9 @@ fn keys_are_deleted_by_prefix_on_the_command_line() {
     assert_stderr(
         &delete(&["--prefix", "a &/", "--ack", "2", "--wait", "10ms"]),
         5,
-        &["after deleting 1000 keys"],
+        &["deleted 3500 keys without confirmation"],
     );
+    fill(&machine, "a &/", 2500);
     assert_eq!(machine.json(&["kv", "del", "--prefix", "a &/"]), json!({ "deleted": 2500 }));
     assert_eq!(text(&delete(&["--prefix", "a &/"]).stdout), "deleted 0 keys\n");
     assert_eq!(text(&delete(&["--all"]).stdout), "deleted 1 key\n");

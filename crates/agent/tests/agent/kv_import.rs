@@ -163,7 +163,7 @@ fn an_import_waits_for_acknowledgements() {
     assert_stderr(
         &import(&machine, CONSUL, &["--drop-flags", "--ack", "2", "--wait", "10ms"]),
         5,
-        &["the next 7 are applied but unconfirmed"],
+        &["imported the whole input, 7 changes, without confirmation"],
     );
     let _b = machine.start("b", &["--join", &at]);
     assert_exit(&machine.bruit(&["kv", "ls", "--agent", "b"]), 0);

@@ -44,6 +44,7 @@ mod kv_purge;
 mod kv_sync;
 mod lab_memory;
 mod layouts;
+mod left_out;
 mod lifecycle;
 mod logs;
 mod machine;

@@ -302,7 +302,7 @@ fn members_that_are_down_are_named_and_no_match_is_an_error() {
     a.answer(&json!({}));
     assert_contains(
         &finish(query, 0).stdout,
-        &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked\n"],
+        &["dead, not asked: c\n", "1 of 1 succeeded; 1 dead and not asked: c\n"],
     );
     assert_contains(
         &finish(ask(&machine, "deploy --node c"), 6).stderr,

@@ -1,5 +1,6 @@
 //! Gauges and their cluster-wide aggregates.
 
+use crate::left_out::LeftOut;
 #[cfg(test)]
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,9 @@ pub struct Coverage {
     /// The first of their names.
     #[cfg_attr(test, schemars(length(max = 64)))]
     pub disabled_members: Vec<String>,
+    /// The matching members that are dead.
+    #[serde(flatten)]
+    pub left_out: LeftOut,
 }
 
 /// The gauges in the cluster.

@@ -1,5 +1,6 @@
 //! User events.
 
+use crate::left_out::LeftOut;
 #[cfg(test)]
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
@@ -65,6 +66,9 @@ pub struct SentEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub missing: Option<Option<Vec<String>>>,
+    /// The matching members that are dead.
+    #[serde(flatten)]
+    pub left_out: LeftOut,
     /// How long the agent waited, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_ms: Option<u64>,

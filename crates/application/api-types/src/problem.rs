@@ -1,5 +1,6 @@
 //! Error responses.
 
+use crate::left_out::LeftOut;
 use serde::{Deserialize, Serialize};
 
 keywords! {
@@ -102,6 +103,9 @@ pub struct ProblemDetails {
     /// For `bad-config`: the individual errors.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub errors: Option<Vec<SettingError>>,
+    /// For a write with too few acknowledgements, or an unknown gauge: the dead members.
+    #[serde(flatten)]
+    pub left_out: LeftOut,
 }
 
 /// An error in the settings.

@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bruit::stacks::{aggregate, events, kv, state, swim};
 use bruit::{CallError, JoinError, Stopped};
+use bruit_api::left_out::LeftOut;
 use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
@@ -41,9 +42,10 @@ pub type JsonResult<T> = Result<axum::Json<T>, Problem>;
 pub struct Problem {
     status: StatusCode,
     code: ProblemCode,
-    detail: String,
+    detail: Box<str>,
     deleted: Option<usize>,
     errors: Option<Box<[SettingError]>>,
+    left_out: Option<Box<LeftOut>>,
     /// The parameters of the Bearer challenge that follow its realm.
     challenge: Option<Box<str>>,
     /// What the log shows in place of a detail that may quote a secret.
@@ -60,9 +62,10 @@ impl Problem {
         Problem {
             status,
             code,
-            detail: detail.into(),
+            detail: detail.into().into_boxed_str(),
             deleted: None,
             errors: None,
+            left_out: None,
             challenge: None,
             logged: None,
         }
@@ -95,13 +98,20 @@ impl Problem {
 
     /// Prefixes the detail with `subject`.
     pub fn context(self, subject: &str) -> Problem {
-        Problem { detail: format!("{subject}: {}", self.detail), ..self }
+        Problem { detail: format!("{subject}: {}", self.detail).into(), ..self }
     }
 
     /// Adds the number of keys that a delete by prefix removed before it failed.
     #[must_use]
     pub fn with_deleted(self, keys: usize) -> Problem {
         Problem { deleted: Some(keys), ..self }
+    }
+
+    /// Adds the dead members that may be the cause, both as fields and to the detail.
+    #[must_use]
+    pub fn with_left_out(self, left_out: LeftOut) -> Problem {
+        let detail = format!("{}{}", self.detail, left_out.suffix()).into();
+        Problem { detail, left_out: Some(left_out.into()), ..self }
     }
 
     /// Adds an error code to the Bearer challenge (RFC 6750 section 3.1), and the scope if the
@@ -136,8 +146,8 @@ impl Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let Problem { status, code, detail, deleted, errors, challenge, logged } = self;
-        let reason = Reason(logged.map_or_else(|| detail.clone(), String::from));
+        let Problem { status, code, detail, deleted, errors, left_out, challenge, logged } = self;
+        let reason = Reason(logged.unwrap_or_else(|| detail.clone()).into());
         let uri = format!("urn:bruit:problem:{code}");
         let title = code.as_str().replace('-', " ");
         let body = ProblemDetails {
@@ -145,9 +155,10 @@ impl IntoResponse for Problem {
             title,
             status: status.as_u16(),
             code: code.clone(),
-            detail,
+            detail: detail.into(),
             deleted,
             errors: errors.map(Vec::from),
+            left_out: *left_out.unwrap_or_default(),
         };
         let kind = HeaderValue::from_static("application/problem+json");
         let mut response =

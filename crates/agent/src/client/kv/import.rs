@@ -1,12 +1,13 @@
 //! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be
-//! written, with all earlier entries written.
+//! written, with all earlier entries written. Missing acknowledgements do not stop it.
 
 mod formats;
 mod scanner;
 
+use super::acks::Acks;
 use super::progress::Progress;
-use super::{unreadable, write_batch};
-use crate::cli::{AckOptions, Conversions};
+use super::{counted, unreadable};
+use crate::cli::Conversions;
 use crate::client::Failure;
 use crate::exit;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
@@ -56,28 +57,22 @@ impl Batch {
     }
 }
 
-/// The result of a complete import.
-pub(super) struct Imported {
-    pub(super) changes: u64,
-    pub(super) warnings: Vec<String>,
-}
-
 struct Import<'a> {
     agent: Option<&'a str>,
-    ack: &'a AckOptions,
+    acks: Acks,
     /// The input's name in messages.
     name: String,
     written: u64,
     progress: Progress,
 }
 
-/// Imports `file`, or standard input for `-`.
+/// Imports `file`, or standard input for `-`. Returns the number of changes.
 pub(super) async fn run(
     agent: Option<&str>,
     file: &Path,
     conversions: Conversions,
-    ack: &AckOptions,
-) -> Result<Imported, Failure> {
+    acks: Acks,
+) -> Result<u64, Failure> {
     let (name, source, size): (_, Box<dyn Read>, _) = if file == Path::new("-") {
         ("standard input".into(), Box::new(io::stdin()), None)
     } else {
@@ -93,7 +88,7 @@ pub(super) async fn run(
     let progress = Progress::new("changes imported", size);
     let text = bruit::text::Reader::new(BufReader::new(progress.track(source)));
     let mut scanner = Scanner::new(BufReader::new(text));
-    let mut import = Import { agent, ack, name, written: 0, progress };
+    let mut import = Import { agent, acks, name, written: 0, progress };
     let mut converter = Converter::new(conversions);
     let mut batch = Batch::default();
     let mut reserved = 0;
@@ -121,7 +116,13 @@ pub(super) async fn run(
             "only agents write the ring's keys; lines that were skipped: {reserved}"
         ));
     }
-    Ok(Imported { changes: import.written, warnings })
+    drop(import.progress);
+    for warning in warnings {
+        eprintln!("bruit: warning: {warning}");
+    }
+    let changes = counted(import.written, "change");
+    import.acks.finish(&format!("imported the whole input, {changes}, without confirmation: "))?;
+    Ok(import.written)
 }
 
 fn next_entry(
@@ -144,7 +145,7 @@ impl Import<'_> {
         let mut size = batch.changes.len();
         while start < batch.changes.len() {
             let part = &batch.changes[start..batch.changes.len().min(start + size)];
-            let failure = match write_batch(self.agent, part.to_vec(), self.ack).await {
+            let failure = match self.acks.write(self.agent, part.to_vec()).await {
                 Ok(_) => {
                     start += part.len();
                     self.written += part.len() as u64;
@@ -175,10 +176,11 @@ impl Import<'_> {
         let name = &self.name;
         let written = self.written;
         let why = &failure.text;
+        let state = if self.acks.has_failed() { "written but unconfirmed" } else { "written" };
         Failure::new(
             failure.code,
             format!(
-                "{name}, {position}: {why}; the {written} changes before it are written, {rest}"
+                "{name}, {position}: {why}; the {written} changes before it are {state}, {rest}"
             ),
         )
     }

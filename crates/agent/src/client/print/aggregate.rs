@@ -18,10 +18,13 @@ pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failu
         AggregateCommand::Get { .. } | AggregateCommand::Ls { .. }
             if decode::<Coverage>(body)?.of == 0 =>
         {
-            match decode::<Coverage>(body)?.disabled {
-                0 => println!("no member matches"),
-                _ => println!("no matching member runs aggregates"),
-            }
+            let Coverage { disabled, left_out, .. } = decode(body)?;
+            let cause = match (disabled, left_out.down_count) {
+                (0, None) => "no member matches",
+                (0, Some(_)) => "no live member matches",
+                _ => "no matching member runs aggregates",
+            };
+            println!("{cause}{}", left_out.suffix());
         }
         AggregateCommand::Get { query_options, .. } if query_options.figure.is_none() => {
             let summary: Summary = decode(body)?;
@@ -93,13 +96,14 @@ pub(in crate::client) fn line(summary: &Summary) -> String {
     format!("{result}  ({})", coverage(&summary.coverage))
 }
 
-/// Formats how many of the queried members responded, and which did not.
+/// Formats how many of the queried members responded, which did not, and which were left out.
 fn coverage(coverage: &Coverage) -> String {
-    let Coverage { answered, of, missing, unnamed, disabled, disabled_members } = coverage;
+    let Coverage { answered, of, missing, unnamed, disabled, disabled_members, left_out } =
+        coverage;
     let missing = members("missing", missing, *unnamed);
     let named = &disabled_members[..disabled_members.len().min(MAX_NAMED_DISABLED)];
     let disabled = members("without aggregates", named, disabled.saturating_sub(named.len()));
-    format!("{answered} of {of} responded{missing}{disabled}")
+    format!("{answered} of {of} responded{missing}{disabled}{}", left_out.suffix())
 }
 
 /// Formats a labelled list of members, or nothing if there are none.

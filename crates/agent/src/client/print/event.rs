@@ -14,7 +14,7 @@ pub(super) fn sent(SentEvent { name, warning, .. }: &SentEvent) {
 }
 
 pub(super) fn coverage(event: &SentEvent) {
-    println!("{}", coverage_line(event));
+    println!("{}{}", coverage_line(event), event.left_out.suffix());
 }
 
 fn coverage_line(event: &SentEvent) -> String {

@@ -2,6 +2,7 @@
 
 use super::{millis, sanitize, sanitize_all};
 use crate::text::sanitize_json;
+use bruit_api::left_out::LeftOut;
 use bruit_api::query::{Cause, Outcome, OutcomeCounts, QueryResult, QueryStart};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -64,10 +65,7 @@ pub(crate) fn summary(start: &QueryStart, counts: &OutcomeCounts) -> String {
     {
         text += &format!(", {count} {}", label(outcome));
     }
-    if !start.down.is_empty() {
-        text += &format!("; {} dead and not asked", start.down.len());
-    }
-    text + "\n"
+    text + &LeftOut::new(start.down.clone()).suffix() + "\n"
 }
 
 fn label(outcome: &Outcome) -> &str {
@@ -192,7 +190,7 @@ mod tests {
             OutcomeCounts { ok: 1, unsupported: 1, no_handler: 1, ..OutcomeCounts::default() };
         assert_eq!(
             summary(&start, &counts),
-            "1 of 3 succeeded, 1 no handler, 1 too old; 1 dead and not asked\n"
+            "1 of 3 succeeded, 1 no handler, 1 too old; 1 dead and not asked: d\n"
         );
     }
 }

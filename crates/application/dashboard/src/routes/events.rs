@@ -1,6 +1,7 @@
 //! `POST /v1/events`: broadcasts a user event from a watched node.
 
 use crate::at::At;
+use crate::left_out;
 use axum::Json;
 use bruit::lifecycle::Wait;
 use bruit::{Coverage, DeliveryReport, Filter};
@@ -47,7 +48,7 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
         )));
     }
     let waited = node
-        .event_wait(group, &request.name, payload, share, Duration::from_millis(timeout))
+        .event_wait(group.clone(), &request.name, payload, share, Duration::from_millis(timeout))
         .await?;
     let DeliveryReport { id, addressed, covered, missing, took, met } = waited;
     Ok(Json(SentEvent {
@@ -55,6 +56,7 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
         id: id.to_string(),
         addressed: Some(addressed),
         covered: Some(covered),
+        left_out: left_out(&node, &group, missing.as_deref().unwrap_or_default()).await?,
         missing: Some(missing.map(|names| names.iter().map(ToString::to_string).collect())),
         took_ms: Some(took.as_millis() as u64),
         met: Some(met),

@@ -9,7 +9,7 @@ use axum::{Extension, Json, routing};
 use bruit::stacks::aggregate::Refused;
 use bruit::{CallError, Filter, Node, Summary, Watch};
 use bruit_api::aggregate::{self as api, Coverage, Gauge, GaugeCount, Gauges, NewGauge};
-use bruit_dashboard::StreamPermit;
+use bruit_dashboard::{StreamPermit, left_out};
 use bruit_http::{Audit, Body, JsonResult, Path, Problem, Routes, body_json};
 use futures_util::{Stream, stream};
 use serde_json::Value;
@@ -89,6 +89,16 @@ impl AggregateQuery {
             None => query,
         })
     }
+
+    /// Runs the query once. A gauge that seems unknown may exist on a dead member.
+    async fn run(&self, node: &Node, name: &str) -> Result<Summary, Problem> {
+        match node.aggregate().query(self.query(name)?, self.wait).await {
+            Err(error @ CallError::NoNumber { .. }) => {
+                Err(Problem::from(error).with_left_out(left_out(node, &self.group, &[]).await?))
+            }
+            outcome => Ok(outcome?),
+        }
+    }
 }
 
 /// Returns how many of the expected members responded and which did not.
@@ -112,6 +122,7 @@ async fn coverage(node: &Node, group: &Filter, summary: &Summary) -> Result<Cove
             .take(MAX_NAMED_MISSING)
             .map(ToString::to_string)
             .collect(),
+        left_out: left_out(node, group, &summary.missing).await?,
     })
 }
 
@@ -160,7 +171,7 @@ async fn get(
     params: Params,
 ) -> JsonResult<api::Summary> {
     let request = AggregateQuery::read(params, &PARAMS)?;
-    let summary = agent.node.aggregate().query(request.query(&name)?, request.wait).await?;
+    let summary = request.run(&agent.node, &name).await?;
     Ok(Json(response(&agent.node, &name, &request, &summary).await?))
 }
 
@@ -243,7 +254,7 @@ async fn watch(
     let query = request.query(&name)?;
     let permit = bruit_dashboard::permit(&agent.observer)?;
     // Query once up front, so that an unknown gauge fails immediately, as it does in `get`.
-    let first = Some(agent.node.aggregate().query(query.clone(), request.wait).await?);
+    let first = Some(request.run(&agent.node, &name).await?);
     let source = if request.function.is_none_or(AggregateFn::fits_standing_query) {
         Source::Standing(agent.node.aggregate().watch(query).await?)
     } else {

@@ -2,7 +2,8 @@
 
 use axum::http::StatusCode;
 use bruit::kv::Refused;
-use bruit::{CallError, Node};
+use bruit::{CallError, Filter, Node};
+use bruit_dashboard::left_out;
 use bruit_http::{Problem, ProblemCode};
 
 /// Describes the failure of the check `space`.
@@ -14,7 +15,8 @@ pub(super) fn problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> String {
     )
 }
 
-/// Converts the error of a write. That of a full store gains the tombstones' share.
+/// Converts the error of a write. That of a full store gains the tombstones' share, and one that
+/// lacks the acknowledgements of other nodes gains the dead members.
 pub(crate) async fn write_problem(node: &Node, error: CallError) -> Problem {
     if let CallError::Kv(Refused::Full(bytes)) = error
         && let Ok(tombstones) = node.kv().tombstones().await
@@ -22,6 +24,11 @@ pub(crate) async fn write_problem(node: &Node, error: CallError) -> Problem {
         let remedy = remedy(bytes, tombstones.bytes.min(bytes));
         let detail = format!("the key-value store is full at {bytes} bytes: {remedy}");
         return Problem::new(StatusCode::INSUFFICIENT_STORAGE, ProblemCode::Full, detail);
+    }
+    if let CallError::TooFewAcks { wanted: 2.., .. } = error
+        && let Ok(dead) = left_out(node, &Filter::all(), &[]).await
+    {
+        return Problem::from(error).with_left_out(dead);
     }
     error.into()
 }

@@ -1,8 +1,8 @@
 //! Writing and deleting one key, a batch of keys, or all keys under a prefix.
 
-use super::body;
 use super::conditions::{Conditions, etag};
 use super::list::page_size;
+use super::{body, compare};
 use crate::agent::Agent;
 use crate::features::kv::{change, write_problem};
 use crate::settings::parse_duration;
@@ -11,8 +11,9 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bruit::CallError;
-use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Write, Written};
+use bruit::kv::{Ack, DeletePrefix, MAX_CHANGES, MAX_VALUE, Refused, Version, Write, Written};
 use bruit_api::kv::{self as api, AckQuery, Batch, DeleteQuery, Deleted, TtlQuery};
+use bruit_api::mirror::DifferenceQuery;
 use bruit_http::{Audit, Body, Caller, JsonResult, Path, Problem, ProblemCode, Query, body_bytes};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -115,7 +116,8 @@ pub(super) async fn remove(
         Err(CallError::Kv(Refused::Changed(key, None))) => {
             Err(CallError::from(Refused::Unknown(key)).into())
         }
-        outcome => Ok(respond(outcome?, Some(key), None)),
+        Err(error) => Err(write_problem(&agent.node, error).await),
+        Ok(written) => Ok(respond(written, Some(key), None)),
     }
 }
 
@@ -139,18 +141,34 @@ pub(super) async fn write(
     Extension(caller): Extension<Caller>,
     Extension(audit): Extension<Audit>,
     Query(query): Query<AckQuery>,
+    Query(DifferenceQuery { if_different }): Query<DifferenceQuery>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
     Conditions::refuse(&headers)?;
-    let Batch { changes, ack, wait } = body::batch(body)?;
-    let deletes = changes.iter().filter(|change| change.delete).count();
-    audit.keys(changes.iter().map(|change| change.key.as_str()), deletes);
+    let Batch { mut changes, ack, wait } = body::batch(body)?;
+    let note = |changes: &[api::Change]| {
+        let deletes = changes.iter().filter(|change| change.delete).count();
+        audit.keys(changes.iter().map(|change| change.key.as_str()), deletes);
+    };
+    note(&changes);
     changes.iter().try_for_each(|change| caller.require_key(&change.key))?;
     let wait = either("wait", duration("wait", query.wait)?, duration("wait", wait)?)?;
     let ack = ack_of(either("ack", query.ack, ack)?, wait)?;
-    let write = change::write(&changes).map_err(Problem::bad_request)?;
+    let mut write = change::write(&changes).map_err(Problem::bad_request)?;
     let count = changes.len();
+    if if_different && count > 0 {
+        changes.iter().try_for_each(|change| caller.require_readable(&change.key))?;
+        changes = compare::differences(&agent, changes).await?;
+        if changes.is_empty() {
+            audit.has_changed(false);
+            let version = Version::default().to_string();
+            let skipped = api::Written { changes: Some(count), version, ..Default::default() };
+            return Ok(Json(skipped).into_response());
+        }
+        note(&changes);
+        write = change::write(&changes).map_err(Problem::bad_request)?;
+    }
     // Free the batch before the potentially long wait for other nodes.
     drop(changes);
     match submit(&agent, write, ack).await {
@@ -201,7 +219,7 @@ pub(super) async fn remove_prefix(
             Ok(done) => (deleted, after) = (deleted + done.keys, done.next),
             Err(error) => {
                 deleted += error.deleted;
-                break Problem::from(error.source);
+                break write_problem(&agent.node, error.source).await;
             }
         }
         if after.is_none() || limit.is_some() {
