@@ -24,6 +24,18 @@ fn has_verdicts(listing: &Value, by_phi: &str, by_swim: &str) -> bool {
 const LS: [&str; 5] = ["state", "ls", "--phi", "--agent", "a"];
 
 #[test]
+fn exchanges_are_dated_and_recur_without_writes() {
+    const TRACE: [&str; 4] = ["state", "trace", "--agent", "a"];
+    let machine = Machine::new();
+    let _agents = start_with_detector(&machine, "phi");
+    crate::wait::until("an exchange", || machine.bruit(&TRACE).status.success());
+    let first = machine.until(&TRACE, |trace| trace["at_ms"].as_u64() > Some(0));
+    machine.until(&TRACE, |trace| trace["at_ms"].as_u64() > first["at_ms"].as_u64());
+    let out = machine.bruit(&TRACE);
+    assert!(out.status.success() && out.stderr.is_empty(), "{out:?}");
+}
+
+#[test]
 fn both_detectors_run_and_disagreements_are_recorded() {
     let machine = Machine::new();
     let [_a, _b, c] = start_with_detector(&machine, "both");

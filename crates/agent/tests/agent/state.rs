@@ -90,11 +90,10 @@ fn late_joiner_catches_up_through_exchange() {
     machine.until(&["state", "ls", "--agent", "b"], of_a);
     let traces: Vec<Output> =
         ["a", "b"].map(|name| machine.bruit(&["state", "trace", "--agent", name])).into();
-    let output = traces
-        .iter()
-        .find(|out| out.status.success())
-        .map(|out| text(&out.stdout))
-        .expect("a trace");
+    let trace = traces.iter().find(|out| out.status.success()).expect("a trace");
+    assert!(text(&trace.stderr).contains("--state-detector phi"), "{trace:?}");
+    let output = text(&trace.stdout);
+    assert!(output.lines().next().is_some_and(|line| line.ends_with("s ago")), "{output}");
     assert!(
         output.starts_with("with ") && output.contains("\nsyn ") && output.contains("\nack2 "),
         "{output}"

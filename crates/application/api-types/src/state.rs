@@ -125,6 +125,11 @@ pub struct Exchange {
     pub ack2: Vec<String>,
     /// The sizes of SYN, ACK and ACK2 in bytes, excluding their envelopes.
     pub bytes: [usize; 3],
+    /// When the ACK arrived, as Unix time in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at_ms: Option<u64>,
+    /// Whether the initiator starts an exchange only when checksums differ, not in every round.
+    pub on_demand: bool,
 }
 
 keywords! {

@@ -81,7 +81,7 @@ impl State {
         self.batch_if_linked(cx, from.peer, &mut to_send);
 
         let ack2 = self.ack2(cx, &to_send, self.config.packet);
-        self.tracer.finish(from.peer, ack, &ack2.deltas);
+        self.tracer.finish(from.peer, ack, &ack2.deltas, cx.wall);
         if !ack2.deltas.is_empty() || self.sends_empty_replies() {
             self.counters.ack2s += 1;
             self.send_reply(cx, from, Message::Ack2(ack2), is_copy_new);

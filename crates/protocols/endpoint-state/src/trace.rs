@@ -5,13 +5,14 @@ use crate::digest::Digest;
 use crate::message::{Ack, Syn};
 use crate::notation::Exchange;
 use crate::state::State;
-use bruit_proto::PeerId;
+use bruit_proto::{PeerId, Wall};
 
 #[derive(Debug, Default)]
 pub(crate) struct Tracer {
     /// The exchange that waits for its ACK.
     pending: Option<Exchange>,
     finished: Option<Exchange>,
+    finished_at: Wall,
 }
 
 impl Tracer {
@@ -20,10 +21,11 @@ impl Tracer {
     }
 
     /// Completes the pending record, if the ACK is from its peer.
-    pub(crate) fn finish(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta]) {
+    pub(crate) fn finish(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta], at: Wall) {
         if let Some(pending) = self.pending.take_if(|pending| Some(pending.with) == from) {
             let Ack { wants, deltas, .. } = ack;
             self.finished = Some(Exchange { wants, ack: deltas, ack2: ack2.to_vec(), ..pending });
+            self.finished_at = at;
         }
     }
 }
@@ -32,6 +34,16 @@ impl State {
     /// Returns the last exchange that this node initiated.
     pub fn trace(&self) -> Option<&Exchange> {
         self.tracer.finished.as_ref()
+    }
+
+    /// Returns when the exchange that [`trace`](State::trace) returns received its ACK.
+    pub fn traced_at(&self) -> Wall {
+        self.tracer.finished_at
+    }
+
+    /// Returns whether this node initiates exchanges in every round, even if no state differs.
+    pub fn exchanges_every_round(&self) -> bool {
+        self.config.beats()
     }
 
     pub(crate) fn trace_syn(&mut self, to: Option<PeerId>, syn: &Syn) {
@@ -52,11 +64,11 @@ mod tests {
         let syn = vec![Digest { node: PeerId(1), generation: 5, version: 9 }];
         let mut tracer = Tracer::default();
         tracer.begin(PeerId(2), &syn);
-        tracer.finish(Some(PeerId(3)), Ack::default(), &[]);
+        tracer.finish(Some(PeerId(3)), Ack::default(), &[], Wall(1));
         assert_eq!(tracer.finished, None);
-        tracer.finish(Some(PeerId(2)), Ack { wants: syn.clone(), ..Ack::default() }, &[]);
-        tracer.finish(Some(PeerId(2)), Ack::default(), &[]);
+        tracer.finish(Some(PeerId(2)), Ack { wants: syn.clone(), ..Ack::default() }, &[], Wall(2));
+        tracer.finish(Some(PeerId(2)), Ack::default(), &[], Wall(3));
         let expected = Exchange { with: PeerId(2), wants: syn.clone(), syn, ..Exchange::default() };
-        assert_eq!(tracer.finished, Some(expected));
+        assert_eq!((tracer.finished, tracer.finished_at), (Some(expected), Wall(2)));
     }
 }

@@ -1,12 +1,14 @@
 //! Text output of `bruit state`.
 
-use super::{Failure, decode, millis, plain, sanitize, table, timestamp};
+use super::{Failure, decode, millis, plain, sanitize, seconds, table, timestamp};
 use crate::cli::StateCommand;
 use crate::client::reset::Rebuilt;
 use bruit_api::state::{
     Detector, Disagreement, Endpoint, Exchange, NodePhi, PhiReport, Removed, StateValue,
 };
+use bruit_dashboard::unix_ms;
 use serde_json::Value;
+use std::time::SystemTime;
 
 pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> {
     match command {
@@ -22,17 +24,28 @@ pub(super) fn text(command: &StateCommand, body: &Value) -> Result<(), Failure> 
                 endpoint(listed);
             }
         }
-        StateCommand::Trace => {
-            let Exchange { with, syn, ack, ack2, .. } = decode(body)?;
-            println!("with {}", sanitize(&with));
-            for (step, items) in [("syn", syn), ("ack", ack), ("ack2", ack2)] {
-                println!("{step:<4} {}", sanitize(&items.join(" ")));
-            }
-        }
+        StateCommand::Trace => exchange(decode(body)?),
         // These commands print their own output, because they have no single response.
         StateCommand::Reset { .. } | StateCommand::Watch => {}
     }
     Ok(())
+}
+
+fn exchange(Exchange { with, syn, ack, ack2, at_ms, on_demand, .. }: Exchange) {
+    let date = at_ms.map(|at_ms| {
+        let age = unix_ms(SystemTime::now()).saturating_sub(at_ms);
+        format!(" at {}, {} ago", timestamp(at_ms), seconds(age))
+    });
+    println!("with {}{}", sanitize(&with), date.unwrap_or_default());
+    for (step, items) in [("syn", syn), ("ack", ack), ("ack2", ack2)] {
+        println!("{step:<4} {}", sanitize(&items.join(" ")));
+    }
+    if on_demand {
+        eprintln!(
+            "bruit: this agent pushes writes, and starts an exchange only if checksums differ\n\
+             bruit: to see one every second, start all agents with `--state-detector phi`"
+        );
+    }
 }
 
 /// Formats a key as `[NS/]KEY`, the form that the command line accepts.

@@ -115,11 +115,23 @@ pub(crate) async fn trace(At(node): At) -> JsonResult<Exchange> {
 
 /// Returns the last exchange that `node` initiated.
 pub(crate) async fn last_exchange(node: &Node) -> Result<Exchange, Problem> {
-    let detail =
-        "this node has not initiated an exchange yet: its state has always matched its peers'";
+    let read = |stack: &Stack| {
+        let state = stack.state()?;
+        Some((state.trace()?.clone(), state.traced_at(), state.exchanges_every_round()))
+    };
+    let detail = "this node has not initiated an exchange yet: its state has always matched its \
+                  peers'; with `--state-detector phi` on all agents, each initiates one per second";
     let none = || Problem::new(StatusCode::NOT_FOUND, ProblemCode::NoExchange, detail);
-    let exchange = node.state().trace().await?.ok_or_else(none)?;
+    let (exchange, at, is_periodic) = node.handle().inspect(read).await?.ok_or_else(none)?;
     let names = Names::of(node).await?;
     let [syn, ack, ack2] = exchange.items(&|id| names.name(id));
-    Ok(Exchange { with: names.name(exchange.with), syn, ack, ack2, bytes: exchange.sizes() })
+    Ok(Exchange {
+        with: names.name(exchange.with),
+        syn,
+        ack,
+        ack2,
+        bytes: exchange.sizes(),
+        at_ms: Some(at.0),
+        on_demand: !is_periodic,
+    })
 }

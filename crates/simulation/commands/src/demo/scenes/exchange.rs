@@ -2,6 +2,7 @@ use super::{Outcome, Result, Stage, scene};
 use crate::demo::stage::POLL_INTERVAL;
 use bruit::Exchange;
 use std::sync::atomic::Ordering;
+use std::time::SystemTime;
 
 scene!(
     "exchange", 2 s,
@@ -81,7 +82,9 @@ fn show(stage: &Stage, exchange: &Exchange) {
     stage.show(lines);
     let [syn, ack, ack2] = cards;
     let with = stage.name_of(exchange.with);
-    let exchange = bruit_api::state::Exchange { with, syn, ack, ack2, bytes };
+    let at_ms = Some(bruit_dashboard::unix_ms(SystemTime::now()));
+    let exchange =
+        bruit_api::state::Exchange { with, syn, ack, ack2, bytes, at_ms, on_demand: false };
     stage.point_at([0]);
     stage.illustrate(|story| story.exchange = Some(exchange));
 }
