@@ -23,7 +23,9 @@
 //! Delays are in cycles. `t50` and `t99` are the first cycles at whose end 50% and 99% of the live
 //! nodes have the item, and `last` is the cycle of the last arrival. A timed simulation reports the
 //! exact times instead. Traffic and messages are divided by the initial number of nodes. The terms
-//! residue, traffic and delay are from Demers et al. 1987, section 1.4.
+//! residue, traffic and delay are from Demers et al. 1987, section 1.4. With churn, the residue and
+//! the delays count only the nodes that were live from the start until the last of them got the
+//! item.
 //!
 //! For a protocol that [estimates](Subject::estimate) an average, the item is the average of the
 //! values of the live nodes, which changes when nodes crash or join. A node has the item while its
@@ -38,6 +40,7 @@ mod antientropy;
 mod averaging;
 mod backing;
 mod catalog;
+mod cohort;
 mod crash;
 mod delays;
 pub mod detail;
@@ -68,7 +71,8 @@ mod tree;
 mod true_average;
 mod update_rate;
 
-use bruit_sim::cycles::{Cycles, MessageStats, Overlay};
+use bruit_sim::cycles::{CYCLE, Cycles, MessageStats, Overlay};
+use cohort::Cohort;
 use detail::Recording;
 use origin_crash::OriginCrash;
 use outcome::{NetworkTotals, TrafficTotals};
@@ -212,6 +216,10 @@ fn watch<S: Subject>(
     }
     let mut true_average = TrueAverage::compute(subject, cycles.live());
     let mut informed = count_informed(subject, true_average, &cycles);
+    let mut cohort = Cohort::of(experiment);
+    if let Some(cohort) = &mut cohort {
+        cohort.record(&states(subject, &cycles));
+    }
     while cycles.cycle() < experiment.horizon && !outcome.over {
         let received_before = cycles.delivered();
         cycles.split(experiment.is_cut(cycles.cycle() + 1).then_some(experiment.slots() / 2));
@@ -238,6 +246,9 @@ fn watch<S: Subject>(
         let round = count(subject, true_average, &cycles, cycles.delivered() - received_before);
         outcome.record(&round);
         outcome.record_delays(&round);
+        if let Some(cohort) = &mut cohort {
+            cohort.record(&states(subject, &cycles));
+        }
         let quiet =
             || !cycles.has_in_flight() && cycles.live().all(|protocol| subject.is_quiet(protocol));
         outcome.over = experiment.is_over::<S>(&round, quiet)
@@ -245,6 +256,9 @@ fn watch<S: Subject>(
         if !on_cycle(&round) {
             break;
         }
+    }
+    if let Some(cohort) = &cohort {
+        cohort.write_to(&mut outcome);
     }
     for protocol in cycles.protocols() {
         totals.add(subject, protocol);
@@ -256,6 +270,16 @@ fn watch<S: Subject>(
     }
     totals.close(&mut outcome, experiment, NetworkTotals { received: delivered, wasted, bytes });
     outcome
+}
+
+/// Returns the state of every slot, as a change at the end of the current cycle.
+fn states<S: Subject>(subject: &S, cycles: &Cycles<S::Protocol, S::Overlay>) -> Vec<timed::Change> {
+    let at_us = cycles.cycle() * CYCLE.as_micros() as u64;
+    let change = |(node, protocol): (u32, &S::Protocol)| {
+        let now = if cycles.is_up(node) { subject.state(protocol) as u8 } else { timed::CRASHED };
+        timed::Change { at_us, node, now, from: None }
+    };
+    (0..).zip(cycles.protocols()).map(change).collect()
 }
 
 /// Returns whether the subject runs on a graph in which the item can spread no further.

@@ -162,7 +162,7 @@ pub(crate) struct WorldOptions {
     pub(crate) crash: Option<Crash>,
     /// The percentage of nodes that leave in each cycle, from 0 to 10. The same number of new nodes
     /// join. Departed nodes are still sent to for ten cycles. With churn, the run always lasts
-    /// until the horizon.
+    /// until the horizon, and new nodes do not count as missed.
     #[arg(long, value_name = "SHARE", default_value = "0")]
     pub(crate) churn: Churn,
     /// Partition the cluster into two halves during these cycles, as in 3..8 (end exclusive).

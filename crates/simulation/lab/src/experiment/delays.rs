@@ -23,19 +23,33 @@ impl Delays {
 
     /// Records a state change, which must not be earlier than the previous one.
     pub fn record(&mut self, change: &Change) {
+        if self.is_arrival(change) {
+            self.last = change.at_us;
+        }
         let previous = std::mem::replace(&mut self.now[change.node as usize], change.now);
-        let is_informed = |state: u8| state != State::Susceptible as u8 && state != CRASHED;
         self.informed =
             self.informed - u32::from(is_informed(previous)) + u32::from(is_informed(change.now));
         self.live = self.live - u32::from(previous != CRASHED) + u32::from(change.now != CRASHED);
-        if previous == State::Susceptible as u8 && is_informed(change.now) {
-            self.last = change.at_us;
-        }
         let reaches = |percent: u64| {
             u64::from(self.informed) * 100 >= u64::from(self.live) * percent && self.live > 0
         };
         self.t50_us = self.t50_us.or_else(|| reaches(50).then_some(change.at_us));
         self.t99_us = self.t99_us.or_else(|| reaches(99).then_some(change.at_us));
+    }
+
+    /// Returns the current state of `node`, encoded as in [`Change::now`].
+    pub(super) fn state(&self, node: u32) -> u8 {
+        self.now[node as usize]
+    }
+
+    /// Returns whether `change`, which is not recorded yet, gives the item to its node.
+    pub(super) fn is_arrival(&self, change: &Change) -> bool {
+        self.state(change.node) == State::Susceptible as u8 && is_informed(change.now)
+    }
+
+    /// Returns the fraction of the live nodes that lack the item.
+    pub(super) fn residue(&self) -> f64 {
+        f64::from(self.live - self.informed) / f64::from(self.live.max(1))
     }
 
     /// Writes the delays to `outcome`, in cycles.
@@ -45,4 +59,8 @@ impl Delays {
         outcome.t99 = self.t99_us.map(cycles);
         outcome.last = cycles(self.last);
     }
+}
+
+fn is_informed(state: u8) -> bool {
+    state != State::Susceptible as u8 && state != CRASHED
 }

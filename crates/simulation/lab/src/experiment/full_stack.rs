@@ -1,6 +1,7 @@
 //! Experiments with full-stack nodes, which run the same protocols as the library in a simulated
 //! [`World`]. The cluster forms before the item is injected.
 
+use super::cohort::Cohort;
 use super::item::{Injected, Item};
 use super::population::Population;
 use super::recorder::Recorder;
@@ -310,6 +311,7 @@ impl<'a> Run<'a> {
 
     fn run_to_end(&mut self, on_cycle: &mut dyn FnMut(&CycleTrace) -> bool) -> Outcome {
         let mut outcome = Outcome::default();
+        let mut cohort = Cohort::of(self.experiment);
         for cycle in 0..=self.experiment.horizon {
             if cycle > 0 {
                 self.cut(cycle);
@@ -322,6 +324,9 @@ impl<'a> Run<'a> {
             self.poll();
             let trace = self.observed.borrow_mut().record.close(cycle);
             outcome.record(&trace.round);
+            if let Some(cohort) = &mut cohort {
+                cohort.record(&trace.changes);
+            }
             outcome.over = self.is_over(&trace.round);
             if !on_cycle(&trace) || outcome.over {
                 break;
@@ -329,6 +334,9 @@ impl<'a> Run<'a> {
         }
         let observed = self.observed.borrow();
         observed.record.delays.write_to(&mut outcome);
+        if let Some(cohort) = &cohort {
+            cohort.write_to(&mut outcome);
+        }
         let per_node = |count: u64| count as f64 / f64::from(self.experiment.nodes);
         outcome.traffic = per_node(observed.copies);
         outcome.messages = per_node(observed.messages);

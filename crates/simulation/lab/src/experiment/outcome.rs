@@ -35,8 +35,12 @@ impl Round {
 /// The results of an experiment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Outcome {
-    /// The fraction of live nodes that the item never reached.
+    /// The fraction of live nodes that the item never reached. With churn, this and the delays
+    /// count only the nodes that were live from the start until the last of them got the item.
     pub residue: f64,
+    /// With churn, the fraction of all nodes that lack the item at the end, including new ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub final_residue: Option<f64>,
     /// Copies of the item sent per node, including redundant ones.
     pub traffic: f64,
     /// Messages of any kind received per node.

@@ -11,6 +11,7 @@
 //! removed and 3 for crashed. With churn there are more slots than nodes, and
 //! a vacant slot is also hashed as 3.
 
+use super::cohort::Cohort;
 use super::detail::{Detail, EdgeChange, EstimateChange, Recording};
 use super::on_graph::is_confined;
 use super::population::Population;
@@ -120,6 +121,7 @@ pub(super) fn watch<S: Subject>(
     let mut received = 0;
     let mut totals = TrafficTotals::default();
     let mut finished = None;
+    let mut cohort = Cohort::of(experiment);
     for cycle in 0.. {
         for node in population.crashed(cycle) {
             solo.set_up(node, false);
@@ -139,6 +141,9 @@ pub(super) fn watch<S: Subject>(
             trace.detail = Detail { average: watcher.true_average.value(), ..detail.take() };
         }
         outcome.record(&trace.round);
+        if let Some(cohort) = &mut cohort {
+            cohort.record(&trace.changes);
+        }
         let has_settled = solo.now().0 > watcher.record.changed_us + longest;
         outcome.over = experiment.is_over::<S>(&trace.round, || {
             let mut nodes = (0..n).zip(solo.protocols());
@@ -156,6 +161,9 @@ pub(super) fn watch<S: Subject>(
         let must_stop = !on_cycle(&trace) || cycle >= experiment.horizon;
         if finished.is_none() && (must_stop || outcome.over) {
             watcher.record.delays.write_to(&mut outcome);
+            if let Some(cohort) = &cohort {
+                cohort.write_to(&mut outcome);
+            }
             for protocol in solo.protocols() {
                 totals.add(subject, protocol);
             }

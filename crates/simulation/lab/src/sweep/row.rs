@@ -205,6 +205,7 @@ impl Row {
             ..
         } = *self;
         Outcome {
+            final_residue: None,
             residue,
             traffic,
             messages,

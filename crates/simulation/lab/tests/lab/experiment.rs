@@ -221,7 +221,7 @@ fn root_crash_mid_send_causes_partial_delivery() {
     let (lasting, outcome) =
         rounds("mail:sync-every=10", &Experiment { churn_ppm: 50_000, horizon: 200, ..half });
     assert!(
-        lasting[150..].iter().all(|round| round.live() == 300) && outcome.residue < 0.6,
+        lasting[150..].iter().all(|round| round.live() == 300) && lacking(&outcome) < 0.6,
         "{outcome:?}"
     );
     for (crash, residue) in [(crash("root@100%"), 0.0), (crash("root@0%"), 1.0)] {
@@ -243,6 +243,32 @@ fn root_crash_mid_send_causes_partial_delivery() {
     }
 }
 
+/// Returns the fraction of nodes that lack the item at the end of a run with churn.
+fn lacking(outcome: &Outcome) -> f64 {
+    outcome.final_residue.expect("the run has churn")
+}
+
+#[test]
+fn under_churn_only_nodes_that_could_have_received_the_item_count() {
+    for latency in [None, Some(Latency::default())] {
+        // By the horizon, nearly every node has been replaced.
+        let churn = Experiment { churn_ppm: 10_000, horizon: 500, latency, ..FAULT_FREE };
+        let results = |outcome: Outcome| (outcome.residue, outcome.t50, outcome.t99, outcome.last);
+        let rumor = outcome("rumor", &churn);
+        assert!(rumor.residue < 0.1 && lacking(&rumor) > 0.9, "{rumor:?}");
+        let short = outcome("rumor", &Experiment { horizon: 60, ..churn });
+        assert_eq!(results(rumor), results(short), "the horizon has no effect");
+        let pull = outcome("antientropy:exchange=pull", &churn);
+        assert!(pull.residue == 0.0 && pull.t99.is_some() && pull.last < 30.0, "{pull:?}");
+        // Nodes that were missed still count after they have left.
+        let cut = Some("1..1000".parse().expect("valid partition"));
+        let split = outcome("antientropy", &Experiment { cut, ..churn });
+        assert!((0.3..0.6).contains(&split.residue) && split.t99.is_none(), "{split:?}");
+        assert_eq!(outcome("push-sum", &Experiment { horizon: 20, ..churn }).final_residue, None);
+    }
+    assert_eq!(outcome("rumor", &FAULT_FREE).final_residue, None);
+}
+
 #[test]
 fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
     for latency in [None, Some(Latency::default())] {
@@ -261,7 +287,7 @@ fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
         };
         let (rumor, pull) = (run("rumor", &churn), run("antientropy:exchange=pull", &churn));
         assert!(
-            rumor.residue > 0.5 && pull.residue < 0.1,
+            lacking(&rumor) > 0.5 && lacking(&pull) < 0.1,
             "late joiners miss the rumor: {rumor:?} {pull:?}"
         );
         // Each node contacts one peer per cycle, and 30 of the 330 table entries are departed
@@ -271,7 +297,10 @@ fn under_churn_anti_entropy_reaches_joiners_but_wastes_messages() {
             "{rumor:?} {pull:?}"
         );
         let backed = run("rumor:sync-every=10", &churn);
-        assert!(backed.residue < rumor.residue / 2.0 && backed.wasted < pull.wasted, "{backed:?}");
+        assert!(
+            lacking(&backed) < lacking(&rumor) / 2.0 && backed.wasted < pull.wasted,
+            "{backed:?}"
+        );
         let crash = Some("50%@100".parse().expect("valid crash"));
         let (half, _) = rounds("rumor", &Experiment { crash, ..churn });
         assert!(

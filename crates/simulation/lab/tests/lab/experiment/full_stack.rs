@@ -80,7 +80,9 @@ fn faults_apply_to_full_stack_nodes() {
         "the origin crashed before it sent the item: {lost:?}"
     );
 
-    let (churned, _) = rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..SMALL });
+    let (churned, outcome) =
+        rounds("events", &Experiment { churn_ppm: 40_000, horizon: 10, ..SMALL });
+    assert!(outcome.residue == 0.0 && outcome.final_residue > Some(0.0), "{outcome:?}");
     assert!(churned.len() == 10 && churned.iter().all(|round| round.live() == 24), "{churned:?}");
 }
 
