@@ -264,14 +264,20 @@ fn every_page_with_examples_is_run() {
 }
 
 #[test]
-fn every_command_in_the_readmes_table_succeeds() {
+fn every_command_in_the_readmes_table_succeeds_and_fits_a_terminal() {
+    const COLUMNS: usize = 80;
     let readme = std::fs::read_to_string(root().join("README.md")).expect("the README");
     let commands = between(&readme, "| `bruit ", "`");
     assert!(commands.len() >= 10, "{commands:?}");
     let sandbox = Sandbox::new(31);
     for (_, command) in commands {
-        let (succeeded, log) = sandbox.run(&format!("bruit {command}"));
+        // A dumb terminal gets no progress bars.
+        let (succeeded, log) = sandbox.run(&format!(
+            "TERM=dumb SHELL=$BASH script -qec 'stty cols {COLUMNS}; bruit {command}' /dev/null"
+        ));
         assert!(succeeded, "bruit {command}:\n{log}");
+        let fits = log.lines().all(|line| line.chars().count() <= COLUMNS);
+        assert!(fits, "bruit {command} needs more than {COLUMNS} columns:\n{log}");
     }
 }
 

@@ -74,7 +74,8 @@ fn paper_results_are_compared_with_published_values() {
         );
     }
     let output = lab_text(&["paper", "cassandra-wiki"]);
-    assert_eq!(output.matches("10.0.0.1:1259909635:325 10.0.0.2:1259911052:61").count(), 1);
+    assert_eq!(output.matches("  10.0.0.1:1259909635:325\n  10.0.0.2:1259911052:61\n").count(), 1);
+    assert_contains(&output, "\n  10.0.0.2:1259911052 normal=token:62 heartbeat:63\n");
     assert_contains_all(&output, &["that were not requested", "\n3 of 3 results ok\n"]);
     let output = lab_text(&["paper", "cassandra-round", "--rounds", "2000"]);
     assert_eq!(cells(&output, "measured"), ["measured", "paper", "accepted"]);
@@ -135,6 +136,8 @@ fn article_claims_are_reported_as_rows() {
     assert_contains_all(&output, &["\nrumor: a rumor ends", "bruit lab article rumor-ends"]);
     assert!(output.ends_with("\n1 of 1 claims confirmed\n"), "{output}");
     assert_exit(&bruit(&["lab", "article", "no-such-row"]), 2);
+    let output = lab_text(&["article", "push-or-pull", "--quick"]);
+    assert_contains_all(&output, &["with push, a node sends", "pull, it asks"]);
 }
 
 #[test]
@@ -296,6 +299,7 @@ fn lab_run_supports_backup_anti_entropy_root_crash_and_churn() {
         output.contains("1000 nodes, 0% of messages lost, 1% churn per cycle, seed 1\n"),
         "{output}"
     );
+    assert_contains_all(&output, &["could have received", "lack the item at the end"]);
     for (invalid, message) in [
         (
             &["push-sum", "--crash", "root@50%"][..],

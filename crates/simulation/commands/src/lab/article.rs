@@ -20,7 +20,8 @@ pub(crate) fn run(options: &ArticleOptions, format: Format) -> Result<ExitCode> 
         Effort { quick: options.quick, threads: threads(), seeds: Seeds::new(options.seed) };
     print_seed(options.seed, format);
     if format == Format::Text {
-        println!("{}\n", verdicts::LEGEND);
+        layout::print_paragraph(verdicts::LEGEND);
+        println!();
     }
     let bar = progress(claims.len() as u64, "claims");
     let mut confirmed = 0;
@@ -45,11 +46,12 @@ fn print(row: &Row, seed: u64) {
     layout::print_item(&format!("{}: {}", row.about, row.claim));
     print_lines(&verdicts::lines(&row.verdicts));
     let is_seeded = seed != Seeds::DEFAULT_BASE && row.command.starts_with("bruit lab paper ");
-    println!(
-        "full run: {}{}\n",
+    layout::print_command(&format!(
+        "full run: {}{}",
         row.command,
         if is_seeded { format!(" --seed {seed}") } else { String::new() }
-    );
+    ));
+    println!();
 }
 
 #[cfg(test)]

@@ -102,7 +102,7 @@ pub(crate) fn run(options: &RunOptions, format: Format) -> Result<ExitCode> {
         if let Some(hash) = &report.hash {
             println!("hash {hash}");
         }
-        println!("{}", report.replay);
+        layout::print_command(&report.replay);
     });
     Ok(output::exit_code(outcome.over))
 }

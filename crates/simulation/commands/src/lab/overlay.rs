@@ -39,12 +39,13 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
         })),
         Format::Text => {
             layout::print_item(description(setup.protocol));
-            println!(
-                "\n{} nodes, of which {} fail at once; the survivors then broadcast {} items",
+            println!();
+            layout::print_item(&format!(
+                "{} nodes, of which {} fail at once; the survivors then broadcast {} items",
                 setup.nodes,
                 Share(setup.fail_ppm),
                 setup.items
-            );
+            ));
             let mut table = Table::of_figures();
             for (label, value) in [
                 ("survivors", number(live.into(), DIGITS)),
@@ -61,7 +62,7 @@ pub(crate) fn run(setup: &Setup, format: Format) -> Result<ExitCode> {
             }
             table.print();
             println!();
-            println!("{}", command(setup));
+            layout::print_command(&command(setup));
         }
     }
     Ok(output::exit_code(largest == live))

@@ -159,7 +159,7 @@ fn list(format: Format) {
             Format::Json => output::json(&json!({ "paper": name, "about": about })),
             Format::Text => print_lines(&wrap(
                 &format!("{name:<NAME_WIDTH$}{about}"),
-                layout::WIDTH,
+                layout::width(),
                 NAME_WIDTH,
             )),
         }
@@ -178,7 +178,7 @@ fn print(paper: &Paper) {
         println!();
     }
     if paper.verdicts.iter().any(|verdict| matches!(verdict.seen, Measurement::Number(_))) {
-        println!("{}", verdicts::LEGEND);
+        layout::print_paragraph(verdicts::LEGEND);
     }
     for note in &paper.notes {
         layout::print_item(&format!("note: {note}"));

@@ -1,6 +1,7 @@
 //! `bruit lab run state`: the exchange of endpoint state, round by round.
 
 use crate::cli::{Format, RunStateOptions};
+use crate::lab::layout;
 use crate::lab::memory::{self, Growth};
 use crate::output;
 use anyhow::{Context, Result};
@@ -22,12 +23,12 @@ pub(crate) fn run(options: &RunStateOptions, format: Format) -> Result<ExitCode>
     for round in &seen {
         match format {
             Format::Json => output::json(round),
-            Format::Text => println!(
+            Format::Text => layout::print_item(&format!(
                 "round {:>2}: {:>4} of {nodes} have it; {}",
                 round.round,
                 round.know,
                 picks(round, nodes)
-            ),
+            )),
         }
     }
     let all = seen.last().is_some_and(|last| last.know == nodes);

@@ -21,8 +21,9 @@ pub(super) fn lines(verdicts: &[Verdict]) -> Vec<String> {
             (Measurement::Number(seen), Bound::Range(range)) => {
                 rows.push(row(verdict, *seen, *range))
             }
-            (Measurement::Text(seen), Bound::Text(expected)) => {
+            (Measurement::Text(_), Bound::Text(expected)) => {
                 let status = verdict.status().label();
+                let seen = verdict.lines.join("\n  ");
                 let mut text = format!("{} ({status})\n  {seen}", verdict.claim);
                 if !verdict.ok {
                     text += &format!("\n  expected: {expected}");

@@ -21,8 +21,10 @@ const ROUNDING_ERROR: f64 = 0.05;
 pub(super) const CROSSOVER: Claim = Claim {
     name: "push-or-pull",
     about: "push and pull",
-    claim: "push needs fewer messages at low update rates, and pull at high rates (Demers et al. \
-            1987, 1.4)",
+    claim: "with push, a node sends its updates to a random peer, and is silent without any. With \
+            pull, it asks a random peer for updates in every cycle. So push needs fewer messages \
+            at low update rates, and pull, which sends fewer needless copies, at high rates \
+            (Demers et al. 1987, 1.4)",
     command: "bruit lab article push-or-pull",
     measure: |effort| {
         let cost = |exchange, k, rate| {

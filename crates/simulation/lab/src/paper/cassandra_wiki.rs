@@ -24,13 +24,17 @@ const INTRODUCTION: &[&str] = &[
 
 /// Builds both nodes and runs one exchange between them.
 pub fn paper() -> Paper {
-    let measured = run().lines(&name);
-    let verdicts = LABELS.into_iter().zip(measured).zip(PUBLISHED);
+    let exchange = run();
+    let mut items = exchange.items(&name);
+    items[1].insert(exchange.wants.len(), "|".into());
+    let verdicts = LABELS.into_iter().zip(items).zip(PUBLISHED);
     Paper {
         source: "Cassandra wiki, ArchitectureGossip",
         introduction: INTRODUCTION,
         verdicts: verdicts
-            .map(|((claim, measured), published)| Verdict::text(claim, measured, published))
+            .map(|((claim, items), published)| {
+                Verdict::text(claim, items.join(" "), published).shown_as(items)
+            })
             .collect(),
         notes: vec![
             "the expected ACK2 follows the protocol's rule, not the wiki's text: the published \

@@ -42,6 +42,9 @@ pub struct Verdict {
     /// Whether the values are fractions that are shown as percentages.
     #[serde(skip)]
     pub is_percentage: bool,
+    /// The lines in which a text result is shown.
+    #[serde(skip)]
+    pub lines: Vec<String>,
     /// Whether bruit is known to disagree with the paper, whatever this run has measured.
     #[serde(skip)]
     differs_from_paper: bool,
@@ -79,6 +82,7 @@ impl Verdict {
             known_deviation: false,
             published: None,
             is_percentage: false,
+            lines: Vec::new(),
             differs_from_paper: false,
         }
     }
@@ -167,7 +171,15 @@ impl Verdict {
     pub fn text(claim: impl Into<String>, seen: impl Into<String>, published: &str) -> Verdict {
         let seen = seen.into();
         let ok = seen == published;
+        let lines = vec![seen.clone()];
         Verdict::new(claim.into(), Measurement::Text(seen), Bound::Text(published.into()), ok)
+            .shown_as(lines)
+    }
+
+    /// Shows the text result as `lines`.
+    #[must_use]
+    pub fn shown_as(self, lines: Vec<String>) -> Verdict {
+        Verdict { lines, ..self }
     }
 }
 

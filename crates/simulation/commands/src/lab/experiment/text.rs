@@ -7,7 +7,7 @@ use crate::lab::topology::Prepared;
 use crate::text::print_lines;
 use bruit_lab::experiment::{Crash, Experiment, Outcome, Round, Share};
 
-/// The width of the bar that represents all live nodes, in characters.
+/// The width of the bar that represents all live nodes, in characters, if there is room.
 const BAR_WIDTH: usize = 20;
 /// The fewest wasted messages per node that are not rounded to zero.
 const MIN_WASTE: f64 = 0.005;
@@ -16,9 +16,14 @@ const HEADER: [&str; 10] =
 const LEGEND: &str = "missed: live nodes that never got the item. Per node: copies of it sent, \
                       all messages received, bytes sent. t50, t99, last: the cycle (round) in \
                       which it reached 50%, 99% and its last node. cycles: the length of the run.";
+const CHURN_LEGEND: &str = "With churn, missed, t50, t99 and last count only the nodes that could \
+                            have received the item: those that were live from the start until \
+                            the last of them got it.";
 const AVERAGING_LEGEND: &str = "The item is the average of all nodes' values: a node has it if \
                                 its estimate is accurate, by default to 1%. error: of the final \
                                 estimates (root mean square).";
+const STATES_LEGEND: &str = "A node is susceptible (.) without the item, infective (#) while it \
+                             spreads it, then removed (=).";
 
 /// Describes the protocols and their environment.
 pub(super) fn print_introduction(runs: &[Prepared]) {
@@ -52,7 +57,8 @@ fn world(experiment: &Experiment) -> String {
 /// Prints a run cycle by cycle.
 #[derive(Default)]
 pub(crate) struct Steps {
-    has_header: bool,
+    /// The width of the bar, once the header has been printed.
+    bar_width: Option<usize>,
 }
 
 impl Steps {
@@ -65,28 +71,26 @@ impl Steps {
     /// Prints a cycle's counts, with a bar of the removed, infective and susceptible nodes.
     fn print(&mut self, CycleReport { round, hash }: &CycleReport<'_>) {
         let Round { cycle, susceptible, infective, removed, messages, error } = **round;
-        if !self.has_header {
-            self.has_header = true;
-            println!(
-                "A node is susceptible (.) without the item, infective (#) while it spreads it, \
-                 then removed (=).\n"
-            );
-            println!(
-                "cycle  {:BAR_WIDTH$}  susceptible  infective  removed  messages{}{}",
-                "nodes",
-                if error.is_some() { "      error" } else { "" },
-                if hash.is_some() { "  hash" } else { "" }
-            );
-        }
-        let cells = |nodes: u32| nodes as usize * BAR_WIDTH / round.live() as usize;
-        let bar =
-            "=".repeat(cells(removed)) + &"#".repeat(cells(round.informed()) - cells(removed));
         let error = error.map_or(String::new(), |error| format!(" {:>10}", percent(error, DIGITS)));
         let hash = hash.as_ref().map_or(String::new(), |hash| format!("  {hash}"));
-        println!(
-            "{cycle:>5}  {bar:.<BAR_WIDTH$} {susceptible:>12} {infective:>10} {removed:>8} \
-             {messages:>9}{error}{hash}"
-        );
+        let counts =
+            format!("{susceptible:>12} {infective:>10} {removed:>8} {messages:>9}{error}{hash}");
+        let width = *self.bar_width.get_or_insert_with(|| {
+            let room = layout::width().saturating_sub("cycle   ".len() + counts.len());
+            let width = room.clamp("nodes".len(), BAR_WIDTH);
+            layout::print_paragraph(STATES_LEGEND);
+            println!(
+                "\ncycle  {:width$}  susceptible  infective  removed  messages{}{}",
+                "nodes",
+                if error.is_empty() { "" } else { "      error" },
+                if hash.is_empty() { "" } else { "  hash" }
+            );
+            width
+        });
+        let cells = |nodes: u32| nodes as usize * width / round.live() as usize;
+        let bar =
+            "=".repeat(cells(removed)) + &"#".repeat(cells(round.informed()) - cells(removed));
+        println!("{cycle:>5}  {bar:.<width$} {counts}");
     }
 }
 
@@ -102,7 +106,12 @@ pub(super) fn print_results(names: &[String], runs: &[Prepared], reports: &[Repo
     println!();
     layout::print_paragraph(LEGEND);
     if has_waste {
-        println!("wasted: messages sent to nodes that had crashed or left, per node.");
+        layout::print_paragraph(
+            "wasted: messages sent to nodes that had crashed or left, per node.",
+        );
+    }
+    if omits_new_nodes(reports) {
+        layout::print_paragraph(CHURN_LEGEND);
     }
     if runs.iter().any(|run| run.runnable.estimates()) {
         layout::print_paragraph(AVERAGING_LEGEND);
@@ -123,11 +132,16 @@ pub(super) fn print_results(names: &[String], runs: &[Prepared], reports: &[Repo
     }
 }
 
+fn omits_new_nodes(reports: &[Report]) -> bool {
+    reports.iter().any(|report| report.outcome.final_residue.is_some())
+}
+
 /// Prints how many runs reached every node. If none did, it names the best.
 pub(super) fn print_count(names: &[String], reports: &[Report]) {
     let residues = || reports.iter().map(|report| report.outcome.residue);
     let complete = residues().filter(|residue| *residue == 0.0).count();
-    let mut text = format!("{complete} of {} protocols reached every live node", reports.len());
+    let kind = if omits_new_nodes(reports) { "counted" } else { "live" };
+    let mut text = format!("{complete} of {} protocols reached every {kind} node", reports.len());
     let least = residues().fold(1.0, f64::min);
     let best: Vec<_> =
         names.iter().zip(residues()).filter(|(_, residue)| *residue == least).collect();
@@ -166,6 +180,10 @@ fn remarks(run: &Prepared, outcome: &Outcome) -> Vec<String> {
     }
     if outcome.found > 0.0 {
         remarks.push(format!("anti-entropy reached {} of the nodes", percent(outcome.found, 2)));
+    }
+    if let Some(residue) = outcome.final_residue {
+        let share = percent(residue, 2);
+        remarks.push(format!("{share} lack the item at the end, if new nodes count too"));
     }
     remarks.extend(run.runnable.caveat(&run.experiment).map(String::from));
     remarks.extend(cut_off_note(outcome));
