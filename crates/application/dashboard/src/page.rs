@@ -19,6 +19,7 @@ const FILES: Files = files![
     "dashboard/patch.js" "dashboard/resource.js" "dashboard/services.js" "dashboard/store.js"
     "dashboard/types.js" "dashboard/value.js" "dashboard/widgets.js"
     "dashboard/changes.js" "dashboard/failures.js" "dashboard/instances.js"
+    "dashboard/drafts.js" "dashboard/outcomes.js"
 ];
 
 pub(super) async fn index() -> Result<impl IntoResponse, Problem> {

@@ -27,6 +27,32 @@ export async function fixture() {
   return { browser, here, startOn, start: (name, ...args) => startOn(freePort(), name, ...args) };
 }
 
+/** Returns functions for the keys of the agent that `server` returns, which may be started later. */
+export function keysOf(server) {
+  return {
+    async write(...changes) {
+      const response = await fetch(`${server().page}/v1/kv`, { method: "POST", body: JSON.stringify({ changes }) });
+      assert.equal(response.status, 200, await response.text());
+    },
+    /** Returns the entry of a key, or undefined. */
+    async read(key) {
+      const { keys } = await (await fetch(`${server().page}/v1/kv?${new URLSearchParams({ prefix: key, limit: 1 })}`)).json();
+      return keys.find((entry) => entry.key === key);
+    },
+    url: (params, at = server()) => `${at.page}/#kv?${new URLSearchParams(params)}`,
+  };
+}
+
+export function press(page, name) {
+  return page.getByRole("button", { name, exact: true }).click();
+}
+
+/** Saves the open form, and waits until it has closed. */
+export async function save(page, button = "Save") {
+  await press(page, button);
+  await page.locator(".editor").waitFor({ state: "hidden" });
+}
+
 /** Waits until `read` returns `expected`. */
 export function untilEqual(read, expected) {
   return until(

@@ -102,3 +102,10 @@ test("an agent that is not synced is unavailable rather than empty", async () =>
   const alone = await start("c", "--join", `127.0.0.1:${freePort()}`);
   await untilText(await browser.visit(`${alone.page}/#services`), VIEW, /Unavailable[^]*No seed [^]* has answered/);
 });
+
+test("a service whose name a browser removes from a path is shown", async () => {
+  for (const name of ["..", "other"]) command(here, "service", "add", name, "--verbatim", "--port", "7000", "--agent", "a");
+  const page = await browser.visit(`${first.page}/#services?service=..`);
+  await untilText(page, VIEW, /1 of 1 passing[^]*127.0.0.1:7000/);
+  assertNoErrors(page);
+});

@@ -6,38 +6,20 @@ import { before, test } from "node:test";
 import { command, freePort } from "./bruit.mjs";
 import { assertNoErrors, shot, until } from "./browser.mjs";
 import {
-  assertPresentable, elementCount, fixture, focusedText, MARKUP, MAX_ELEMENTS, rowIds, tabTo, untilEqual, untilRows, untilText,
+  assertPresentable, elementCount, fixture, focusedText, keysOf, MARKUP, MAX_ELEMENTS, press, rowIds, save, tabTo, untilEqual,
+  untilRows, untilText,
 } from "./dashboard.mjs";
 
 const DETAILS = "#view-kv .details";
 
 const { browser, here, start, startOn } = await fixture();
 let server;
+const { read, write, url } = keysOf(() => server);
 
 before(async () => {
   server = await start("a");
   command(here, "wait", "--ready", "--agent", "a");
 });
-
-async function write(...changes) {
-  const response = await fetch(`${server.page}/v1/kv`, { method: "POST", body: JSON.stringify({ changes }) });
-  assert.equal(response.status, 200, await response.text());
-}
-
-/** Returns the entry of a key, or undefined. */
-async function read(key) {
-  const { keys } = await (await fetch(`${server.page}/v1/kv?${new URLSearchParams({ prefix: key, limit: 1 })}`)).json();
-  return keys.find((entry) => entry.key === key);
-}
-
-const url = (params, at = server) => `${at.page}/#kv?${new URLSearchParams(params)}`;
-const press = (page, name) => page.getByRole("button", { name, exact: true }).click();
-
-/** Saves the open form, and waits until it has closed. */
-async function save(page, button = "Save") {
-  await press(page, button);
-  await page.locator(".editor").waitFor({ state: "hidden" });
-}
 
 test("keys are browsed by prefix with their write times and TTLs, and each step has a URL", async () => {
   const page = await browser.visit(url({}));
@@ -159,6 +141,18 @@ test("unusual keys can be opened and edited, and markup stays text", async () =>
   assertNoErrors(page);
 });
 
+test("blank and long keys have legible names, and binary values no preview", async () => {
+  const long = `odd/${"W".repeat(1_017)}end`;
+  await write({ key: "odd/  ", value: "blank" }, { key: "odd/nul", value: "a\0b" }, { key: long, value: "visible" });
+  const page = await browser.visit(url({ prefix: "odd/", key: long }));
+  await untilText(page, "#view-kv tbody", /^\\u\{20\}\\u\{20\}\s+blank[^]*W…W+end\s+visible[^]*nul\s+binary/);
+  await untilText(page, DETAILS, new RegExp(`visible[^]*${long}`));
+  const { y, height } = await page.locator(".stored-value").boundingBox();
+  assert.ok(y + height < page.viewportSize().height / 2 + 100, `the value is at ${y}`);
+  await shot(page, "odd-keys");
+  assertNoErrors(page);
+});
+
 test("binary and large values are shown in part, and survive an edit and a download unchanged", async () => {
   const values = {
     binary: [Buffer.from(Array.from({ length: 1 << 20 }, (_, i) => i * 7)), /0000 {2}00 07 0e[^]*first 512 B of 1 MiB/],
@@ -190,7 +184,11 @@ test("a read-only listener offers no edits", async () => {
   command(here, "kv", "put", "k", "visible", "--agent", "remote");
   const page = await browser.visit(url({ key: "k" }, remote));
   await untilText(page, DETAILS, /visible[^]*read-only/);
-  assert.deepEqual(await page.locator("#view-kv :is(button, .primary):visible").allTextContents(), ["Download"]);
+  assert.deepEqual(await page.locator("#view-kv :is(button, .primary):visible").allTextContents(), ["Sign in", "Download", "Sign in"]);
+  await page.locator(DETAILS).getByRole("button", { name: "Sign in" }).click();
+  await page.getByLabel("Token", { exact: true }).fill("ignored");
+  await page.keyboard.press("Enter");
+  await untilText(page, "#sign-in", /does not use tokens/);
   assertNoErrors(page);
 });
 

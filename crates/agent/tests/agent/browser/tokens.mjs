@@ -7,9 +7,11 @@ import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { agent, command, freePort, machine } from "./bruit.mjs";
 import { nodes, open, shot, until, violations } from "./browser.mjs";
+import { press, save, untilText } from "./dashboard.mjs";
 
 const SCOPES = { editor: "read,write:kv:app/", viewer: "read", blind: "write" };
-const entries = {};
+/** The lines of the settings, by the name of their token. */
+const entries = { readOnly: 'http_auth = "read-only"\n' };
 let here, browser, server, address;
 
 const path = (name) => join(here.folder, name);
@@ -38,7 +40,12 @@ after(async () => {
 
 async function signIn(page, token) {
   await page.getByLabel("Token", { exact: true }).fill(token);
-  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Sign in" }).click();
+}
+
+function reload(...names) {
+  configure(...names);
+  command(here, "reload");
 }
 
 test("the page asks for a token, streams with it, and asks again when it is revoked", async () => {
@@ -66,8 +73,7 @@ test("the page asks for a token, streams with it, and asks again when it is revo
   const stored = await page.evaluate(() => JSON.stringify([location.href, document.cookie, localStorage, sessionStorage]));
   for (const text of [stored, await page.content(), ...urls]) assert.ok(!text.includes(secret("viewer")), text);
 
-  configure("editor", "blind");
-  command(here, "reload");
+  reload("editor", "blind");
   await page.getByText("has been revoked").waitFor();
   assert.deepEqual(page.faults.filter((fault) => !/status of 401/.test(fault)), []);
 });
@@ -88,4 +94,59 @@ test("only the keys under the token's prefix can be edited", async () => {
   await page.getByRole("button", { name: "Edit", exact: true }).waitFor();
   await page.getByRole("button", { name: "Sign out editor" }).click();
   await page.getByRole("button", { name: "Sign in" }).waitFor();
+});
+
+test("drafts end with a sign-out, and with the revocation of the token", async () => {
+  const endings = {
+    signOut(page) {
+      // The browser asks before it discards a draft.
+      page.once("dialog", (dialog) => dialog.accept());
+      return press(page, "Sign out editor");
+    },
+    async revoke(page) {
+      // Nobody may be there to answer such a question.
+      page.once("dialog", (dialog) => dialog.dismiss());
+      reload("viewer");
+      await page.getByText("unsaved edits have been discarded").waitFor();
+    },
+  };
+  reload("editor", "viewer");
+  for (const [name, end] of Object.entries(endings)) {
+    const page = await browser.visit(`${address}/#kv?new=1`);
+    await signIn(page, secret("editor"));
+    await page.fill("textarea", "private");
+    await page.goto(`${address}/#kv?key=app/colour`);
+    await press(page, "Edit");
+    await page.fill("textarea", "private");
+    await end(page);
+    await signIn(page, secret("viewer"));
+    await untilText(page, "#view-kv .details", /Written by[^]*Your token may not/);
+    assert.equal(await page.inputValue("textarea"), "", name);
+    await page.goto(`${address}/#kv?new=1`);
+    await page.locator("textarea").waitFor();
+    assert.equal(await page.inputValue("textarea"), "", name);
+    await page.context().close();
+  }
+});
+
+test("a read-only page gives the reason, and offers a sign-in", async () => {
+  reload("readOnly", "editor");
+  const page = await browser.visit(`${address}/#kv?key=app/colour`);
+  await untilText(page, "#view-kv .details", /http_auth makes this listener read-only without a token/);
+  await shot(page, "read-only");
+  const offer = page.locator("#view-kv").getByRole("button", { name: "Sign in" });
+  await offer.first().click();
+  await shot(page, "read-only-sign-in");
+  await press(page, "Cancel");
+  await offer.last().click();
+  await signIn(page, secret("editor"));
+  await press(page, "Edit");
+  await page.fill("textarea", "red");
+  await save(page);
+  assert.equal(command(here, "kv", "get", "app/colour").trim(), "red");
+
+  reload("readOnly");
+  await page.getByText("has been revoked").waitFor();
+  await press(page, "Cancel");
+  await untilText(page, "#view-kv .details", /red[^]*read-only without a token/);
 });

@@ -1,17 +1,29 @@
 // The bearer token of this page. It is kept only in memory, so reloading the page forgets it.
 
 /** @typedef {{writable: boolean, token?: string, scopes?: string[]}} Access `GET /v1/access`. */
+/** @typedef {"optional" | "required" | "revoked"} Need */
 
 /** @type {string | null} */
 let token = null;
 /** Whether the server requires a token that the page does not have. No request is sent meanwhile. */
 let isLocked = false;
-/** @type {(reason: string) => void} */
-let onLock = () => {};
+/** Whether the server has stopped accepting the token. That ends the session, and the page is about to be reloaded. */
+let hasEnded = false;
+/** @type {(need: Need) => void} */
+let onNeed = () => {};
 
-/** @param {(reason: string) => void} listener Called when a token is needed. The reason is empty if there was none before. */
-export function watchLock(listener) {
-  onLock = listener;
+/** @param {(need: Need) => void} listener Called when the page needs a token. */
+export function watchNeed(listener) {
+  onNeed = listener;
+}
+
+/** Offers a sign-in on a page that can read without one. */
+export function askForToken() {
+  onNeed("optional");
+}
+
+export function isRevoked() {
+  return hasEnded;
 }
 
 /** @param {string} secret */
@@ -36,8 +48,8 @@ export async function fetchWithToken(path, options = {}) {
   // Every page needs the snapshot, so a token that may no longer read it is as good as revoked.
   const isRefused = response.status === 401 || (response.status === 403 && sent !== null && path === "/v1/picture");
   if (isRefused && sent === token && !isLocked) {
-    [token, isLocked] = [null, true];
-    onLock(sent === null ? "" : "The token has been revoked, or may no longer read.");
+    [token, isLocked, hasEnded] = [null, true, sent !== null];
+    onNeed(hasEnded ? "revoked" : "required");
   }
   return response;
 }

@@ -1,9 +1,11 @@
 // The operator's part of an agent's page: failures, members, services, changes and keys. The demo does not have it.
 
 import { ChangesView } from "./changes.js";
+import { Drafts } from "./drafts.js";
 import { Failures } from "./failures.js";
 import { HealthChecks } from "./health.js";
 import { MembersView } from "./members.js";
+import { DraftList } from "./outcomes.js";
 import { ServicesView } from "./services.js";
 import { StoreView } from "./store.js";
 
@@ -26,7 +28,9 @@ export class Dashboard {
   #members = new MembersView(this.#failures.overview, this.#onChange);
   #services = new ServicesView(this.#onChange);
   #changes = new ChangesView(this.#onChange);
-  #store = new StoreView(this.#onChange);
+  #drafts = new Drafts();
+  #draftList = new DraftList();
+  #store = new StoreView(this.#drafts, this.#onChange);
   #views = { members: this.#members, services: this.#services, changes: this.#changes, kv: this.#store };
   /** @type {MembersView | ServicesView | ChangesView | StoreView | null} */
   #view = null;
@@ -43,6 +47,7 @@ export class Dashboard {
   show({ view, params }) {
     this.#params = params;
     this.#view = Object.entries(this.#views).find(([name]) => name === view)?.[1] ?? null;
+    this.#drafts.select(this.#view === this.#store ? params : null);
     this.#view?.show(params);
     this.#onChange();
     this.frame();
@@ -86,8 +91,9 @@ export class Dashboard {
     const online = connection !== "lost";
     const now = online ? Date.now() : this.#feed.lastContact;
     const agentNow = clock.now - (Date.now() - now);
+    const { isCutOff } = this.#health;
     /** @type {Context} */
-    const context = { params: this.#params, me: me ?? "", partial: latest.partial, online, now, agentNow };
+    const context = { params: this.#params, me: me ?? "", partial: latest.partial, online, isCutOff, now, agentNow };
     this.#health.poll(context);
     this.#failures.poll(context);
     for (const view of Object.values(this.#views)) view.poll(context, view === this.#view);
@@ -96,6 +102,7 @@ export class Dashboard {
     this.#renderAt = performance.now() + TICK_MS;
     this.#health.render(context);
     this.#failures.render(context);
+    this.#draftList.render(this.#drafts.elsewhere);
     this.#view?.render(context);
     const title = `${online && (this.#health.isFailing || this.#failures.isFailing) ? "⚠ " : ""}${me} · bruit`;
     if (document.title !== title) document.title = title;

@@ -1,26 +1,29 @@
-// The form that creates or changes a key.
+// The form that creates or changes a key. It keeps nothing itself: all input goes to the draft that it shows.
 
-import { h } from "../dom.js";
-import { ttlText } from "./format.js";
-import { fromEditable, toEditable } from "./value.js";
+import { h, say } from "../dom.js";
+import { convert, isValid } from "./value.js";
 
-/** @import {Entry} from "./types.js" */
+/** @import {Draft} from "./drafts.js" */
+/** @import {Encoding} from "./value.js" */
 
-/** @typedef {{key: string, encoding: string, text: string, ttl: string}} Contents */
+const NOT_BASE64 = "The value is not valid Base64, which consists of letters, digits, + and /, in groups of four.";
+const NOT_TEXT = "The value stays in Base64, because it has binary data or mixed line breaks, which a text field would alter.";
 
 export class Editor {
   #key = h("input", { name: "key", required: true, spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
   #value = h("textarea", { name: "value", rows: 9, spellcheck: "false", autocapitalize: "off" });
   #encoding = h(
     "select",
-    { name: "encoding" },
+    { name: "encoding", change: () => this.#convert() },
     h("option", { value: "text" }, "Text"),
     h("option", { value: "crlf" }, "Text with CRLF"),
     h("option", { value: "base64" }, "Base64"),
   );
   #ttl = h("input", { name: "ttl", placeholder: "none", spellcheck: "false", autocapitalize: "off", autocomplete: "off" });
   #keyField = field("Key", this.#key);
-  #isChanged = false;
+  #problem = h("p", { class: "problem", role: "alert", hidden: true });
+  /** @type {Draft | null} */
+  #draft = null;
   /** The container of the form's messages and buttons. */
   footer = h("div");
   element;
@@ -33,61 +36,60 @@ export class Editor {
     };
     const options = h("div", { class: "row" }, field("Encoding", this.#encoding), field("TTL, such as 30s or 2h", this.#ttl));
     const fields = [this.#keyField, field("Value", this.#value), options];
-    this.element = h("form", { class: "editor", hidden: true, submit }, ...fields, this.footer);
-    this.element.addEventListener("input", () => (this.#isChanged = true));
+    const status = h("div", { class: "status" }, this.#problem, this.footer);
+    this.element = h("form", { class: "editor", hidden: true, submit }, ...fields, status);
+    this.element.addEventListener("input", () => {
+      if (this.#draft) Object.assign(this.#draft.contents, { key: this.#key.value, text: this.#value.value, ttl: this.#ttl.value });
+      this.#report("");
+    });
   }
 
-  /**
-   * Opens the form for a new key.
-   * @param {string} prefix
-   */
-  create(prefix) {
-    this.#open(prefix, { encoding: "text", text: "" }, "");
-    this.#keyField.hidden = false;
-    this.#key.focus();
+  /** @param {Draft | null} draft Null closes the form. */
+  show(draft) {
+    // What is typed during a save would be lost when the form closes.
+    const isSaving = draft?.state === "saving";
+    this.#key.readOnly = this.#value.readOnly = this.#ttl.readOnly = this.#encoding.disabled = isSaving;
+    if (draft === this.#draft) return;
+    this.#draft = draft;
+    this.element.hidden = draft === null;
+    this.#keyField.hidden = draft?.kind !== "create";
+    this.#fill();
+    this.#report("");
   }
 
-  /**
-   * Opens the form for an existing key. A write replaces the TTL, so the form starts with the time that remains.
-   * @param {Entry} entry
-   * @param {number | null} remainingMs
-   */
-  edit(entry, remainingMs) {
-    this.#open(entry.key, toEditable(entry), remainingMs === null ? "" : ttlText(remainingMs));
-    this.#keyField.hidden = true;
-    this.#value.focus();
+  focus() {
+    (this.#keyField.hidden ? this.#value : this.#key).focus();
   }
 
-  /** Returns the contents of the form if the user has changed them, or else null. @returns {Contents | null} */
-  unsaved() {
-    if (this.element.hidden || !this.#isChanged) return null;
-    return { key: this.#key.value, encoding: this.#encoding.value, text: this.#value.value, ttl: this.#ttl.value };
+  /** Returns whether the value can be sent, and reports why not. */
+  validate() {
+    const canSend = !this.#draft || isValid(this.#draft.contents);
+    this.#report(canSend ? "" : NOT_BASE64);
+    return canSend;
   }
 
-  /** Reopens the form for an existing key with contents that were not saved. @param {Contents} contents */
-  resume({ key, ttl, ...value }) {
-    this.#open(key, value, ttl);
-    this.#keyField.hidden = this.#isChanged = true;
+  #convert() {
+    if (!this.#draft) return;
+    if (this.validate()) {
+      const converted = convert(this.#draft.contents, /** @type {Encoding} */ (this.#encoding.value));
+      if (converted) Object.assign(this.#draft.contents, converted);
+      else this.#report(NOT_TEXT);
+    }
+    this.#fill();
   }
 
-  close() {
-    this.element.hidden = true;
-    this.#value.value = "";
-  }
-
-  /** Returns the contents of the form as a change for `POST /v1/kv`. */
-  change() {
-    const ttl = this.#ttl.value.trim();
-    return { key: this.#key.value, ...fromEditable(this.#encoding.value, this.#value.value), ...(ttl ? { ttl } : {}) };
-  }
-
-  /** @param {string} key @param {{encoding: string, text: string}} value @param {string} ttl */
-  #open(key, { encoding, text }, ttl) {
+  #fill() {
+    const { key = "", encoding = "text", text = "", ttl = "" } = this.#draft?.contents ?? {};
     this.#key.value = key;
     this.#encoding.value = encoding;
     this.#value.value = text;
     this.#ttl.value = ttl;
-    this.element.hidden = this.#isChanged = false;
+  }
+
+  /** @param {string} problem */
+  #report(problem) {
+    this.#problem.hidden = problem === "";
+    say(this.#problem, problem);
   }
 }
 

@@ -1,44 +1,39 @@
-// The details of one key, and changes to it. Each write is conditional on the version that the user has seen.
-//
-// Keys are sent in queries and bodies, never in paths, from which a browser would remove the key `..`.
+// The details of one key, and the draft of a change to it.
 
-import { NO_RESPONSE, request } from "../ask.js";
 import { h } from "../dom.js";
 import { currentRoute, href, navigate } from "../route.js";
+import { askForToken } from "../token.js";
+import { ABSENT, CONFLICT, Draft, entryIn, entryPath } from "./drafts.js";
 import { Editor } from "./editor.js";
-import { age, dateTime, size } from "./format.js";
+import { abridged, age, dateTime, size, ttlText } from "./format.js";
+import { explanation } from "./outcomes.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
-import { download, valueView } from "./value.js";
-import { facts, literal, loadState, message } from "./widgets.js";
+import { download, toEditable, valueView } from "./value.js";
+import { button, facts, literal, loadState, message } from "./widgets.js";
 
-/** @import {Problem} from "../ask.js" */
-/** @import {Contents} from "./editor.js" */
+/** @import {Drafts} from "./drafts.js" */
 /** @import {Context, Entry, Listing} from "./types.js" */
 
-/** @typedef {{readable: boolean, writable: boolean | undefined, canWrite: boolean, hasToken: boolean}} StoreState */
 /**
- * A change that the user has begun.
- * @typedef {object} Draft
- * @property {"create" | "edit" | "delete"} kind
- * @property {string} version The condition of the write.
- * @property {Problem | null} problem Why the last attempt failed.
- * @property {boolean} sending
+ * @typedef {object} StoreState
+ * @property {boolean} readable
+ * @property {boolean | undefined} writable Whether the user may change this key, if that is known.
+ * @property {boolean} canWrite Whether that is also possible now.
+ * @property {boolean} hasToken
+ * @property {string | null} staleness Why the replica may lack newer values, worded to follow "is".
  */
 
 const POLL_MS = 2_000;
-/** The condition that a key has no value. */
-const ABSENT = "none";
-/** The problem code of a failed condition. */
-const CONFLICT = "changed";
-const OUT_OF_SCOPE = "Your token may not change this key.";
+const DISABLED = { "aria-disabled": "true" };
 
 export class EntryDetails {
   #summary = h("div");
   #value = h("div");
   #buttons = h("div");
-  #editor = new Editor(() => this.#save(this.#draft?.version));
-  element = h("div", {}, this.#summary, this.#value, this.#buttons, this.#editor.element);
+  #editor = new Editor(() => this.#send(this.#drafts.open?.version));
+  #longKey = h("p", { class: "soft small" });
+  element = h("div", {}, this.#summary, this.#value, this.#buttons, this.#editor.element, this.#longKey);
   /** The entry without its value, which is polled. @type {Resource<Listing>} */
   #metadata;
   /** The entry with its value, which is fetched once for each version. @type {Resource<Listing>} */
@@ -46,55 +41,33 @@ export class EntryDetails {
   /** The value that `#value` shows. @type {Entry | null} */
   #shown = null;
   #key = "";
-  /** @type {Draft | null} */
-  #draft = null;
-  /** The unsaved edits of keys that the user has navigated away from. @type {Map<string, {draft: Draft, contents: Contents}>} */
-  #suspended = new Map();
+  #drafts;
   #onChange;
   #onWrite;
   #focusTitle;
 
-  /** @param {() => void} onChange @param {() => void} onWrite @param {() => void} focusTitle */
-  constructor(onChange, onWrite, focusTitle) {
+  /** @param {Drafts} drafts @param {() => void} onChange @param {() => void} onWrite @param {() => void} focusTitle */
+  constructor(drafts, onChange, onWrite, focusTitle) {
+    this.#drafts = drafts;
     this.#metadata = new Resource(POLL_MS, onChange);
     this.#contents = new Resource(Infinity, onChange);
     this.#onChange = onChange;
     this.#onWrite = onWrite;
     this.#focusTitle = focusTitle;
-    addEventListener("beforeunload", (event) => {
-      if (this.#editor.unsaved() || this.#suspended.size > 0) event.preventDefault();
-    });
   }
 
   /** @param {URLSearchParams} params */
   show(params) {
-    const key = params.get("key") ?? "";
-    const isNew = !key && params.has("new");
-    if (key === this.#key && isNew === (this.#draft?.kind === "create")) return;
-    this.#suspendEdit();
-    this.#key = key;
-    this.#setDraft(isNew ? "create" : null);
-    if (isNew) this.#editor.create(params.get("prefix") ?? "");
-    else this.#resumeEdit();
-  }
-
-  #suspendEdit() {
-    const [draft, contents] = [this.#draft, this.#editor.unsaved()];
-    if (draft?.kind === "edit" && !draft.sending && contents) this.#suspended.set(this.#key, { draft, contents });
-  }
-
-  /** The draft keeps its version, so a write by someone else in the meantime is still a conflict. */
-  #resumeEdit() {
-    const suspended = this.#suspended.get(this.#key);
-    if (!suspended) return;
-    this.#suspended.delete(this.#key);
-    this.#draft = suspended.draft;
-    this.#editor.resume(suspended.contents);
+    this.#key = params.get("key") ?? "";
+    const isNew = !this.#key && params.has("new");
+    if (isNew && !this.#drafts.open) {
+      this.#begin(new Draft("create", ABSENT, { key: params.get("prefix") ?? "", encoding: "text", text: "", ttl: "" }));
+    } else this.#showDraft();
   }
 
   /** @param {boolean} online @param {boolean} readable */
   poll(online, readable) {
-    const path = readable && this.#key ? `/v1/kv?limit=1&prefix=${encodeURIComponent(this.#key)}` : null;
+    const path = readable && this.#key ? entryPath(this.#key) : null;
     this.#metadata.poll(path && `${path}&cut=0`, online);
     const version = this.#entryIn(this.#metadata)?.version;
     this.#contents.poll(version ? path : null, online);
@@ -103,7 +76,7 @@ export class EntryDetails {
 
   /** @param {Context} context @param {StoreState} store */
   render(context, store) {
-    const [entry, draft] = [this.#entryIn(this.#contents), this.#draft];
+    const [entry, draft] = [this.#entryIn(this.#contents), this.#drafts.open];
     patch(this.#summary, ...(this.#key ? this.#describe(context, store, entry) : []));
     if (entry !== this.#shown) this.#value.replaceChildren(...(entry ? valueView(entry) : []).filter((node) => node !== null));
     this.#shown = entry;
@@ -112,14 +85,12 @@ export class EntryDetails {
     const controls = draft ? this.#draftControls(draft, store) : entry ? this.#entryControls(store) : [];
     patch(this.#buttons, ...(isEditing ? [] : controls));
     patch(this.#editor.footer, ...(isEditing ? controls : []));
+    patch(this.#longKey, ...(abridged(this.#key) === this.#key ? [] : ["Full key: ", literal(this.#key)]));
   }
 
-  /**
-   * A listing by prefix starts with the key itself, if it exists.
-   * @param {Resource<Listing>} resource
-   */
+  /** @param {Resource<Listing>} resource */
   #entryIn(resource) {
-    return resource.data?.keys.find(({ key }) => key === this.#key) ?? null;
+    return entryIn(resource.data, this.#key);
   }
 
   /** @param {number} now */
@@ -130,8 +101,8 @@ export class EntryDetails {
 
   /** Returns whether the key has another version than the draft expects. */
   #hasConflict() {
-    const [draft, current] = [this.#draft, this.#currentVersion()];
-    return draft !== null && !draft.sending && current !== undefined && current !== draft.version;
+    const [draft, current] = [this.#drafts.open, this.#currentVersion()];
+    return draft !== null && draft.state !== "saving" && current !== undefined && current !== draft.version;
   }
 
   /** Returns the version that is shown, or undefined while it is loading. */
@@ -157,98 +128,105 @@ export class EntryDetails {
   }
 
   /** @param {StoreState} store */
-  #entryControls({ writable, canWrite, hasToken }) {
-    const readOnly = "This listener is read-only. To edit keys, use one on a loopback address, or the command line.";
-    const note = hasToken ? OUT_OF_SCOPE : readOnly;
+  #entryControls(store) {
     const row = h(
       "div",
       { class: "row" },
-      canWrite ? button("Edit", () => this.#begin("edit")) : null,
+      store.canWrite ? button("Edit", () => this.#beginChange("edit")) : null,
       button("Download", () => this.#shown && download(this.#shown)),
-      canWrite ? button("Delete", () => this.#begin("delete"), { class: "danger" }) : null,
+      store.canWrite ? button("Delete", () => this.#beginChange("delete"), { class: "danger" }) : null,
     );
-    return [row, writable === false ? h("p", { class: "soft small" }, note) : null];
+    return [row, readOnlyNote(store)];
   }
 
   /** @param {Draft} draft @param {StoreState} store */
-  #draftControls({ kind, problem, sending }, { writable, canWrite, hasToken }) {
-    const [isDelete, hasConflict] = [kind === "delete", this.#hasConflict()];
-    const disabled = { "aria-disabled": "true" };
-    const state = canWrite && !sending ? {} : disabled;
-    const danger = { class: "danger", ...state };
+  #draftControls(draft, store) {
+    const [isDelete, isSaving, hasConflict] = [draft.kind === "delete", draft.state === "saving", this.#hasConflict()];
+    const ability = store.canWrite && !isSaving ? {} : DISABLED;
+    const danger = { class: "danger", ...ability };
+    const isRefused = draft.state === "refused";
+    // The text of a conflict says more than that of its refusal.
+    const outcome = hasConflict && isRefused && draft.problem?.code === CONFLICT ? [] : explanation(draft);
+    const risk = `This agent is ${store.staleness}. Your change may overwrite a newer value that it has not received.`;
+    const progress = `${isDelete ? "Deleting" : "Saving"}… The request has been sent, and cannot be cancelled.`;
     const notes = [
-      isDelete && !hasConflict ? h("p", {}, "Delete this key on all nodes?") : null,
-      writable === false ? warning(hasToken ? OUT_OF_SCOPE : "This listener is read-only.") : null,
-      hasConflict ? warning(this.#conflictText(kind)) : problem ? warning(...problemText(problem, kind)) : null,
+      store.staleness ? h("p", { class: "finding" }, risk) : null,
+      isDelete && !hasConflict && !isSaving ? h("p", {}, "Delete this key on all nodes?") : null,
+      isSaving ? h("p", { role: "status" }, progress) : null,
+      outcome.length > 0 ? warning(isRefused ? "The change was refused. " : "", ...outcome) : null,
+      hasConflict ? warning(this.#conflictText(draft)) : null,
+      readOnlyNote(store),
     ];
     const buttons = [
-      isDelete ? null : button("Save", () => {}, { type: "submit", ...(hasConflict ? disabled : state) }),
-      button("Cancel", () => this.#cancel()),
-      isDelete && !hasConflict ? button("Delete key", () => this.#delete(), danger) : null,
-      !isDelete && hasConflict ? button("Overwrite", () => this.#save(this.#currentVersion()), danger) : null,
+      isDelete ? null : button("Save", () => {}, { type: "submit", ...(hasConflict ? DISABLED : ability) }),
+      button(draft.state === "unknown" ? "Dismiss" : "Cancel", () => this.#discard(), isSaving ? DISABLED : {}),
+      isDelete && !hasConflict ? button("Delete key", () => this.#send(this.#drafts.open?.version), danger) : null,
+      !isDelete && hasConflict ? button("Overwrite", () => this.#send(this.#currentVersion()), danger) : null,
     ];
     return [h("div", {}, ...notes), h("div", { class: "row" }, ...buttons)];
   }
 
-  /** @param {Draft["kind"]} kind */
-  #conflictText(kind) {
+  /** @param {Draft} draft */
+  #conflictText({ kind, state }) {
     const isGone = this.#currentVersion() === ABSENT;
     const cause = isGone ? "The key has been deleted or has expired." : "The key has changed, and its new value is shown above.";
+    // What has changed the key may be the user's own write.
+    if (state === "unknown") return cause;
     if (kind === "delete") return isGone ? cause : `${cause} It was not deleted.`;
     return `${cause} Your edit is not saved. Overwrite ${isGone ? "creates it again" : "replaces that value"}.`;
   }
 
-  /** @param {Draft["kind"] | null} kind */
-  #setDraft(kind) {
-    const version = kind === "create" ? ABSENT : (this.#shown?.version ?? ABSENT);
-    this.#draft = kind && { kind, version, problem: null, sending: false };
-    this.#editor.close();
+  #showDraft() {
+    const draft = this.#drafts.open;
+    this.#editor.show(draft?.kind === "delete" ? null : draft);
     this.#onChange();
   }
 
   /** @param {"edit" | "delete"} kind */
-  #begin(kind) {
+  #beginChange(kind) {
     if (!this.#shown) return;
-    this.#setDraft(kind);
-    if (kind === "edit") this.#editor.edit(this.#shown, this.#remainingMs(Date.now()));
-    else this.#focusTitle();
+    // A write replaces the TTL, so the form starts with the time that remains.
+    const remaining = this.#remainingMs(Date.now());
+    const contents = { key: this.#key, ...toEditable(this.#shown), ttl: remaining === null ? "" : ttlText(remaining) };
+    this.#begin(new Draft(kind, this.#shown.version, contents));
   }
 
-  #cancel() {
-    if (this.#draft?.kind === "create") return select(null);
-    this.#setDraft(null);
-    this.#focusTitle();
+  /** @param {Draft} draft */
+  #begin(draft) {
+    this.#drafts.add(draft);
+    this.#showDraft();
+    if (draft.kind === "delete") this.#focusTitle();
+    else this.#editor.focus();
+  }
+
+  #discard() {
+    const draft = this.#drafts.open;
+    if (draft && draft.state !== "saving") this.#end(draft, draft.kind === "create" ? null : this.#key);
+  }
+
+  /** @param {Draft} draft @param {string | null} key The key to show next. */
+  #end(draft, key) {
+    this.#drafts.remove(draft);
+    this.#showDraft();
+    select(key);
+    if (key !== null) this.#focusTitle();
   }
 
   /** @param {string | undefined} version */
-  async #save(version) {
-    const change = this.#editor.change();
-    if (version === undefined || !(await this.#write({ ...change, if: version }))) return;
-    select(change.key);
-    this.#focusTitle();
-  }
-
-  async #delete() {
-    if (await this.#write({ key: this.#key, delete: true, if: this.#draft?.version })) select(null);
-  }
-
-  /**
-   * Sends the draft. Returns whether it was applied and the user has not moved on meanwhile.
-   * @param {object} change
-   */
-  async #write(change) {
-    const draft = this.#draft;
-    if (!draft || draft.sending) return false;
-    Object.assign(draft, { sending: true, problem: null });
-    this.#onChange();
-    const { problem } = await request("/v1/kv", { method: "POST", body: { changes: [change] } });
-    Object.assign(draft, { sending: false, problem });
-    for (const resource of [this.#metadata, this.#contents]) resource.reload();
+  async #send(version) {
+    const draft = this.#drafts.open;
+    if (!draft || draft.state === "saving" || version === undefined || !this.#editor.validate()) return;
+    const sent = draft.send(version);
+    this.#showDraft();
+    const isSaved = (await sent) === "saved";
+    for (const resource of [this.#metadata, this.#contents]) {
+      // Until the next response, the old value would seem to have survived the save.
+      if (isSaved && draft.id === this.#key) resource.data = null;
+      resource.reload();
+    }
     this.#onWrite();
-    this.#onChange();
-    if (problem || draft !== this.#draft) return false;
-    this.#setDraft(null);
-    return currentRoute().view === "kv";
+    if (isSaved && draft === this.#drafts.open) this.#end(draft, draft.kind === "delete" ? null : draft.contents.key);
+    else this.#showDraft();
   }
 }
 
@@ -257,26 +235,16 @@ function select(key) {
   navigate(href("kv", { key, new: null }, currentRoute().params));
 }
 
-/**
- * A button that `aria-disabled` disables, which unlike `disabled` lets it keep the focus.
- * @param {string} label
- * @param {() => void} action
- * @param {import("../dom.js").Properties} [properties]
- */
-function button(label, action, properties = {}) {
-  const element = h("button", { "data-id": label, type: "button", ...properties }, label);
-  element.addEventListener("click", (event) => (element.hasAttribute("aria-disabled") ? event.preventDefault() : action()));
-  return element;
+/** @param {StoreState} store */
+function readOnlyNote({ writable, hasToken }) {
+  if (writable !== false) return null;
+  if (hasToken) return h("p", { class: "soft small" }, "Your token may not change this key.");
+  const reason = message("the setting `http_auth` makes this listener read-only without a token");
+  const note = h("p", { class: "soft small" }, ...reason, " Sign in, or use ", h("code", {}, "bruit kv"), " on the agent's host.");
+  return h("div", {}, note, h("div", { class: "row" }, button("Sign in", askForToken)));
 }
 
 /** @param {...(Node | string)} text */
 function warning(...text) {
   return h("p", { class: "problem", role: "alert" }, ...text);
-}
-
-/** @param {Problem} problem @param {Draft["kind"]} kind */
-function problemText({ code, detail }, kind) {
-  if (code === NO_RESPONSE) return ["The agent did not respond, so the change may or may not have been applied."];
-  if (code === CONFLICT && kind === "create") return ["This key already exists. Choose another name, or open it to edit it."];
-  return ["The change was refused. ", ...message(detail)];
 }

@@ -64,11 +64,21 @@ export function dateTime(ms) {
 }
 
 /**
- * Escapes the characters that are invisible or reorder the text around them, so that one name cannot pass for another.
+ * Escapes the characters that are invisible or reorder the text around them, so that one name cannot pass for another. A text of
+ * nothing but spaces is escaped too.
  * @param {string} text
  */
 export function printable(text) {
-  return text.replace(/[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu, (char) => `\\u{${char.charCodeAt(0).toString(16)}}`);
+  const invisible = text.trim() === "" ? /\s/g : /[\p{Cc}\p{Bidi_Control}\u200b\ufeff]/gu;
+  return text.replace(invisible, (char) => `\\u{${char.charCodeAt(0).toString(16)}}`);
+}
+
+/**
+ * Omits the middle of a long key. Similar keys tend to differ at one end.
+ * @param {string} key
+ */
+export function abridged(key) {
+  return key.replace(/^(.{48}).{5,}(.{48})$/su, "$1…$2");
 }
 
 /**

@@ -33,6 +33,10 @@ export class HealthChecks {
     return this.#health.data?.ok === false;
   }
 
+  get isCutOff() {
+    return this.#health.data?.checks.connected === false;
+  }
+
   /** @param {Context} context */
   poll({ online }) {
     this.#health.poll("/v1/health", online);

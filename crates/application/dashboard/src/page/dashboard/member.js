@@ -7,7 +7,7 @@ import { LatestChanges } from "./changes.js";
 import { counted, printable } from "./format.js";
 import { checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, instanceStatus, rank, reasonOf } from "./instances.js";
 import { patch } from "./patch.js";
-import { Resource } from "./resource.js";
+import { isDotSegment, Resource } from "./resource.js";
 import { facts, literal, loadState, statusLabel, tagList, tagWords } from "./widgets.js";
 
 /** @import {Member} from "../types.js" */
@@ -121,14 +121,6 @@ export class MemberDetails {
     const endpoint = this.#state.data?.[0];
     return [loadState(this.#state, context), ...(endpoint ? stateReport(endpoint) : [])];
   }
-}
-
-/**
- * Browsers remove these segments from a path, even if they are percent-encoded.
- * @param {string} name
- */
-function isDotSegment(name) {
-  return name === "." || name === "..";
 }
 
 /** @param {string} text */

@@ -9,6 +9,14 @@ const MIN_INTERVAL_MS = 1_000;
 /** The time after which a failed request is repeated. */
 const RETRY_MS = 2_000;
 
+/**
+ * Browsers remove these segments from a path, even if they are percent-encoded.
+ * @param {string} name
+ */
+export function isDotSegment(name) {
+  return name === "." || name === "..";
+}
+
 /** @template T */
 export class Resource {
   /** The last response. It is kept while the server is unreachable or busy, and dropped on other problems. @type {T | null} */

@@ -8,7 +8,7 @@ import {
   checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, healthyShare, instanceStatus, rank, reasonOf, serviceStatus, total,
 } from "./instances.js";
 import { patch } from "./patch.js";
-import { Resource } from "./resource.js";
+import { isDotSegment, Resource } from "./resource.js";
 import {
   literal, loadState, matching, paginate, placeholder, SearchField, statusLabel, tableArea, tagList, tagWords,
 } from "./widgets.js";
@@ -88,6 +88,12 @@ const INSTANCES = {
   },
 };
 
+/** @param {string | null} service */
+function listingPath(service) {
+  if (!service) return "/v1/overview/services";
+  return isDotSegment(service) ? "/v1/instances" : `/v1/services/${encodeURIComponent(service)}?verbatim=true`;
+}
+
 export class ServicesView {
   /** @type {Resource<ServiceListing>} */
   #listing;
@@ -128,14 +134,14 @@ export class ServicesView {
   /** @param {Context} context @param {boolean} visible */
   poll({ online, me }, visible) {
     const service = this.#params.get("service");
-    const path = service ? `/v1/services/${encodeURIComponent(service)}?verbatim=true` : "/v1/overview/services";
-    this.#listing.poll(visible ? path : null, online);
+    this.#listing.poll(visible ? listingPath(service) : null, online);
     this.#checks.poll(this.#listing.data?.instances?.some(({ node }) => node === me) ? "/v1/checks" : null, online);
   }
 
   /** @param {Context} context */
   render(context) {
-    const [service, { services = [], instances = [] }] = [this.#params.get("service"), this.#listing.data ?? {}];
+    const [service, { services = [], instances: listed = [] }] = [this.#params.get("service"), this.#listing.data ?? {}];
+    const instances = service && isDotSegment(service) ? listed.filter((instance) => instance.service === service) : listed;
     patch(this.#title, ...(service ? [h("a", { href: href("services") }, "Services"), " / ", literal(service)] : ["Services"]));
     patch(this.#history, service ? h("a", { href: href("changes", { service }) }, "Recent changes") : null);
     if (service) {

@@ -2,14 +2,18 @@
 
 import { byId, h } from "../dom.js";
 import { href } from "../route.js";
-import { mayWriteKey } from "../token.js";
+import { askForToken, mayWriteKey } from "../token.js";
 import { EntryDetails } from "./entry.js";
-import { age, counted, dateTime, size } from "./format.js";
+import { abridged, age, counted, dateTime, size } from "./format.js";
 import { patch } from "./patch.js";
 import { Resource } from "./resource.js";
-import { DetailsPane, literal, loadState, message, PAGE_SIZE, pageLink, placeholder, SearchField, tableArea } from "./widgets.js";
+import { textOf } from "./value.js";
+import {
+  button, DetailsPane, literal, loadState, message, PAGE_SIZE, pageLink, placeholder, SearchField, tableArea,
+} from "./widgets.js";
 
 /** @import {Access} from "../token.js" */
+/** @import {Drafts} from "./drafts.js" */
 /** @import {Context, Entry, Listing, Replica} from "./types.js" */
 
 const POLL_MS = 2_000;
@@ -40,13 +44,13 @@ export class StoreView {
   /** Whether the row that had the focus is gone, because the user opened a group or the key was deleted. */
   #hasLostFocus = false;
 
-  /** @param {() => void} onChange */
-  constructor(onChange) {
+  /** @param {Drafts} drafts @param {() => void} onChange */
+  constructor(drafts, onChange) {
     this.#replica = new Resource(POLL_MS, onChange);
     this.#listing = new Resource(POLL_MS, onChange);
     this.#access = new Resource(ACCESS_POLL_MS, onChange);
     const onWrite = () => [this.#replica, this.#listing].forEach((resource) => resource.reload());
-    this.#details = new EntryDetails(onChange, onWrite, () => this.pane.focus());
+    this.#details = new EntryDetails(drafts, onChange, onWrite, () => this.pane.focus());
     const list = h(
       "div",
       { class: "card listing" },
@@ -71,7 +75,7 @@ export class StoreView {
     if (this.#listingPath() !== previousPath) this.#table.scrollTop = 0;
     this.#search.show(this.#prefix);
     const key = params.get("key") || null;
-    this.pane.show(key ?? (params.has("new") ? "" : null), key ?? "New key", this.#url({ key: null, new: null }));
+    this.pane.show(key ?? (params.has("new") ? "" : null), abridged(key ?? "New key"), this.#url({ key: null, new: null }));
     this.#details.show(params);
   }
 
@@ -93,13 +97,14 @@ export class StoreView {
     const [replica, access] = [this.#replica.data, this.#access.data];
     const mayWrite = (/** @type {string | null} */ key) => (access ? mayWriteKey(access, key) : undefined);
     const [writable, hasToken] = [mayWrite(null), Boolean(access?.token)];
-    const reason = hasToken ? "Your token lacks the scope write:kv" : "Only loopback listeners accept changes";
+    const reason = hasToken ? "read-only: your token lacks write:kv" : "read-only without a token";
     const page = this.#listing.data && pageOf(this.#listing.data);
     const canWrite = writable === true && context.online && this.#isReadable();
-    patch(this.#status, ...(replica ? syncState(replica, this.#replica.age(context.now)) : []));
+    patch(this.#status, ...(replica ? syncState(replica, this.#replica.age(context.now), context.isCutOff) : []));
     patch(
       this.#actions,
-      writable === false ? h("span", { class: "pill", title: reason }, "read-only") : null,
+      writable === false ? h("span", { class: "pill" }, reason) : null,
+      writable === false && !hasToken ? button("Sign in", askForToken) : null,
       canWrite ? h("a", { class: "button primary", href: this.#url({ key: null, new: "1" }) }, "New key") : null,
     );
     patch(this.#breadcrumbs, ...this.#prefixLinks());
@@ -107,7 +112,8 @@ export class StoreView {
     this.#renderTable(page?.rows ?? null, context);
     const isKeyWritable = mayWrite(this.#params.get("key") || null);
     const permissions = { writable: isKeyWritable, canWrite: canWrite && isKeyWritable === true, hasToken };
-    this.#details.render(context, { readable: this.#isReadable(), ...permissions });
+    const staleness = context.isCutOff ? "cut off from the other members" : replica?.state === "catching-up" ? "catching up" : null;
+    this.#details.render(context, { readable: this.#isReadable(), staleness, ...permissions });
   }
 
   /** @param {Row[] | null} rows @param {Context} context */
@@ -191,14 +197,15 @@ export class StoreView {
   /** @param {Row} row @param {Context} context */
   #row({ name, entry }, { now }) {
     // A key that ends with the delimiter is listed under itself, and would have an empty label.
-    const label = literal(name.slice(this.#prefix.lastIndexOf(DELIMITER) + 1) || name);
+    const label = literal(abridged(name.slice(this.#prefix.lastIndexOf(DELIMITER) + 1) || name));
     if (!entry) {
       const link = h("a", { class: "folder", href: href("kv", { prefix: name }) }, label);
       return h("tr", { "data-id": name }, h("th", { scope: "row", colspan: 5 }, link));
     }
     const isSelected = name === this.#params.get("key");
     const link = h("a", { href: this.#url({ key: name, new: null }), "aria-current": isSelected ? "true" : null }, label);
-    const preview = entry.value === undefined ? h("i", {}, "binary") : literal(entry.value.replace(/\s+/g, " "));
+    const text = textOf(entry);
+    const preview = text === null ? h("i", {}, "binary") : literal(text.replace(/\s+/g, " ").trim());
     return h(
       "tr",
       { "data-id": name },
@@ -236,10 +243,12 @@ function lastInByteOrder(a, b) {
   return differing >= 0 && x[differing] > (y[differing] ?? -1) ? a : b;
 }
 
-/** @param {Replica} replica @param {number} elapsed The time since it was fetched. */
-function syncState({ state, stage, keys, bytes, max, members, last_comparison_ms }, elapsed) {
-  const tone = stage !== "whole" ? "dead" : state === "synced" ? "alive" : "suspect";
-  const label = h("span", { class: `says ${tone}` }, state.replace("-", " "));
+/** @param {Replica} replica @param {number} elapsed The time since it was fetched. @param {boolean} isCutOff */
+function syncState({ state, stage, keys, bytes, max, members, last_comparison_ms }, elapsed, isCutOff) {
+  // A replica stays `synced` when it loses its peers, because that state only means that it is complete.
+  const text = isCutOff && stage === "whole" ? "cut off" : state.replace("-", " ");
+  const tone = stage !== "whole" ? "dead" : text === "synced" ? "alive" : "suspect";
+  const label = h("span", { class: `says ${tone}` }, text);
   // The size of an incomplete replica is not that of the store.
   if (stage !== "whole") return [label];
   const figures = [counted(keys, "key"), `${size(bytes)} of ${size(max)} used`, counted(members.length + 1, "replica")];

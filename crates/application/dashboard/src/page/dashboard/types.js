@@ -1,6 +1,14 @@
 // The API responses that the dashboard uses. `/v1/openapi.json` describes their fields. This file has no code.
 
-/** @typedef {{ok: boolean, ready: boolean, problems: Record<string, string>, database: string | null}} Health */
+/**
+ * `GET /v1/health`.
+ * @typedef {object} Health
+ * @property {boolean} ok
+ * @property {boolean} ready
+ * @property {Record<string, boolean>} checks
+ * @property {Record<string, string>} problems
+ * @property {string | null} database
+ */
 
 /**
  * `GET /v1/members/{name}/why`.
@@ -111,6 +119,7 @@
  * @property {string} me The agent's name.
  * @property {boolean} partial Whether the agent uses partial membership.
  * @property {boolean} online
+ * @property {boolean} isCutOff Whether the agent has lost contact with the other members.
  * @property {number} now Unix time in milliseconds. It stops while the connection is lost, so that durations stop too.
  * @property {number} agentNow The same moment on the agent's clock, which may differ from the browser's.
  */

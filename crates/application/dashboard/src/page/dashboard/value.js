@@ -5,6 +5,10 @@ import { integer, size } from "./format.js";
 
 /** @import {Entry} from "./types.js" */
 
+/** @typedef {{value?: string, value_base64?: string}} Value A value as the API has it. */
+/** @typedef {"text" | "crlf" | "base64"} Encoding How the contents of a text area map to bytes. */
+/** @typedef {{encoding: Encoding, text: string}} Editable */
+
 /** How much of a value is shown. Laying out 1 MiB would block the page. */
 const MAX_TEXT_CHARS = 16_384;
 const MAX_DUMP_BYTES = 512;
@@ -14,16 +18,22 @@ const DOWNLOAD_URL_LIFETIME_MS = 10_000;
 
 /**
  * Returns the value as text, or null if it is not UTF-8 or has control characters other than tabs and line breaks.
- * @param {Entry} entry
+ * @param {Value} value
  */
-function textOf({ value }) {
+export function textOf({ value }) {
   return value === undefined || /[^\P{Cc}\t\r\n]/u.test(value) ? null : value;
 }
 
-/** @param {Entry} entry */
+/** @param {Value} value */
 function bytesOf({ value, value_base64 = "" }) {
   if (value !== undefined) return new TextEncoder().encode(value);
   return Uint8Array.from(atob(value_base64), (char) => char.charCodeAt(0));
+}
+
+/** @param {Value} a @param {Value} b */
+export function hasSameValue(a, b) {
+  const [x, y] = [bytesOf(a), bytesOf(b)];
+  return x.length === y.length && x.every((byte, i) => byte === y[i]);
 }
 
 /** @param {Uint8Array} bytes */
@@ -71,26 +81,52 @@ export function download(entry) {
   window.setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_URL_LIFETIME_MS);
 }
 
-/** @typedef {"text" | "crlf" | "base64"} Encoding How the contents of a text area map to bytes. */
-
 /**
  * Returns the value in a form that a text area preserves. It turns every line break into LF, so mixed ones need base64.
- * @param {Entry} entry
- * @returns {{encoding: Encoding, text: string}}
+ * @param {Value} value
+ * @returns {Editable}
  */
-export function toEditable(entry) {
-  const text = textOf(entry);
+export function toEditable(value) {
+  const text = textOf(value);
   if (text !== null && !text.includes("\r")) return { encoding: "text", text };
-  if (text !== null && !/\r(?!\n)|(?<!\r)\n/.test(text)) return { encoding: "crlf", text };
-  return { encoding: "base64", text: entry.value_base64 ?? toBase64(bytesOf(entry)) };
+  if (text !== null && !/\r(?!\n)|(?<!\r)\n/.test(text)) return { encoding: "crlf", text: text.replaceAll("\r", "") };
+  return { encoding: "base64", text: value.value_base64 ?? toBase64(bytesOf(value)) };
 }
 
 /**
- * Returns the value field of a change.
- * @param {string} encoding
- * @param {string} text
+ * Returns the value field of a change. Throws unless `isValid`.
+ * @param {Editable} editable
+ * @returns {Value}
  */
-export function fromEditable(encoding, text) {
-  if (encoding === "base64") return { value_base64: text.replace(/\s/g, "") };
+export function fromEditable({ encoding, text }) {
+  // Unlike the API, `atob` accepts white space and missing padding.
+  if (encoding === "base64") return { value_base64: btoa(atob(text)) };
   return { value: encoding === "crlf" ? text.replaceAll("\n", "\r\n") : text };
+}
+
+/** @param {Editable} editable */
+export function isValid(editable) {
+  try {
+    fromEditable(editable);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Returns the value in another encoding, or null if it is not text. Between the two encodings of text, this converts the line
+ * breaks. To and from base64 it keeps every byte, so a value with line breaks gets the encoding of text that has them.
+ * @param {Editable} editable
+ * @param {Encoding} encoding
+ * @returns {Editable | null}
+ */
+export function convert(editable, encoding) {
+  if (encoding !== "base64" && editable.encoding !== "base64") return { encoding, text: editable.text };
+  const bytes = bytesOf(fromEditable(editable));
+  if (encoding === "base64") return { encoding, text: toBase64(bytes) };
+  const value = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);
+  const converted = toEditable({ value });
+  if (converted.encoding === "base64" || !hasSameValue({ value }, fromEditable(editable))) return null;
+  return value.includes("\n") ? converted : { encoding, text: value };
 }

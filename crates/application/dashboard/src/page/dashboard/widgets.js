@@ -42,6 +42,18 @@ export function message(text) {
   return parts.map((part, i) => (i % 2 === 1 ? h("code", {}, part) : part));
 }
 
+/**
+ * A button that `aria-disabled` disables, which unlike `disabled` lets it keep the focus.
+ * @param {string} label
+ * @param {() => void} action
+ * @param {import("../dom.js").Properties} [properties]
+ */
+export function button(label, action, properties = {}) {
+  const element = h("button", { "data-id": label, type: "button", ...properties }, label);
+  element.addEventListener("click", (event) => (element.hasAttribute("aria-disabled") ? event.preventDefault() : action()));
+  return element;
+}
+
 /** @param {string} status @param {string} [text] */
 export function statusLabel(status, text = status) {
   return h("span", { class: `says ${TONES.get(status) ?? status}` }, text);
