@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
 import { jsonLines, lab } from "./bruit.mjs";
 import { frames, illustrate, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
-import { nextFrame, openSettings, press, seek, waitForRuns } from "./lab_helpers.mjs";
+import { nextFrame, openSettings, press, readPanes, seek, waitForRuns } from "./lab_helpers.mjs";
 
 let running, browser;
 before(async () => {
@@ -157,6 +157,15 @@ test("changed settings apply immediately, and the URL reproduces the page", asyn
   }
   assertNoErrors(page);
   assertNoErrors(again);
+});
+
+test("with churn, new nodes do not count as missed", async () => {
+  const page = await ready({ setup: "rumor", nodes: "80", churn: "1%" });
+  await seek(page);
+  const [{ outcome }] = await readPanes(page);
+  assert.match(outcome, /missed\s*\d(\.\d+)?\s*%/);
+  assert.match(outcome, /missed, with new nodes\s*100/);
+  assertNoErrors(page);
 });
 
 test("a root crash, churn and background anti-entropy can be selected", async () => {

@@ -44,6 +44,7 @@ const POINTS_PER_CYCLE = 20;
 /**
  * @typedef {object} Outcome
  * @property {number} residue
+ * @property {number} [final_residue] With churn, the share of all nodes that lack the item at the end.
  * @property {number} traffic
  * @property {number} messages
  * @property {number} [bytes]

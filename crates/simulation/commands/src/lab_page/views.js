@@ -36,7 +36,7 @@ export const VIEWS = {
     states: ["lacks the value", "has the value", ""],
     chart: "states",
     summary: ({ residue, last }) => [
-      residue === 0 ? ["all have the value by", `cycle ${last.toFixed(1)}`] : ["missed", percent(residue)],
+      residue === 0 ? ["reached all in", `cycle ${last.toFixed(1)}`] : ["missed", percent(residue)],
     ],
   },
   detection: {
@@ -98,8 +98,9 @@ function disseminationSummary({ residue, traffic, messages, bytes, origin_copies
 export function summarize(view, trace, isEndless) {
   const { outcome, end } = trace;
   if (!outcome) return [["running", `cycle ${Math.max(0, end / CYCLE)}`]];
-  const ending = !outcome.over ? "stopped" : isEndless && outcome.residue === 0 ? "converged" : "finished";
+  const ending = !outcome.over ? "stopped" : isEndless && (outcome.final_residue ?? outcome.residue) === 0 ? "converged" : "finished";
   const rows = [...view.summary(outcome, trace), ...topologySummary(trace)];
+  if (outcome.final_residue !== undefined) rows.push(["missed, with new nodes", percent(outcome.final_residue)]);
   rows.push([`${ending} after`, count(outcome.cycles, "cycle")]);
   if (ending === "converged" && end / CYCLE > outcome.cycles + 1) rows.push(["later cycles", "not counted"]);
   return rows;
