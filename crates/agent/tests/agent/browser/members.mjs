@@ -164,6 +164,8 @@ test("a read-only agent's charts open on the last minute, without a curve of inf
   await page.click("nav >> text=Cluster");
   await untilText(page, "#view-cluster", /deploy/);
   await page.click("nav >> text=Charts");
+  // The text of a view that is still hidden includes its hidden parts.
+  await page.locator("#view-charts").waitFor();
   assert.equal(await page.innerText("#view-charts [aria-pressed=true]"), "1 min");
   assert.doesNotMatch(await page.innerText("#view-charts"), /infect|This event/);
   await shot(page, "agent-charts");
