@@ -129,6 +129,12 @@ fn dashboard_key_value_browser() {
 
 #[test]
 #[ignore = "needs a browser"]
+fn dashboard_keeps_drafts_and_reports_saves() {
+    run_js_tests("drafts.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
 fn demo_scenes_are_explained() {
     run_js_tests("scenes.mjs");
 }
