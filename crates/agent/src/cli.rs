@@ -36,7 +36,9 @@ pub(crate) use decode::DecodeOptions;
 pub(crate) use event::{EventCommand, EventOptions};
 pub(crate) use handle::{EventFilter, HandleOptions, MAX_QUEUE, MemberEvent};
 pub(crate) use keys::{Keys, RotateOptions};
-pub(crate) use kv::{AckOptions, Conversions, KvCommand, PurgeOptions, WriteOptions};
+pub(crate) use kv::{
+    AckOptions, Conversions, KvCommand, MirrorOptions, PurgeOptions, WriteOptions,
+};
 pub(crate) use members::MemberFilter;
 pub(crate) use observe::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 pub(crate) use query::QueryCommand;

@@ -49,6 +49,7 @@ use bruit_api::service::Instances;
 use bruit_api::tags::TagPatch;
 use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::{listing, redact};
+use credentials::{Credentials, TOKEN_OPTIONS};
 use follow::Followed;
 use http::{Reply, Socket, decode};
 use serde::Serialize;
@@ -192,7 +193,12 @@ pub(crate) fn handle(
 
 /// Runs a `bruit kv` command.
 pub(crate) fn kv(command: &KvCommand, agent: Option<String>, format: Output) -> Result<ExitCode> {
-    with_cluster(agent, format.lines(), async |agent| kv::run(command, agent, format).await)
+    let run = async |agent: Option<&str>| kv::run(command, agent, format).await;
+    match command {
+        // It logs the cause itself, for either of its agents.
+        KvCommand::Mirror(_) => with_agent(agent, run),
+        _ => with_cluster(agent, format.lines(), run),
+    }
 }
 
 /// Runs `bruit keys ls --cluster`.
@@ -259,7 +265,7 @@ fn with_agent(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.spawn(crate::reaper::run());
     let result =
-        credentials::check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
+        Credentials::own().check_flags().and_then(|()| runtime.block_on(command(agent.as_deref())));
     let result =
         result.map_err(|failure| runtime.block_on(verify_blame(failure, agent.as_deref())));
     // Dropping the runtime would wait for a DNS lookup that has already timed out.
@@ -493,7 +499,7 @@ fn error_response(reply: &Reply) -> Failure {
     let is_unknown_route = status == 405 || cause == ProblemCode::NoSuchRoute;
     let hint = match status {
         _ if is_unknown_route || is_unknown_parameter => format!("; {AGENT_TOO_OLD}"),
-        401 => "; give it with --token-file, BRUIT_TOKEN_FILE or BRUIT_TOKEN".into(),
+        401 => format!("; give it with {TOKEN_OPTIONS}"),
         _ => String::new(),
     };
     let detail =

@@ -3,12 +3,14 @@
 //! A socket directory that the user cannot read may still contain an agent, so it is reported as
 //! denied, not as empty.
 
-use super::http::{LIVENESS_TIMEOUT, Socket, with_timeout};
-use super::{Failure, credentials, tls};
+use super::credentials::Credentials;
+use super::http::{Authorization, LIVENESS_TIMEOUT, Socket, with_timeout};
+use super::{Failure, tls};
 use crate::exit;
 use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 
 /// The remedy that is appended to permission errors.
@@ -17,6 +19,8 @@ const PERMISSION_REMEDY: &str =
 /// The remedy if no agent is running.
 const START_REMEDY: &str =
     "start one with `bruit agent`, or see `systemctl status bruit` if it should run as a service";
+/// The timeout of a connection to another cluster, and of its handshake. Its link may be congested.
+const OTHER_CLUSTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Connects to the agent with the given name, socket path, address or URL, or with `None` to the
 /// only running agent. The user's own agents take precedence over system-wide ones.
@@ -27,7 +31,9 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
                 .map_err(|why| Failure::new(exit::USAGE, format!("--agent {url}: {why}")))?
             {
                 Target::Tcp(address) => connect_tcp(&address).await,
-                Target::Tls(address) => connect_tls(&address).await,
+                Target::Tls(address) => {
+                    connect_tls(&address, Credentials::own(), LIVENESS_TIMEOUT).await
+                }
                 Target::Unix(path) => connect(path).await,
             }
         }
@@ -43,6 +49,26 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
             Err(denied) => Err(denied),
         },
         None => only_agent().await,
+    }
+}
+
+/// Connects to an agent of another cluster. Plaintext stays on this host, also without a token.
+pub(super) async fn other_cluster(
+    url: &str,
+    credentials: &'static Credentials,
+) -> Result<Socket, Failure> {
+    match parse_url(url).map_err(|why| Failure::new(exit::USAGE, why))? {
+        Target::Tls(address) => connect_tls(&address, credentials, OTHER_CLUSTER_TIMEOUT).await,
+        Target::Unix(path) => connect(path).await,
+        Target::Tcp(address) => {
+            let stream = open_tcp(&address, OTHER_CLUSTER_TIMEOUT).await?;
+            if !is_loopback(&address, &stream)? {
+                let text = format!("plaintext is refused beyond loopback: use https://{address}");
+                return Err(Failure::new(exit::USAGE, text));
+            }
+            let authorization = Authorization::of(credentials)?;
+            Ok(Socket::new(&address, &address, stream).with_authorization(authorization))
+        }
     }
 }
 
@@ -161,11 +187,9 @@ async fn connect(path: &Path) -> Result<Socket, Failure> {
 }
 
 async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
-    let authorization = credentials::authorization()?;
-    let stream = open_tcp(address).await?;
-    // A name may resolve to any address, so the connection itself is checked.
-    let peer = stream.peer_addr().map_err(|e| connect_failure(address, &e))?;
-    if authorization.is_some() && !peer.ip().to_canonical().is_loopback() {
+    let authorization = Authorization::of(Credentials::own())?;
+    let stream = open_tcp(address, LIVENESS_TIMEOUT).await?;
+    if authorization.is_some() && !is_loopback(address, &stream)? {
         let text = format!(
             "refusing to send the token to {address} without TLS: use --agent https://{address}, \
              or unset the token"
@@ -175,27 +199,36 @@ async fn connect_tcp(address: &str) -> Result<Socket, Failure> {
     Ok(Socket::new(address, address, stream).with_authorization(authorization))
 }
 
-async fn connect_tls(address: &str) -> Result<Socket, Failure> {
-    let authorization = credentials::authorization()?;
+/// A name may resolve to any address, so the connection itself is checked.
+fn is_loopback(address: &str, stream: &TcpStream) -> Result<bool, Failure> {
+    let peer = stream.peer_addr().map_err(|e| connect_failure(address, &e))?;
+    Ok(peer.ip().to_canonical().is_loopback())
+}
+
+async fn connect_tls(
+    address: &str,
+    credentials: &'static Credentials,
+    limit: Duration,
+) -> Result<Socket, Failure> {
+    let authorization = Authorization::of(credentials)?;
     let endpoint = format!("https://{address}");
-    let stream = open_tcp(address).await?;
+    let stream = open_tcp(address, limit).await?;
     // Otherwise the first request would wait for the delayed ACK of the handshake.
     stream.set_nodelay(true).map_err(|e| connect_failure(address, &e))?;
     let stream = with_timeout(
-        LIVENESS_TIMEOUT,
+        limit,
         &endpoint,
         "the request was not sent",
-        tls::connect(address, stream),
+        tls::connect(address, stream, credentials),
     )
     .await?;
     Ok(Socket::new(&endpoint, address, stream).with_authorization(authorization))
 }
 
-async fn open_tcp(address: &str) -> Result<TcpStream, Failure> {
+async fn open_tcp(address: &str, limit: Duration) -> Result<TcpStream, Failure> {
     let stream =
         async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
-    let stream =
-        with_timeout(LIVENESS_TIMEOUT, address, "the request was not sent", stream).await?;
+    let stream = with_timeout(limit, address, "the request was not sent", stream).await?;
     let _ = bruit_http::keep_alive(&stream);
     Ok(stream)
 }

@@ -1,6 +1,7 @@
 //! A minimal HTTP client.
 
-use super::{Failure, HEALTH_PATH, Request, credentials, searching};
+use super::credentials::Credentials;
+use super::{Failure, HEALTH_PATH, Request, searching};
 use crate::client::AGENT_STOPPED;
 use crate::exit;
 use bruit_api::access::STREAM_DENIED;
@@ -29,7 +30,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 const BUSY_TIMEOUT: Duration = Duration::from_secs(45);
 /// The pause between those attempts, which the agent asks for with `Retry-After`.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
-/// The read timeout of an event stream. An idle stream has a keep-alive comment every 15 s, so this
+/// The read timeout of an event stream. An idle stream has a keep-alive every 15 s, so this
 /// allows for two late ones.
 pub(super) const STREAM_READ_TIMEOUT: Duration = Duration::from_secs(40);
 /// The maximum size of a response, in bytes: enough for 100,000 members of 600 bytes each.
@@ -43,8 +44,26 @@ pub(super) struct Socket {
     /// The agent's address or socket path, for error messages.
     endpoint: String,
     host: String,
-    authorization: Option<HeaderValue>,
+    authorization: Option<Authorization>,
     stream: Box<dyn Io>,
+}
+
+/// The `Authorization` header of a connection, and where it came from.
+pub(super) struct Authorization {
+    header: HeaderValue,
+    credentials: &'static Credentials,
+}
+
+impl Authorization {
+    /// Reads the current token, if there is one.
+    pub(super) fn of(credentials: &'static Credentials) -> Result<Option<Authorization>, Failure> {
+        Ok(credentials.authorization()?.map(|header| Authorization { header, credentials }))
+    }
+
+    /// Returns whether the token's file now holds another.
+    fn is_replaced(&self) -> bool {
+        self.credentials.authorization().is_ok_and(|now| now.as_ref() != Some(&self.header))
+    }
 }
 
 /// A byte stream over TCP or a Unix socket.
@@ -117,7 +136,7 @@ impl Socket {
     }
 
     /// Sets the `Authorization` header of all requests.
-    pub(super) fn with_authorization(self, authorization: Option<HeaderValue>) -> Socket {
+    pub(super) fn with_authorization(self, authorization: Option<Authorization>) -> Socket {
         Socket { authorization, ..self }
     }
 
@@ -145,37 +164,7 @@ impl Socket {
         request: &Request,
         after: Option<&str>,
     ) -> Result<EventStream, Failure> {
-        let endpoint = self.endpoint.clone();
-        let mut connection = self.into_checked_connection().await?;
-        let response = connection.send(request, after);
-        let response = with_timeout(
-            REQUEST_TIMEOUT,
-            &endpoint,
-            "the request may or may not have been applied",
-            response,
-        )
-        .await?;
-        let status = response.status();
-        if !status.is_success() {
-            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES)
-                .collect()
-                .await
-                .map(|body| body.to_bytes());
-            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-            let value = value.ok_or_else(|| foreign_response(&endpoint, status.as_u16()))?;
-            let reply =
-                connection.unless_token_replaced(Reply { status: status.as_u16(), value })?;
-            return Err(super::error_response(&reply));
-        }
-        let authorization = connection.authorization;
-        Ok(EventStream {
-            endpoint,
-            authorization,
-            body: response.into_body(),
-            buffer: Vec::new(),
-            scanned: 0,
-            last_id: None,
-        })
+        self.into_checked_connection().await?.into_stream(request, after).await
     }
 
     /// Returns a connection for requests that do no harm if a stalled agent applies them late.
@@ -208,11 +197,48 @@ impl Socket {
 pub(super) struct Connection {
     endpoint: String,
     host: String,
-    authorization: Option<HeaderValue>,
+    authorization: Option<Authorization>,
     sender: SendRequest<Full<Bytes>>,
 }
 
 impl Connection {
+    /// Sends a request whose response is a stream of server-sent events.
+    pub(super) async fn into_stream(
+        mut self,
+        request: &Request,
+        after: Option<&str>,
+    ) -> Result<EventStream, Failure> {
+        let endpoint = self.endpoint.clone();
+        let response = self.send(request, after);
+        let response = with_timeout(
+            REQUEST_TIMEOUT,
+            &endpoint,
+            "the request may or may not have been applied",
+            response,
+        )
+        .await?;
+        let status = response.status();
+        if !status.is_success() {
+            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES)
+                .collect()
+                .await
+                .map(|body| body.to_bytes());
+            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+            let value = value.ok_or_else(|| foreign_response(&endpoint, status.as_u16()))?;
+            let reply = self.unless_token_replaced(Reply { status: status.as_u16(), value })?;
+            return Err(super::error_response(&reply));
+        }
+        let authorization = self.authorization;
+        Ok(EventStream {
+            endpoint,
+            authorization,
+            body: response.into_body(),
+            buffer: Vec::new(),
+            scanned: 0,
+            last_id: None,
+        })
+    }
+
     /// Sends a request, and repeats a read that the agent is too busy for.
     pub(super) async fn request(&mut self, request: &Request) -> Result<Reply, Failure> {
         Ok(self.request_as(request).await?.unwrap_or_else(identity))
@@ -271,7 +297,7 @@ impl Connection {
     /// outlast.
     fn unless_token_replaced(&self, reply: Reply) -> Result<Reply, Failure> {
         if [401, 403].contains(&reply.status)
-            && credentials::is_replaced(self.authorization.as_ref())
+            && self.authorization.as_ref().is_some_and(Authorization::is_replaced)
         {
             return Err(Failure { is_permanent: false, ..super::error_response(&reply) });
         }
@@ -315,7 +341,7 @@ impl Connection {
             builder = builder.header("last-event-id", id);
         }
         if let Some(authorization) = &self.authorization {
-            builder = builder.header(header::AUTHORIZATION, authorization);
+            builder = builder.header(header::AUTHORIZATION, &authorization.header);
         }
         let request = builder
             .method(request.method)
@@ -368,7 +394,7 @@ fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
 pub(super) struct EventStream {
     endpoint: String,
     /// The header with which the stream was opened.
-    authorization: Option<HeaderValue>,
+    authorization: Option<Authorization>,
     body: Incoming,
     buffer: Vec<u8>,
     /// The length of the prefix of `buffer` that is known to contain no event terminator.
@@ -402,7 +428,8 @@ impl EventStream {
                         "the agent has ended the stream: {}",
                         super::print::sanitize(reason)
                     );
-                    let is_permanent = !credentials::is_replaced(self.authorization.as_ref());
+                    let is_permanent =
+                        !self.authorization.as_ref().is_some_and(Authorization::is_replaced);
                     return Err(Failure { code: exit::DENIED, text, is_permanent });
                 }
                 if let Some(id) = field(&event, "id:") {

@@ -171,7 +171,7 @@ fn take_supervisor() -> io::Result<UnixStream> {
     // Both lead to the agent's key.
     command.env_remove("BRUIT_KEY_FILE").env_remove("BRUIT_CONFIG");
     // A command that prints its environment must not reveal the token.
-    command.env_remove(credentials::TOKEN).envs(credentials::environment());
+    command.env_remove(credentials::TOKEN).envs(credentials::Credentials::own().environment());
     let (ours, theirs) = UnixStream::pair()?;
     command.stdin(OwnedFd::from(theirs.into_std()?)).spawn()?;
     Ok(ours)

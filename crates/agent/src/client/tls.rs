@@ -1,6 +1,7 @@
 //! The client's side of TLS.
 
-use super::{Failure, credentials};
+use super::Failure;
+use super::credentials::{CA_OPTIONS, Credentials};
 use crate::exit;
 use bruit_tls::{Refusal, Verifier};
 use rustls::pki_types::ServerName;
@@ -14,6 +15,7 @@ use tokio_rustls::client::TlsStream;
 pub(super) async fn connect(
     address: &str,
     stream: TcpStream,
+    credentials: &Credentials,
 ) -> Result<TlsStream<TcpStream>, Failure> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     // An IPv6 address may have a zone.
@@ -21,7 +23,7 @@ pub(super) async fn connect(
         ServerName::try_from(host.split('%').next().unwrap_or(host).to_owned()).map_err(|_| {
             Failure::new(exit::USAGE, format!("{host} is not a valid name for a TLS server"))
         })?;
-    let config = Verifier::with_system_roots(credentials::trusted_certificates()?)
+    let config = Verifier::with_system_roots(credentials.trusted_certificates()?)
         .client()
         .with_no_client_auth();
     TlsConnector::from(Arc::new(config))
@@ -35,8 +37,8 @@ fn handshake_failure(address: &str, error: &io::Error) -> Failure {
     if let Some(refusal) = cause.and_then(Refusal::of) {
         let why = super::print::sanitize(&bruit_http::abridge(&refusal.to_string()));
         let remedy = match (refusal == &Refusal::UnknownIssuer).then(bruit_tls::load_system_roots) {
-            Some(Ok(())) => ": give the CA's certificate with --ca-file or BRUIT_CA_FILE".into(),
-            Some(Err(error)) => format!("; {error}; mend that, or give --ca-file"),
+            Some(Ok(())) => format!(": give the CA's certificate with {CA_OPTIONS}"),
+            Some(Err(error)) => format!("; {error}; mend that, or give {CA_OPTIONS}"),
             None => String::new(),
         };
         return Failure::permanent(

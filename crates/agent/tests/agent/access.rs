@@ -4,6 +4,7 @@ mod chain;
 mod client;
 mod consul;
 mod encodings;
+mod mirror;
 mod openssl;
 mod reload;
 mod scopes;

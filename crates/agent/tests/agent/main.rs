@@ -40,6 +40,7 @@ mod kv;
 mod kv_faults;
 mod kv_http;
 mod kv_import;
+mod kv_mirror;
 mod kv_purge;
 mod kv_sync;
 mod lab_memory;

@@ -244,6 +244,7 @@ pages! {
     dns "docs/dns.md" 24 ("needs dig")
     http_api "docs/reference/http-api.md" 7 ("needs curl")
     access "docs/access.md" 25 ("needs curl and openssl")
+    sites "docs/sites.md" 32 ("needs openssl")
     simulator "docs/reference/simulator.md" 8
     invariants "crates/simulation/lab/INVARIANTS.md" 16
     wire "docs/internals/wire.md" 18

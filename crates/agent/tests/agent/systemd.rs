@@ -79,6 +79,8 @@ pub(crate) const HANDLER_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-handle@.service");
 const CHECK_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-check@.service");
+const MIRROR_UNIT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-mirror@.service");
 const WATCH_UNIT: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../contrib/systemd/bruit-watch@.service");
 
@@ -176,6 +178,7 @@ fn units_pass_systemd_analyze() {
         (HANDLER_UNIT, "bruit-handle@deploy.service"),
         (CHECK_UNIT, "bruit-check@disk.service"),
         (WATCH_UNIT, "bruit-watch@colour.service"),
+        (MIRROR_UNIT, "bruit-mirror@prices.service"),
     ]
     .map(|(unit, name)| {
         let text = std::fs::read_to_string(unit).expect("the unit");

@@ -13,6 +13,8 @@ use std::sync::LazyLock;
 /// The declaration of a route whose handler checks each key that it writes against the token's
 /// prefixes.
 pub(crate) const PER_KEY: &str = "write:kv:{key}";
+/// The same for the keys and prefixes that a handler reads.
+pub(crate) const READ_PER_KEY: &str = "read:kv:{key}";
 
 /// The start of the comment with which the agent ends an event stream that is no longer allowed.
 /// The reason follows it.
@@ -23,6 +25,8 @@ pub const STREAM_DENIED: &str = ": denied: ";
 pub enum Scope {
     /// `read`: all cluster data, and the metrics.
     Read,
+    /// `read:kv:PREFIX`: the keys that start with the prefix. `read:kv` is the empty prefix.
+    ReadKv(String),
     /// `write`: the three scopes below.
     Write,
     /// `write:kv:PREFIX`: the keys that start with the prefix. `write:kv` is the empty prefix.
@@ -46,8 +50,9 @@ pub enum Scope {
 
 impl Scope {
     /// Every scope that has no prefix.
-    pub const ALL: [Scope; 10] = [
+    pub const ALL: [Scope; 11] = [
         Scope::Read,
+        Scope::ReadKv(String::new()),
         Scope::Write,
         Scope::WriteKv(String::new()),
         Scope::WriteState,
@@ -63,9 +68,11 @@ impl Scope {
     pub fn includes(&self, other: &Scope) -> bool {
         match (self, other) {
             (Scope::Admin, _)
+            | (Scope::Read, Scope::ReadKv(_))
             | (Scope::Write, Scope::WriteKv(_) | Scope::WriteState | Scope::WriteServices)
             | (Scope::Execute, Scope::ExecuteEvents | Scope::ExecuteQueries) => true,
-            (Scope::WriteKv(prefix), Scope::WriteKv(key)) => key.starts_with(prefix),
+            (Scope::ReadKv(prefix), Scope::ReadKv(key))
+            | (Scope::WriteKv(prefix), Scope::WriteKv(key)) => key.starts_with(prefix),
             _ => self == other,
         }
     }
@@ -75,6 +82,8 @@ impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Scope::Read => "read",
+            Scope::ReadKv(prefix) if prefix.is_empty() => "read:kv",
+            Scope::ReadKv(prefix) => return write!(f, "read:kv:{prefix}"),
             Scope::Write => "write",
             Scope::WriteKv(prefix) if prefix.is_empty() => "write:kv",
             Scope::WriteKv(prefix) => return write!(f, "write:kv:{prefix}"),
@@ -93,19 +102,25 @@ impl FromStr for Scope {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Scope, String> {
-        match text.strip_prefix("write:kv:") {
+        let with_prefix: fn(String) -> Scope =
+            if text.starts_with("read:") { Scope::ReadKv } else { Scope::WriteKv };
+        let all_keys = with_prefix(String::new());
+        match text.strip_prefix(&format!("{all_keys}:")) {
             // Most likely an unset variable in a template, which must not grant every key.
-            Some("") => Err("the scope `write:kv:` has an empty prefix: write `write:kv` for all \
-                             keys"
-                .into()),
+            Some("") => Err(format!(
+                "the scope `{text}` has an empty prefix: write `{all_keys}` for all keys"
+            )),
             Some(prefix) if prefix.ends_with('*') => Err(format!(
                 "the scope `{text}` ends with `*`, but a prefix is not a pattern: remove the `*`"
             )),
-            Some(prefix) => Ok(Scope::WriteKv(prefix.into())),
+            Some(prefix) => Ok(with_prefix(prefix.into())),
             None => {
                 Scope::ALL.into_iter().find(|scope| scope.to_string() == text).ok_or_else(|| {
                     let known = Scope::ALL.map(|scope| scope.to_string()).join(", ");
-                    format!("unknown scope `{text}`: expected one of {known}, or write:kv:PREFIX")
+                    format!(
+                        "unknown scope `{text}`: expected one of {known}, read:kv:PREFIX or \
+                         write:kv:PREFIX"
+                    )
                 })
             }
         }
@@ -119,8 +134,9 @@ pub enum Requirement {
     Public,
     /// A token with this scope.
     Scope(Scope),
-    /// A token that may write some keys. The handler checks each key.
-    PerKey,
+    /// A token that has this scope, which is for all keys, for at least some of them. The handler
+    /// checks each key.
+    PerKey(Scope),
 }
 
 /// The part of the OpenAPI document that declares the scopes.
@@ -143,7 +159,9 @@ impl Declaration {
     fn requirement(&self) -> Option<Requirement> {
         match self.security.as_deref()? {
             [] => Some(Requirement::Public),
-            [Security { bearer: [scope] }] if scope == PER_KEY => Some(Requirement::PerKey),
+            [Security { bearer: [scope] }] if [PER_KEY, READ_PER_KEY].contains(&&**scope) => {
+                scope.trim_end_matches(":{key}").parse().ok().map(Requirement::PerKey)
+            }
             [Security { bearer: [scope] }] => scope.parse().ok().map(Requirement::Scope),
             _ => None,
         }
@@ -175,6 +193,8 @@ mod tests {
         for (held, needed) in [
             ("admin", "read"),
             ("admin", "admin:tags"),
+            ("read", "read:kv"),
+            ("read:kv:a/", "read:kv:a/b"),
             ("write", "write:kv:a"),
             ("write:kv", "write:kv:a"),
             ("write:kv:a/", "write:kv:a/b"),
@@ -183,6 +203,8 @@ mod tests {
         }
         for (one, other) in [
             ("write", "read"),
+            ("write:kv:a/", "read:kv:a/"),
+            ("read:kv:a/", "read:kv:ab"),
             ("write", "admin:tags"),
             ("execute", "write"),
             ("write:state", "write:kv:state/"),
@@ -195,7 +217,7 @@ mod tests {
     #[test]
     fn misspelt_scope_is_refused() {
         for text in
-            ["", "reed", "Read", "write:", "write:kv:", "write:kv:app/*", "write:app/", "read:kv"]
+            ["", "reed", "Read", "write:", "write:kv:", "write:kv:app/*", "write:app/", "read:kv:"]
         {
             assert!(text.parse::<Scope>().is_err(), "{text}");
         }

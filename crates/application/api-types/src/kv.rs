@@ -1,13 +1,14 @@
 //! The key-value store.
 
 use crate::bytes;
+use crate::mirror::Replica;
 #[cfg(test)]
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The query of a listing.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ListQuery {
@@ -330,6 +331,9 @@ pub struct WatchQuery {
     pub from: Option<String>,
     /// Truncate each value to this many bytes.
     pub cut: Option<usize>,
+    /// Send a `replica` event at the start, as each keep-alive, and before the first change that
+    /// follows a change of the cluster's id or of the replica's readiness.
+    pub replica: bool,
 }
 
 keywords! {
@@ -339,6 +343,7 @@ keywords! {
         Gone = "gone",
         Gap = "gap",
         CaughtUp = "caught",
+        Replica = "replica",
     }
 }
 
@@ -383,6 +388,9 @@ pub struct WatchEvent {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("x-nullable" = true)))]
     pub via: Option<Option<String>>,
+    /// Only in a `replica` event: the replica that sends the stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replica: Option<Replica>,
 }
 
 impl Change {
@@ -449,6 +457,7 @@ impl WatchEvent {
             at_ms: Some(at_ms),
             left_ms: Some(left_ms),
             via: Some(via),
+            replica: None,
         }
     }
 }
@@ -457,7 +466,7 @@ impl WatchEvent {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/kv")
-            .scope("read")
+            .read_scope_per_key()
             .summary(
                 "List one page of keys and their values, in byte order. A page may be short; \
                  continue until one is empty.",
@@ -471,6 +480,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  values in total. `ack` and `wait` may be in the query or the body.",
             )
             .query::<AckQuery>()
+            .query::<crate::mirror::DifferenceQuery>()
             .body::<Batch>()
             .json::<Written>("The new version, and the number of replicas that stored the write."),
         Operation::new("delete", "/v1/kv")
@@ -484,7 +494,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<AckQuery>()
             .json::<Deleted>("How many keys were deleted."),
         Operation::new("get", "/v1/kv/{key}")
-            .scope("read")
+            .read_scope_per_key()
             .summary("Get the value of a key. Its version is returned as the ETag.")
             .path("key", "The key. Slashes need not be escaped.")
             .query::<GetQuery>()
@@ -545,10 +555,10 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<ReplicaStatus>("The status of the local replica."),
         Operation::new("get", "/v1/database/stream")
-            .scope("read")
+            .read_scope_per_key()
             .summary(
-                "Watch keys for changes, as server-sent events whose ids are cursors. Like any \
-                 read, returns 503 on a node that is not synced.",
+                "Watch keys for changes, as server-sent events whose ids are cursors. Keep-alives \
+                 advance the cursor. Like any read, returns 503 on a node that is not synced.",
             )
             .query::<WatchQuery>()
             .stream::<WatchEvent>(),

@@ -22,6 +22,7 @@ const FEATURES: &[fn() -> Vec<Operation>] = &[
     crate::health::operations,
     crate::history::operations,
     crate::kv::operations,
+    crate::mirror::operations,
     crate::purge::operations,
     crate::membership::operations,
     crate::observer::operations,

@@ -102,8 +102,10 @@ impl Route {
         match (&self.requirement, &self.pattern) {
             (Some(Requirement::Public), _) => Ok(()),
             (Some(Requirement::Scope(scope)), _) => caller.require(scope),
-            (Some(Requirement::PerKey), _) if key_scopes(caller).next().is_some() => Ok(()),
-            (Some(Requirement::PerKey), _) => caller.require(&Scope::WriteKv(String::new())),
+            (Some(Requirement::PerKey(all_keys)), _) => match key_scopes(caller, all_keys).next() {
+                Some(_) => Ok(()),
+                None => caller.require(all_keys),
+            },
             // The response is 404.
             (None, None) => Ok(()),
             (None, Some(pattern)) => {
@@ -255,8 +257,8 @@ impl Attempt {
             Some(Requirement::Scope(scope)) => {
                 format!("this request needs a token with the scope `{scope}`")
             }
-            Some(Requirement::PerKey) => {
-                "this request needs a token with the scope `write:kv`, or a prefix of it".into()
+            Some(Requirement::PerKey(all_keys)) => {
+                format!("this request needs a token with the scope `{all_keys}`, or a prefix of it")
             }
             Some(Requirement::Public) | None => "this request needs a token".into(),
         };
@@ -278,24 +280,26 @@ impl Attempt {
         }
     }
 
-    /// Only the handler knows which keys a request writes, so the token must keep all of its
+    /// Only the handler knows which keys a request concerns, so the token must keep all of its
     /// prefixes.
     fn check_prefixes(&self, before: &Caller, now: &Caller) -> Result<(), Problem> {
         if matches!(now, Caller::Token { .. })
-            && self.route.requirement == Some(Requirement::PerKey)
+            && let Some(Requirement::PerKey(all_keys)) = &self.route.requirement
         {
-            key_scopes(before).try_for_each(|scope| now.require(&scope))?;
+            key_scopes(before, all_keys).try_for_each(|scope| now.require(scope))?;
         }
         Ok(())
     }
 }
 
-/// Returns the scopes of the keys that a caller's token may write.
-fn key_scopes(caller: &Caller) -> impl Iterator<Item = Scope> {
-    let all_keys = Scope::WriteKv(String::new());
-    caller.scopes().into_iter().flatten().filter_map(move |scope| match scope {
-        Scope::WriteKv(_) => Some(scope.clone()),
-        _ => scope.includes(&all_keys).then(|| all_keys.clone()),
+/// Returns the parts of the scope `all_keys` that a caller has.
+fn key_scopes<'a>(caller: &'a Caller, all_keys: &'a Scope) -> impl Iterator<Item = &'a Scope> {
+    caller.scopes().into_iter().flatten().filter_map(move |scope| {
+        if scope.includes(all_keys) {
+            Some(all_keys)
+        } else {
+            all_keys.includes(scope).then_some(scope)
+        }
     })
 }
 

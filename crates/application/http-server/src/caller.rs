@@ -81,7 +81,7 @@ impl Caller {
     /// checks of its origin and scope.
     pub fn may_write(&self) -> bool {
         match self.scopes() {
-            Some(scopes) => scopes.iter().any(|scope| *scope != Scope::Read),
+            Some(scopes) => scopes.iter().any(|scope| !Scope::Read.includes(scope)),
             None => matches!(
                 self,
                 Caller::Process { trusted: true, .. } | Caller::Network { loopback: true, .. }
@@ -155,6 +155,14 @@ impl Caller {
     /// Returns a 403 problem that names the scope.
     pub fn require_key(&self, key: &str) -> Result<(), Problem> {
         self.require(&Scope::WriteKv(key.into()))
+    }
+
+    /// Checks that the caller may read the key `key`, or all keys that start with it.
+    ///
+    /// # Errors
+    /// Returns a 403 problem that names the scope.
+    pub fn require_readable(&self, key: &str) -> Result<(), Problem> {
+        self.require(&Scope::ReadKv(key.into()))
     }
 
     /// Checks what the connection alone decides about `request`.

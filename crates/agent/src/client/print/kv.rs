@@ -138,7 +138,7 @@ pub(in crate::client) fn change(event: &WatchEvent) -> String {
         WatchKind::CaughtUp => {
             "caught up: the snapshot is complete, and live changes follow".into()
         }
-        WatchKind::Other(kind) => sanitize(kind),
+        kind @ (WatchKind::Replica | WatchKind::Other(_)) => sanitize(kind.as_str()),
     }
 }
 

@@ -14,8 +14,11 @@ pub(super) fn token_name(scope: &str) -> String {
 
 /// Returns a site with a token for each scope, and the scopes. It rejects the token `unknown`.
 pub(super) fn site_with_every_scope() -> (Site, Vec<String>) {
-    let scopes: Vec<String> =
-        Scope::ALL.iter().map(ToString::to_string).chain(["write:kv:app/".into()]).collect();
+    let scopes: Vec<String> = Scope::ALL
+        .iter()
+        .map(ToString::to_string)
+        .chain(["read:kv:app/", "write:kv:app/"].map(String::from))
+        .collect();
     let site = Site::new(&[]);
     site.configure(
         &scopes.iter().map(|scope| site.generate(&token_name(scope), scope)).collect::<String>(),
@@ -28,6 +31,7 @@ pub(super) fn site_with_every_scope() -> (Site, Vec<String>) {
 fn holders(declared: &str) -> &'static [&'static str] {
     match declared {
         "read" => &["read"],
+        "read:kv:{key}" => &["read", "read:kv", "read:kv:app/"],
         "write:kv:{key}" => &["write", "write:kv", "write:kv:app/"],
         "write:state" => &["write", "write:state"],
         "write:services" => &["write", "write:services"],
@@ -134,7 +138,7 @@ fn prefix_holds_on_every_path_that_writes() {
         (r#"PUT /v1/state/namespaces/app%2Fx/key {"value":"2"}"#, "write:kv:state/app%2Fx/key"),
         ("DELETE /v1/state/namespaces/other/key", "write:kv:state/other/key"),
         ("PUT /v1/kv/state/other/key 2", "write:kv:state/other/key"),
-        ("GET /v1/kv/app/old", "read"),
+        ("GET /v1/kv/app/old", "read:kv"),
     ];
     for ((request, scope), (status, body)) in
         refused.iter().zip(site.curl(Some("app"), &refused.map(|case| case.0)))

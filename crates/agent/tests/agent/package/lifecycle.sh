@@ -84,7 +84,7 @@ package --install /tmp/bruit.deb
 
 # Removal stops the services, and keeps the settings and the drop-in.
 package --remove bruit
-[[ $(requests) == "stop bruit-handle@*.service bruit-check@*.service bruit-watch@*.service bruit.service" ]]
+[[ $(requests) == "stop bruit-handle@*.service bruit-check@*.service bruit-watch@*.service bruit-mirror@*.service bruit.service" ]]
 kill "$agent"
 wait "$agent"
 [[ ! -e /usr/bin/bruit && -e /etc/bruit/bruit.toml && -s $drop_in ]]

@@ -1,7 +1,7 @@
 //! The description of one route.
 
 use super::{close, narrow};
-use crate::access::{PER_KEY, Scope};
+use crate::access::{PER_KEY, READ_PER_KEY, Scope};
 use crate::problem::ProblemDetails;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
@@ -77,6 +77,11 @@ impl Operation {
     /// Declares that the handler checks each key that it writes against the token's prefixes.
     pub(crate) fn scope_per_key(self) -> Operation {
         self.scope(PER_KEY)
+    }
+
+    /// Declares that the handler checks each key or prefix that it reads in the same way.
+    pub(crate) fn read_scope_per_key(self) -> Operation {
+        self.scope(READ_PER_KEY)
     }
 
     /// Declares that the route carries no cluster data, and needs no token.

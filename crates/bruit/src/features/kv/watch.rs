@@ -243,6 +243,11 @@ impl Stream for Watch {
             }
         }
     }
+
+    /// The lower bound is the number of events that have been read ahead.
+    fn size_hint(&self) -> (usize, Option<usize>) {
+        (self.events.len(), None)
+    }
 }
 
 impl Position {

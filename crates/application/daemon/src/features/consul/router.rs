@@ -67,7 +67,7 @@ fn requirement(method: &str, route: &str) -> Option<Requirement> {
     Some(match method {
         "GET" | "HEAD" if route.starts_with("/v1/status/") => Requirement::Public,
         "GET" | "HEAD" => Requirement::Scope(Scope::Read),
-        _ if route.starts_with("/v1/kv") => Requirement::PerKey,
+        _ if route.starts_with("/v1/kv") => Requirement::PerKey(Scope::WriteKv(String::new())),
         _ if route.starts_with("/v1/event/") => Requirement::Scope(Scope::ExecuteEvents),
         _ => Requirement::Scope(Scope::WriteServices),
     })

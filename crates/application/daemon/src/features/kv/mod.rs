@@ -41,13 +41,15 @@ impl Feature for KvFeature {
             ("/v1/kv", &[FULL_MEMBERSHIP, WaitsForCluster, ReadsStore]),
             ("/v1/database", &[FULL_MEMBERSHIP]),
             ("/v1/database/stream", &[WaitsForCluster]),
+            ("/v1/database/digests", &[WaitsForCluster]),
+            ("/v1/database/lookup", &[WaitsForCluster]),
             ("/v1/database/merge", &[WaitsForCluster]),
             ("/v1/database/purge", &[WaitsForCluster]),
         ]
     }
 
     fn listings(&self) -> &'static [&'static str] {
-        &["/v1/kv", "/v1/database"]
+        &["/v1/database"]
     }
 
     fn settings(&self) -> &'static [Setting] {

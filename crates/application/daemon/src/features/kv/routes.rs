@@ -2,6 +2,7 @@
 //! rather than its keys.
 
 mod body;
+mod compare;
 mod conditions;
 mod list;
 mod merge;
@@ -33,6 +34,8 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("DELETE", "/v1/kv/{*key}", routing::delete(write::remove)),
         ("GET", "/v1/database", routing::get(status)),
         ("GET", "/v1/database/stream", routing::get(stream::watch)),
+        ("GET", "/v1/database/digests", routing::get(compare::digests)),
+        ("POST", "/v1/database/lookup", routing::post(compare::lookup)),
         ("POST", "/v1/database/merge", routing::post(merge::merge)),
         ("GET", "/v1/database/merge", routing::get(merge::preview)),
         ("POST", "/v1/database/purge", routing::post(purge::start)),

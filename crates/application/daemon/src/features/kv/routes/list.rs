@@ -2,6 +2,7 @@
 
 use super::read::{Stored, describe};
 use crate::agent::Agent;
+use axum::Extension;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -10,7 +11,7 @@ use bruit::kv::{MAX_KEY, MAX_VALUE, PAGE};
 use bruit::stacks::Stack;
 use bruit_api::kv::{self as api, ListQuery, Page};
 use bruit_dashboard::Names;
-use bruit_http::{Problem, Query};
+use bruit_http::{Caller, Problem, Query};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +22,14 @@ const PAGE_BYTES: usize = MAX_VALUE;
 /// Returns one page of keys in byte order, and the key after which the next page begins.
 pub(super) async fn list(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Query(query): Query<ListQuery>,
 ) -> Result<Response, Problem> {
+    caller.require_readable(&query.prefix)?;
+    agent.http.budget.respond(&format!("kv-list {query:?}"), || page(&agent, query.clone())).await
+}
+
+async fn page(agent: &Agent, query: ListQuery) -> Result<Response, Problem> {
     let ListQuery { prefix, after, limit, cut, delimiter } = query;
     let limit = page_size(limit.unwrap_or(PAGE))?;
     let cut = cut.unwrap_or(MAX_VALUE);

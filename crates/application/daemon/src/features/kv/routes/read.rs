@@ -2,10 +2,10 @@
 
 use super::conditions::{Conditions, etag};
 use crate::agent::Agent;
-use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use bruit::kv::{Entry, MAX_VALUE, Refused};
 use bruit::stacks::Stack;
 use bruit::stacks::kv::{Kv, Row};
@@ -13,7 +13,7 @@ use bruit::{CallError, PeerId};
 use bruit_api::bytes;
 use bruit_api::kv::{self as api, GetQuery};
 use bruit_dashboard::Names;
-use bruit_http::{Path, Problem, Query, SMALL_BODY};
+use bruit_http::{Caller, Path, Problem, Query, SMALL_BODY};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,7 +25,7 @@ pub(super) const SMALL_VALUE: usize = SMALL_BODY / 8;
 /// A row that is shared with the replica, and what only the replica can tell about it.
 pub(super) struct Stored {
     pub(super) row: Row,
-    left: Option<Duration>,
+    pub(super) left: Option<Duration>,
     via: Option<PeerId>,
 }
 
@@ -80,10 +80,12 @@ pub(super) fn describe(entry: &Entry, cut: usize, names: &Names) -> api::Entry {
 /// Returns the raw value of a key, or with `?trace` the entry and its metadata as JSON.
 pub(super) async fn get(
     State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
     Path(key): Path<String>,
     Query(GetQuery { trace }): Query<GetQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    caller.require_readable(&key)?;
     // A 404 takes precedence over preconditions (RFC 9110 section 13.2.1).
     let start = match find(&agent, &key, SMALL_VALUE).await {
         Ok(start) => start,

@@ -4,8 +4,10 @@
 //! A stream reads only small values ahead. It takes a larger one from the store when the client is
 //! ready for it, within the memory budget and together with the other streams that need it.
 
+use super::compare;
 use super::read::{SMALL_VALUE, Stored, describe, peers};
 use crate::agent::Agent;
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, header};
@@ -15,17 +17,20 @@ use bruit::kv::{Cursor, MAX_VALUE, PURGE_WRITER, Version, Watch, WatchEvent};
 use bruit::stacks::Stack;
 use bruit::stacks::kv::{Change, Kv};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
+use bruit_api::mirror::Replica;
 use bruit_dashboard::{Names, StreamPermit};
-use bruit_http::{Problem, ProblemCode, Query, Rendered, Room};
-use futures_util::{StreamExt, stream};
+use bruit_http::{Caller, Problem, ProblemCode, Query, Rendered, Room};
+use futures_util::{Stream, StreamExt, stream};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// An idle stream sends a comment this often, as all streams of the API do.
+/// An idle stream sends its cursor this often, which advances with the changes of other keys.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
+/// A stream that waits for memory sends a comment this often. Its cursor is ahead of its events.
+const BUSY_INTERVAL: Duration = Duration::from_secs(16);
 /// An open stream cannot be answered with 429, so it asks for memory again after this time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -37,14 +42,18 @@ struct Reader {
     cut: usize,
     /// The names in the last event, which the next one usually has too.
     names: Names,
+    /// The last statement about the replica, if the client has asked for them.
+    replica: Option<Replica>,
     _permit: StreamPermit,
 }
 
 pub(super) async fn watch(
     State(agent): State<Arc<Agent>>,
-    Query(WatchQuery { prefix, from, cut }): Query<WatchQuery>,
+    Extension(caller): Extension<Caller>,
+    Query(WatchQuery { prefix, from, cut, replica }): Query<WatchQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
+    caller.require_readable(&prefix)?;
     // A browser reconnects with its original URL, so the header is the more recent of the two.
     let last = headers
         .get("last-event-id")
@@ -58,14 +67,16 @@ pub(super) async fn watch(
     // Fails like any read if the node is not synced.
     agent.node.kv().list(&prefix, None, 0).await?;
     let watch = open(&agent, &prefix, from).await?;
-    // An id without data lets a client resume even if its connection breaks before the first event.
-    let start = Bytes::from(format!("id: {}\n\n", watch.cursor()));
     let cut = cut.unwrap_or(MAX_VALUE);
-    let reader = Reader { agent, prefix, watch, cut, names: Names::default(), _permit: permit };
+    let replica = replica.then(Replica::default);
+    let names = Names::default();
+    let mut reader = Reader { agent, prefix, watch, cut, names, replica, _permit: permit };
+    // This lets a client resume even if its connection breaks before the first change.
+    let start = reader.keep_alive().await?;
     let events =
         stream::unfold(reader, |mut reader| async move { Some((reader.next().await?, reader)) });
     let frames = stream::unfold(Box::pin(events), |mut events| async move {
-        let next = timeout(KEEP_ALIVE_INTERVAL, events.next()).await;
+        let next = timeout(BUSY_INTERVAL, events.next()).await;
         Some((next.unwrap_or(Some(Bytes::from_static(b":\n\n")))?, events))
     });
     let body = Body::from_stream(stream::iter([start]).chain(frames).map(Ok::<_, Infallible>));
@@ -79,9 +90,39 @@ async fn open(agent: &Agent, prefix: &str, from: Option<Cursor>) -> Result<Watch
 }
 
 impl Reader {
+    /// Returns a frame with the current cursor, and a statement if the client wants them.
+    async fn keep_alive(&mut self) -> Result<Bytes, Problem> {
+        let cursor = self.watch.cursor();
+        Ok(match &mut self.replica {
+            Some(stated) => {
+                *stated = compare::replica(&self.agent).await?;
+                encode_replica(stated, cursor).into()
+            }
+            None => format!("id: {cursor}\n\n").into(),
+        })
+    }
+
+    /// Returns the next event, after a statement if the replica is not as last stated.
     async fn next(&mut self) -> Option<Bytes> {
+        let before = self.watch.cursor();
+        // The events that were read together need one check.
+        let is_checked = self.watch.size_hint().0 > 0;
+        let frame = self.next_frame().await?;
+        let (Some(stated), false) = (&mut self.replica, is_checked) else { return Some(frame) };
+        let current = compare::replica(&self.agent).await.ok()?;
+        if current == *stated {
+            return Some(frame);
+        }
+        *stated = current;
+        Some([&encode_replica(stated, before), &*frame].concat().into())
+    }
+
+    async fn next_frame(&mut self) -> Option<Bytes> {
         loop {
-            let event = self.watch.next().await?;
+            let Ok(event) = timeout(KEEP_ALIVE_INTERVAL, self.watch.next()).await else {
+                return self.keep_alive().await.ok();
+            };
+            let event = event?;
             let cursor = self.watch.cursor();
             let put = match event {
                 WatchEvent::Put(entry) if entry.value.len() > SMALL_VALUE => LargePut {
@@ -174,7 +215,7 @@ fn named_in(event: &WatchEvent) -> BTreeSet<PeerId> {
 /// Encodes a server-sent event. Streams could not share one of axum's.
 fn encode(event: WatchEvent, cursor: Cursor, cut: usize, names: &Names) -> Vec<u8> {
     let bare = |kind| api::WatchEvent { kind, ..Default::default() };
-    let mut data = match event {
+    let data = match event {
         WatchEvent::Put(entry) => api::WatchEvent::put(describe(&entry, cut, names)),
         WatchEvent::Gone { key, version } => api::WatchEvent {
             key: Some(key),
@@ -189,6 +230,15 @@ fn encode(event: WatchEvent, cursor: Cursor, cut: usize, names: &Names) -> Vec<u
         WatchEvent::Gap => bare(WatchKind::Gap),
         WatchEvent::Caught => bare(WatchKind::CaughtUp),
     };
+    frame(data, cursor)
+}
+
+fn encode_replica(replica: &Replica, cursor: Cursor) -> Vec<u8> {
+    let replica = Some(replica.clone());
+    frame(api::WatchEvent { kind: WatchKind::Replica, replica, ..Default::default() }, cursor)
+}
+
+fn frame(mut data: api::WatchEvent, cursor: Cursor) -> Vec<u8> {
     data.place = cursor.to_string();
     let mut frame = format!("id: {cursor}\nevent: {}\ndata: ", data.kind.as_str()).into_bytes();
     serde_json::to_writer(&mut frame, &data).expect("plain data serializes to JSON");

@@ -1,0 +1,190 @@
+//! Mirrors through outages, restarts and losses of data.
+
+use super::{Direction, Sites};
+use crate::effort::sample_or;
+use crate::machine::{assert_contains, assert_exit, assert_stderr, copy_dir};
+use crate::wait;
+use serde_json::json;
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+/// The size of the values in the tests that count bytes.
+const VALUE_BYTES: usize = 200;
+
+#[test]
+fn resuming_transfers_only_the_changes() {
+    for direction in [Direction::Pull, Direction::Push] {
+        let mut sites = Sites::new();
+        sites.fill("a", "p/", 3000, &"x".repeat(VALUE_BYTES));
+        let mirror = sites.mirror(direction);
+        sites.until_logged("compared the sides", 1);
+        // The destination's stream has returned the writes once a later edit is reported.
+        sites.put("b", "p/extra", "1");
+        sites.until_logged("p/extra", 1);
+        sites.delete("b", "p/extra");
+        mirror.terminate();
+        let uplink = sites.uplink(direction).clone();
+        let before = uplink.bytes();
+        sites.put("a", "p/00001", "new");
+        sites.delete("a", "p/00002");
+        let _mirror = sites.mirror(direction);
+        sites.until_equal();
+        assert_eq!(sites.machine.read("log").matches("compared the sides").count(), 1);
+
+        // After a restart, equal pages cost one digest each.
+        for (restarts, name) in [(1, "a"), (2, "b")] {
+            sites.start(name, &[]);
+            sites.until_logged("compared the sides: copied 0 keys, and deleted 0", restarts);
+        }
+        let bytes = uplink.bytes() - before;
+        assert!(bytes < 100 * VALUE_BYTES * 3, "{bytes}");
+    }
+}
+
+#[test]
+fn an_interrupted_comparison_continues_after_a_kill() {
+    let sites = Sites::new();
+    sites.fill("a", "p/", 6000, &"x".repeat(VALUE_BYTES));
+    let uplink = sites.uplink(Direction::Pull);
+    uplink.fail_after(Some(4000 * VALUE_BYTES));
+    let mirror = sites.mirror(Direction::Pull);
+    wait::until("the link is down", || uplink.is_down());
+    sites.until_logged("retrying", 1);
+    drop(mirror);
+    let copied = sites.keys("b").len();
+    assert!((1000..6000).contains(&copied), "{copied}");
+    let cursor = sites.machine.read("cursor");
+    assert_contains(&cursor, r#""comparison":{"after":"p/0"#);
+    // This key has been compared already, so only the stream can bring its change.
+    sites.put("a", "p/00000", "new");
+    uplink.fail_after(None);
+    let _mirror = sites.mirror(Direction::Pull);
+    sites.until_logged("compared the sides: copied 6000 keys", 1);
+    sites.until_equal();
+}
+
+#[test]
+fn a_silent_connection_is_replaced() {
+    let sites = Sites::new();
+    let _mirror = sites.mirror(Direction::Pull);
+    sites.until_logged("compared the sides", 1);
+    sites.uplink(Direction::Pull).forget_connections();
+    sites.put("a", "p/key", "1");
+    sites.until_equal();
+}
+
+#[test]
+fn another_agent_stands_in_but_only_a_ready_one() {
+    let mut sites = Sites::new();
+    let seed = sites.hosts["a"].bind.clone();
+    sites.start("c", &["--join", &seed]);
+    sites.put("a", "p/key?ack=2&wait=50s", "old");
+    let second = &sites.hosts["c"].uplink.url;
+    let _mirror = sites.spawn(&format!("{},{second}", sites.line(Direction::Pull, "cursor")));
+    sites.until_equal();
+    sites.kill("a");
+    sites.put("c", "p/key", "new");
+    wait::until("the new value", || sites.keys("b")["p/key"].0 == "new");
+
+    // The first agent returns alone, with the old value.
+    sites.kill("c");
+    sites.launch("a", &[]);
+    sites.until_logged("the agent is not ready", 1);
+    assert_eq!((&*sites.keys("a")["p/key"].0, &*sites.keys("b")["p/key"].0), ("old", "new"));
+}
+
+#[test]
+fn a_restored_or_rebuilt_source_deletes_nothing() {
+    let mut sites = Sites::new();
+    sites.put("a", "p/old", "1");
+    sites.kill("a");
+    let [data, backup] = ["a", "backup"].map(|name| sites.machine.path(name));
+    copy_dir(&data, &backup);
+    sites.start("a", &[]);
+    sites.fill("a", "p/", 5, "1");
+    let mirror = sites.mirror(Direction::Pull);
+    sites.until_equal();
+    let all = sites.keys("b");
+
+    sites.kill("a");
+    fs::remove_dir_all(&data).unwrap();
+    copy_dir(&backup, &data);
+    sites.start("a", &[]);
+    sites.until_logged(r#"kept 5 keys that the source neither has nor has deleted: "p/00000""#, 1);
+    assert_eq!(sites.keys("b"), all);
+
+    sites.kill("a");
+    fs::remove_dir_all(&data).unwrap();
+    sites.start("a", &[]);
+    assert_eq!(mirror.wait().0.code(), Some(7));
+    let line = sites.line(Direction::Pull, "cursor");
+    assert_stderr(&sites.machine.run(&line), 7, &["the source", "belongs to the cluster"]);
+    assert_eq!(sites.keys("b"), all);
+
+    // The remedy: copy the keys back, and accept the new cluster.
+    let back = sites.line(Direction::Pull, "back").replace("--from", "--to");
+    assert_exit(&sites.machine.run(&format!("{back} --force")), 0);
+    assert_exit(&sites.machine.run(&format!("{line} --force")), 0);
+    assert_eq!([sites.keys("a"), sites.keys("b")], [all.clone(), all]);
+
+    sites.kill("b");
+    fs::remove_dir_all(sites.machine.path("b")).unwrap();
+    sites.start("b", &[]);
+    assert_stderr(&sites.machine.run(&line), 7, &["the destination", "belongs to the cluster"]);
+}
+
+/// Two mirrors, one at each site, run through random writes, edits, kills and outages.
+#[test]
+fn the_sides_end_equal_after_random_faults() {
+    std::thread::scope(|scope| {
+        for seed in sample_or(1..=1, 1..=4_u64) {
+            scope.spawn(move || run_random_faults(seed));
+        }
+    });
+}
+
+fn run_random_faults(seed: u64) {
+    const KEYS: u64 = 40;
+    let mut hasher = DefaultHasher::new();
+    let mut random = |limit: u64| {
+        seed.hash(&mut hasher);
+        hasher.finish() % limit
+    };
+    let mut sites = Sites::new();
+    // Every key exists at the source at first, so an edit creates none that must be kept.
+    sites.fill("a", "p/", KEYS as usize, "first");
+    let directions = [Direction::Pull, Direction::Push];
+    let start = |sites: &Sites, index: usize| {
+        sites.spawn(&sites.line(directions[index], &format!("cursor{index}")))
+    };
+    let mut mirrors = [0, 1].map(|index| Some(start(&sites, index)));
+    sites.until_logged("compared the sides", 2);
+    for step in 0..300 {
+        let key = format!("p/{:05}", random(KEYS));
+        let index = random(2) as usize;
+        let name = if random(4) == 0 { "b" } else { "a" };
+        let value = format!("{seed} {step} {}", "x".repeat(random(1500) as usize));
+        match random(50) {
+            0 => sites.start(["a", "b"][index], &[]),
+            1 | 2 => mirrors[index] = None,
+            3 | 4 => sites.uplink(directions[index]).fail_after(Some(random(5000) as usize)),
+            5..=9 => sites.uplink(directions[index]).fail_after(None),
+            10..=14 => _ = mirrors[index].get_or_insert_with(|| start(&sites, index)),
+            15..=24 => {
+                let changes =
+                    json!({ "changes": [{ "key": key, "delete": true, "if_exists": true }] });
+                sites.send(name, "POST", "/v1/kv", &changes.to_string());
+            }
+            25..=29 => sites.put(name, &format!("{key}?ttl={}", ["300ms", "1h"][index]), &value),
+            _ => sites.put(name, &key, &value),
+        }
+        // Gives the mirrors time to be interrupted in the middle of their work.
+        wait::Deadline::new().pause(step);
+    }
+    // Either mirror must be able to finish alone.
+    let last = seed as usize % 2;
+    mirrors[1 - last] = None;
+    sites.uplink(directions[last]).fail_after(None);
+    mirrors[last].get_or_insert_with(|| start(&sites, last));
+    sites.until_equal();
+}

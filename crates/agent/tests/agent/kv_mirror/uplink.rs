@@ -1,0 +1,105 @@
+//! A TCP proxy in place of a site's uplink, which counts bytes and can fail.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+#[derive(Clone)]
+pub(super) struct Uplink {
+    pub(super) url: String,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Default)]
+struct State {
+    bytes: usize,
+    /// The total at which the link goes down.
+    limit: Option<usize>,
+    /// Both ends of every connection.
+    open: Vec<TcpStream>,
+    /// The connections before this index of `open` drop all data, but stay open.
+    silent: usize,
+}
+
+impl State {
+    fn is_down(&self) -> bool {
+        self.limit.is_some_and(|limit| self.bytes >= limit)
+    }
+
+    fn close_if_down(&self) {
+        if self.is_down() {
+            for stream in &self.open {
+                _ = stream.shutdown(Shutdown::Both);
+            }
+        }
+    }
+}
+
+impl Uplink {
+    pub(super) fn to(target: &str) -> Uplink {
+        let listener = TcpListener::bind(crate::share::address()).unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let uplink = Uplink { url, state: Arc::default() };
+        let shared = uplink.clone();
+        let target = target.to_owned();
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                shared.accept(&client, &target);
+            }
+        });
+        uplink
+    }
+
+    fn accept(&self, client: &TcpStream, target: &str) {
+        let mut state = self.state.lock().unwrap();
+        let (Ok(server), false) = (TcpStream::connect(target), state.is_down()) else { return };
+        for (from, to) in [(client, &server), (&server, client)] {
+            to.set_nodelay(true).unwrap();
+            let [from, to, kept] = [from, to, to].map(|stream| stream.try_clone().unwrap());
+            let index = state.open.len();
+            state.open.push(kept);
+            let uplink = self.clone();
+            std::thread::spawn(move || uplink.relay(index, from, to));
+        }
+    }
+
+    fn relay(&self, index: usize, mut from: TcpStream, mut to: TcpStream) {
+        let mut buffer = [0; 4096];
+        loop {
+            let length = from.read(&mut buffer).unwrap_or(0);
+            let mut state = self.state.lock().unwrap();
+            if index < state.silent {
+                return;
+            }
+            state.bytes += length;
+            state.close_if_down();
+            drop(state);
+            if length == 0 || to.write_all(&buffer[..length]).is_err() {
+                _ = to.shutdown(Shutdown::Both);
+                return;
+            }
+        }
+    }
+
+    /// Returns the number of bytes that have passed in both directions.
+    pub(super) fn bytes(&self) -> usize {
+        self.state.lock().unwrap().bytes
+    }
+
+    /// Takes the link down after this many more bytes, or with `None` brings it up.
+    pub(super) fn fail_after(&self, bytes: Option<usize>) {
+        let mut state = self.state.lock().unwrap();
+        state.limit = bytes.map(|bytes| state.bytes + bytes);
+        state.close_if_down();
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.state.lock().unwrap().is_down()
+    }
+
+    /// Lets the open connections drop all data, as a NAT gateway does that has forgotten them.
+    pub(super) fn forget_connections(&self) {
+        let mut state = self.state.lock().unwrap();
+        state.silent = state.open.len();
+    }
+}

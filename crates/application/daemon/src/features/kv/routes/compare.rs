@@ -1,0 +1,160 @@
+//! What a mirror needs to compare two stores: digests of values, lookups that tell a deleted key
+//! from an unknown one, and writes of only the differences.
+
+use super::read::Stored;
+use crate::agent::Agent;
+use axum::extract::State;
+use axum::response::Response;
+use axum::{Extension, Json};
+use bruit::kv::{MAX_CHANGES, MAX_VALUE, PAGE};
+use bruit::proto::Time;
+use bruit::stacks::Stack;
+use bruit::stacks::kv::Kv;
+use bruit::{CallError, Stopped};
+use bruit_api::bytes;
+use bruit_api::kv::Change;
+use bruit_api::mirror::{
+    DigestQuery, Digests, Found, KeyDigest, KeyState, LOOKUP_BYTES, Lookup, Replica, is_same_ttl,
+};
+use bruit_http::{Audit, Body, Caller, JsonResult, Problem, Query, body_json};
+use ring::digest::{SHA256, digest};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A page of digests ends once its values reach this many bytes, which take milliseconds to hash.
+const PAGE_BYTES: usize = 4 * MAX_VALUE;
+/// The length of a digest. With 96 bits, nobody can find another value for a given one.
+const DIGEST_BYTES: usize = 12;
+
+/// Reads from a complete replica, and describes it as it was at that moment.
+async fn read<T: Send + 'static>(
+    agent: &Agent,
+    read: impl FnOnce(&Kv) -> T + Send + 'static,
+) -> Result<(Replica, T), CallError> {
+    let now = agent.node.now();
+    let inspect = move |stack: &Stack| {
+        let kv = stack.kv().ok_or(CallError::NoKv)?;
+        kv.check_readable()?;
+        Ok((describe(stack, now), read(kv)))
+    };
+    agent.node.handle().inspect(inspect).await?
+}
+
+/// Returns the replica's cluster and readiness.
+pub(super) async fn replica(agent: &Agent) -> Result<Replica, Stopped> {
+    let now = agent.node.now();
+    agent.node.handle().inspect(move |stack| describe(stack, now)).await
+}
+
+fn describe(stack: &Stack, now: Time) -> Replica {
+    Replica {
+        cluster: format!("{:016x}", stack.kv().map_or(0, Kv::id)),
+        ready: stack.readiness(now).is_ok(),
+    }
+}
+
+fn digest_of(bytes: &[u8]) -> String {
+    bytes::to_base64(&digest(&SHA256, bytes).as_ref()[..DIGEST_BYTES])
+}
+
+fn millis(ttl: Option<Duration>) -> Option<u64> {
+    ttl.map(|ttl| ttl.as_millis() as u64)
+}
+
+/// Returns one page of keys with the digests of their values.
+pub(super) async fn digests(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<DigestQuery>,
+) -> Result<Response, Problem> {
+    caller.require_readable(&query.prefix)?;
+    agent.http.budget.respond(&format!("kv-digests {query:?}"), || page(&agent, &query)).await
+}
+
+async fn page(agent: &Agent, query: &DigestQuery) -> JsonResult<Digests> {
+    let prefix = query.prefix.clone();
+    let after = query.after.clone();
+    let scan = move |kv: &Kv| {
+        let mut rows = kv.table().scan(&prefix, after.as_deref());
+        let mut page = Vec::new();
+        let mut bytes = 0;
+        while page.len() < PAGE
+            && bytes < PAGE_BYTES
+            && let Some(row) = rows.next()
+        {
+            bytes += row.value().len();
+            page.push(Stored::of(kv, row));
+        }
+        let next = rows.next().and(page.last()).map(|last| last.row.key().to_owned());
+        (page, next)
+    };
+    let (replica, (page, next)) = read(agent, scan).await?;
+    let describe = |stored: &Stored| KeyDigest {
+        key: stored.row.key().into(),
+        digest: digest_of(stored.row.value()),
+        left_ms: millis(stored.left),
+    };
+    let mut keys: Vec<_> = page.iter().map(describe).collect();
+    let digest = digest_of(&serde_json::to_vec(&(&keys, &next)).expect("a page is plain data"));
+    if query.unless.as_ref() == Some(&digest) {
+        keys.clear();
+    }
+    Ok(Json(Digests { replica, digest, keys, next }))
+}
+
+/// Returns the value or tombstone of each key.
+pub(super) async fn lookup(
+    State(agent): State<Arc<Agent>>,
+    Extension(caller): Extension<Caller>,
+    Extension(audit): Extension<Audit>,
+    body: Body,
+) -> Result<Response, Problem> {
+    audit.has_changed(false);
+    let lookup: Arc<Lookup> = Arc::new(body_json(&body)?);
+    lookup.keys.iter().try_for_each(|key| caller.require_readable(key))?;
+    agent.http.budget.respond(&format!("kv-lookup {lookup:?}"), || find(&agent, &lookup)).await
+}
+
+async fn find(agent: &Agent, lookup: &Arc<Lookup>) -> JsonResult<Found> {
+    let lookup = Arc::clone(lookup);
+    let find = move |kv: &Kv| {
+        let cut = lookup.cut.unwrap_or(MAX_VALUE);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        for key in lookup.keys.iter().take(MAX_CHANGES) {
+            let row = kv.table().row(key);
+            bytes += row.map_or(0, |row| row.value().len().min(cut));
+            if bytes > LOOKUP_BYTES && !found.is_empty() {
+                break;
+            }
+            found.push(if let Some(row) = row {
+                let (value, value_base64) = bytes::encode(row.value(), cut);
+                let left_ms = kv.table().remaining_ttl(row);
+                KeyState { value, value_base64, left_ms, deleted: false }
+            } else {
+                KeyState { deleted: kv.table().last_write(key).is_some(), ..KeyState::default() }
+            });
+        }
+        found
+    };
+    let (replica, keys) = read(agent, find).await?;
+    Ok(Json(Found { replica, keys }))
+}
+
+/// Removes the unconditional puts that would change neither a value nor its TTL.
+pub(super) async fn differences(
+    agent: &Agent,
+    mut changes: Vec<Change>,
+) -> Result<Vec<Change>, CallError> {
+    let is_applied = |kv: &Kv, change: &Change| {
+        let row = kv.table().row(&change.key)?;
+        let wanted = super::write::duration("ttl", change.ttl.clone()).ok()?;
+        let actual = kv.table().remaining_ttl(row).map(Duration::from_millis);
+        Some(change.value().ok()?? == row.value() && is_same_ttl(wanted, actual))
+    };
+    let filter = move |kv: &Kv| {
+        changes.retain(|change| change.only_if.is_some() || is_applied(kv, change) != Some(true));
+        changes
+    };
+    Ok(read(agent, filter).await?.1)
+}
