@@ -68,12 +68,13 @@ pub(crate) fn run(options: &DemoOptions, format: Format) -> Result<ExitCode> {
 async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<CurrentScene>)> {
     let membership = options.membership.into();
     let observer = Observer::for_demo(getrandom::u64()?, membership, cluster::ROUND, MAX_STREAMS);
-    let scenes = scenes::of(membership);
+    let scenes = scenes::of(membership, options.spread);
     observer.set_scene_names(scenes.iter().map(|scene| scene.caption.step.into()).collect());
     let (now, shown) = watch::channel(CurrentScene::default());
     // All nodes run on one machine.
     let spread = options.spread.spread(Profile::Local, None);
-    let mut stage = Stage::new(Cluster::empty(observer, spread, membership, options.ring), now);
+    let cluster = Cluster::empty(observer, spread, membership, options.ring);
+    let mut stage = Stage::new(cluster, scenes, now);
     stage.begin(scenes[0].caption);
     stage.cluster.start(options.nodes, options.port).await?;
     let played = stage.end(scenes[0].caption, scenes::start::outcome(&stage));
@@ -83,7 +84,7 @@ async fn start(options: &DemoOptions) -> Result<(Stage, Played, watch::Receiver<
 /// Plays all scenes without the page. Exits 1 if one of them fails.
 async fn play_all(mut stage: Stage, first: Played, transcript: Transcript) -> Result<ExitCode> {
     let start = Instant::now();
-    let scenes = scenes::of(stage.cluster.membership);
+    let scenes = stage.scenes;
     transcript.introduce(stage.cluster.slots.len(), scenes.len() + 1).await;
     transcript.begin(scenes[0].caption).await;
     transcript.end(&first).await;
@@ -113,7 +114,7 @@ async fn serve_headless(
     let (_server, at) = server::serve(at, state).await?;
     format.print(&json!({ "page": format!("http://{at}/") }), || println!("page http://{at}/"));
     let transcript = Transcript::of(options, format);
-    transcript.begin(scenes::of(stage.cluster.membership)[0].caption).await;
+    transcript.begin(stage.scenes[0].caption).await;
     transcript.end(&first).await;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -105,3 +105,22 @@ fn scene_that_the_demo_does_not_offer_is_refused() {
         assert_eq!(demo.post("play", json!({ "step": step })), 400);
     }
 }
+
+#[test]
+fn event_scene_describes_the_protocol_that_runs() {
+    for (option, value, term) in [
+        ("--spread", "rumor", "rumor"),
+        ("--spread", "mail", "direct mail"),
+        ("--spread", "tree", "tree"),
+        ("--membership", "partial", "Plumtree"),
+    ] {
+        let demo = Demo::with_options(&["--nodes", "3", "--play", option, value]);
+        play(&demo, "event");
+        let claim = demo.picture()["caption"]["claim"].to_string();
+        let (_, story) = demo.raw("GET", "/story.json", "");
+        for text in [claim, story] {
+            assert!(text.contains(term), "{text}");
+            assert_eq!(text.contains("rumor") || text.contains("infective"), value == "rumor");
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::{Demo, discard};
 use crate::machine::Agent;
-use crate::wait::Deadline;
+use crate::wait::{Deadline, poll};
 use std::io::{Read, Write};
 use std::process::{ChildStdin, Command, Stdio};
 
@@ -73,6 +73,14 @@ fn on_a_terminal_pause_and_resume_wait_for_a_click() {
     let (demo, _keyboard) = waiting_demo();
     assert_eq!(scene_after(&demo, "restart"), "cut");
     assert_eq!(scene_after(&demo, "pause"), "resume");
+}
+
+#[test]
+fn on_a_terminal_the_tour_announces_the_scenes_that_it_skips() {
+    let (demo, _keyboard) = waiting_demo();
+    demo.execute("play", serde_json::json!({ "step": "restart" }));
+    let story = || demo.raw("GET", "/story.json", "").1;
+    poll("the notice", story, |story| story.contains("skips pause and resume"));
 }
 
 #[test]

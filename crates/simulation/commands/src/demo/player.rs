@@ -3,7 +3,7 @@
 
 use super::command::{Action, Request};
 use super::preparation::{self, Precondition};
-use super::scenes::{self, Scene};
+use super::scenes::Scene;
 use super::stage::{Outcome, Stage};
 use super::transcript::Transcript;
 use anyhow::Result;
@@ -15,6 +15,8 @@ use tokio::time::{sleep, timeout};
 
 /// The pause after each scene while the demo has no viewer.
 const UNWATCHED_PAUSE: Duration = Duration::from_secs(3);
+/// Follows the result of the scene after which the tour omits some.
+const SKIP_NOTICE: &str = " The tour now skips pause and resume, which a click on the page plays.";
 
 /// The signs that a user is watching. Either one starts the tour.
 #[derive(Default)]
@@ -48,7 +50,7 @@ impl Player {
     /// Creates a player for a stage on which the first scene has been played.
     pub(super) fn new(stage: Stage, transcript: Transcript) -> Player {
         Player {
-            scenes: scenes::of(stage.cluster.membership),
+            scenes: stage.scenes,
             stage,
             transcript,
             is_touring: true,
@@ -143,6 +145,11 @@ impl Player {
             // always follows.
             if !self.is_touring && !matches!(scene.precondition, Precondition::Stopped) {
                 return;
+            }
+            if is_abridged && self.scenes.get(index + 1).is_some_and(Scene::waits_for_click) {
+                self.stage.illustrate(|story| {
+                    story.result.get_or_insert_default().push_str(SKIP_NOTICE);
+                });
             }
             let has_viewer = self.stage.has_viewer.load(Ordering::Relaxed);
             sleep(if has_viewer { scene.reading_time() } else { UNWATCHED_PAUSE }).await;

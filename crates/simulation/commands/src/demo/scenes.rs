@@ -23,6 +23,7 @@ use super::stage::{Outcome, SceneFuture, Stage};
 use super::story::Symbol;
 use anyhow::Result;
 use bruit::Membership;
+use bruit_daemon::Dissemination;
 use std::time::Duration;
 
 /// A scripted step of the demo.
@@ -66,31 +67,40 @@ pub(super) struct Caption {
     pub(super) bound: Duration,
 }
 
-/// The scenes for full membership, in order. [`LAST`] is separate, because it leaves no nodes to
-/// interact with.
-const FULL_SCENES: [Scene; 13] = [
-    start::SCENE,
-    join::SCENE,
-    event::SCENE,
-    exchange::SCENE,
-    average::SCENE,
-    kill::SCENE,
-    restart::SCENE,
-    pause::SCENE,
-    resume::SCENE,
-    cut::SCENE,
-    heal::SCENE,
-    write::SCENE,
-    leave::SCENE,
-];
+/// Returns the scenes for full membership, in order. [`LAST`] is separate, because it leaves no
+/// nodes to interact with.
+const fn full_scenes(event: Scene) -> [Scene; 13] {
+    [
+        start::SCENE,
+        join::SCENE,
+        event,
+        exchange::SCENE,
+        average::SCENE,
+        kill::SCENE,
+        restart::SCENE,
+        pause::SCENE,
+        resume::SCENE,
+        cut::SCENE,
+        heal::SCENE,
+        write::SCENE,
+        leave::SCENE,
+    ]
+}
 
 /// The scenes for partial membership, in order.
 const PARTIAL_SCENES: [Scene; 6] =
-    [start::SCENE, meet::SCENE, event::SCENE, average::SCENE, halve::SCENE, refill::SCENE];
+    [start::SCENE, meet::SCENE, event::PLUMTREE, average::SCENE, halve::SCENE, refill::SCENE];
 
-/// Returns the scenes for a membership mode. The first starts the nodes.
-pub(super) fn of(membership: Membership) -> &'static [Scene] {
-    if membership == Membership::Partial { &PARTIAL_SCENES } else { &FULL_SCENES }
+/// Returns the scenes that describe these protocols. The first starts the nodes.
+pub(super) fn of(membership: Membership, spread: Dissemination) -> &'static [Scene] {
+    if membership == Membership::Partial {
+        return &PARTIAL_SCENES;
+    }
+    match spread {
+        Dissemination::Backlog | Dissemination::Rumor => &const { full_scenes(event::SCENE) },
+        Dissemination::Mail => &const { full_scenes(event::MAIL) },
+        Dissemination::Tree => &const { full_scenes(event::TREE) },
+    }
 }
 
 /// The final scene of a scripted run.

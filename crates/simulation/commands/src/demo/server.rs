@@ -45,7 +45,7 @@ impl AppState {
     ) -> AppState {
         AppState {
             observer: stage.cluster.observer.clone(),
-            scenes: super::scenes::of(stage.cluster.membership),
+            scenes: stage.scenes,
             commands,
             signals,
             now: stage.now.subscribe(),

@@ -2,7 +2,7 @@
 //! timer.
 
 use super::cluster::Cluster;
-use super::scenes::Caption;
+use super::scenes::{Caption, Scene};
 use super::status_counts::StatusCounts;
 use super::story::{Milestone, Story, Symbol};
 use super::text::duration;
@@ -73,6 +73,8 @@ pub(super) struct CurrentScene {
 /// The cluster and the state of the current scene.
 pub(super) struct Stage {
     pub(super) cluster: Cluster,
+    /// All scenes, in order.
+    pub(super) scenes: &'static [Scene],
     /// The members that were reported as suspect (with the accuser) or dead (with `None`) since
     /// this list was last cleared.
     pub(super) accused: Vec<(String, Option<PeerId>)>,
@@ -94,9 +96,14 @@ pub(super) struct Stage {
 pub(super) type Views = Vec<Option<View>>;
 
 impl Stage {
-    pub(super) fn new(cluster: Cluster, now: watch::Sender<CurrentScene>) -> Stage {
+    pub(super) fn new(
+        cluster: Cluster,
+        scenes: &'static [Scene],
+        now: watch::Sender<CurrentScene>,
+    ) -> Stage {
         Stage {
             cluster,
+            scenes,
             accused: Vec::new(),
             cuts: 0,
             has_viewer: Arc::default(),

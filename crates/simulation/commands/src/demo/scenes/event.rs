@@ -1,4 +1,4 @@
-use super::{Outcome, Result, Stage, scene};
+use super::{Caption, Outcome, Result, Scene, Stage, scene};
 use crate::demo::text::duration;
 use std::time::Duration;
 
@@ -8,13 +8,65 @@ scene!(
     titled "An event spreads like a rumor: each node passes it to a few others",
     given Healthy,
     until "every node has stopped forwarding the event",
-    play
+    play_rumor
 );
+
+/// The scene for direct mail.
+pub(super) const MAIL: Scene = Scene {
+    caption: Caption {
+        title: "An event spreads by direct mail: its origin sends it to every node",
+        claim: "an event spreads by direct mail: only its origin sends it",
+        ..SCENE.caption
+    },
+    play: |stage| {
+        let lesson = "The other nodes only check that their ring neighbours have it, and count as \
+                      forwarding until then.";
+        Box::pin(play(stage, lesson))
+    },
+    ..SCENE
+};
+
+/// The scene for multicast along a spanning tree.
+pub(super) const TREE: Scene = Scene {
+    caption: Caption {
+        title: "An event spreads along a tree: each node passes it to its children",
+        claim: "an event spreads along a spanning tree that is rooted at its origin",
+        ..SCENE.caption
+    },
+    play: |stage| {
+        let lesson = "All nodes compute the same tree from the member list, so each needs \
+                      only one copy.";
+        Box::pin(play(stage, lesson))
+    },
+    ..SCENE
+};
+
+/// The scene for Plumtree, which carries the events under partial membership.
+pub(super) const PLUMTREE: Scene = Scene {
+    caption: Caption {
+        title: "An event spreads between neighbours, whose fastest links form a tree",
+        claim: "an event spreads by Plumtree: the links that deliver it first form a spanning tree",
+        ..SCENE.caption
+    },
+    play: |stage| {
+        let lesson = "A link that delivers a duplicate only announces later events. This is \
+                      Plumtree.";
+        Box::pin(play(stage, lesson))
+    },
+    ..SCENE
+};
 
 /// The width of the curve, in characters.
 const COLUMNS: usize = 60;
 
-async fn play(stage: &mut Stage) -> Result<Outcome> {
+async fn play_rumor(stage: &mut Stage) -> Result<Outcome> {
+    let lesson = "A node is susceptible until it receives the event, infective while it forwards \
+                  it, and then removed.";
+    play(stage, lesson).await
+}
+
+/// Sends an event. `lesson` ends the narration, and explains the protocol.
+async fn play(stage: &mut Stage, lesson: &str) -> Result<Outcome> {
     let id = stage.cluster.node(0)?.event("hello", b"world").await?.to_string();
     let mut curve = Vec::new();
     let outcome = stage
@@ -55,8 +107,7 @@ async fn play(stage: &mut Stage) -> Result<Outcome> {
     }
     stage.illustrate(|story| story.event = Some(id));
     Ok(outcome.narrated(format!(
-        "It reached all {} nodes in {}. A node is susceptible until it receives the event, \
-         infective while it forwards it, and then removed.",
+        "It reached all {} nodes in {}. {lesson}",
         spread.removed,
         duration(spread.delivery_ms)
     )))
