@@ -93,7 +93,7 @@ export const PROTOCOLS = {
         options: ["push", "pull", "push-pull", "push-then-pull"],
         wide: true,
       },
-      { key: "contacts", label: "Fan-out", initial: "1", max: 20 },
+      { key: "contacts", label: "Contacts", initial: "1", max: 20 },
       { key: "k", label: "k", initial: "3", max: 1000, when: usesCounter },
       { key: "stop", label: "Stop", initial: "counter", options: ["counter", "coin", "linked"], when: choosesStop },
       { key: "feedback", label: "Feedback", initial: "true", options: BOOLEAN, when: choosesFeedback },
