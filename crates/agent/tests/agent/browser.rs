@@ -7,6 +7,7 @@
 
 mod tools;
 
+use crate::debian::{require, require_root};
 use crate::share::port;
 use std::path::Path;
 use std::process::Command;
@@ -59,9 +60,14 @@ fn assert_succeeds(command: &mut Command) {
 /// Runs the tests in one JavaScript file with Node's test runner.
 #[track_caller]
 fn run_js_tests(file: &str) {
+    run_js_tests_with(tools::with_node("node"), file);
+}
+
+/// As [`run_js_tests`], with a command that passes its arguments on to Node.
+#[track_caller]
+fn run_js_tests_with(mut node: Command, file: &str) {
     let _slot = Slot::take();
     let installed = tools::installed();
-    let mut node = tools::with_node("node");
     node.args(["--test", "--test-reporter=spec"]).arg(Path::new(TEST_DIR).join(file));
     node.env("PORTS", [(); PORTS].map(|()| port().to_string()).join(" "));
     assert_succeeds(
@@ -149,6 +155,28 @@ fn demo_pictures_need_no_caption() {
 #[ignore = "needs a browser"]
 fn demo_controls_have_visible_results() {
     run_js_tests("controls.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
+fn demo_shows_one_moment_at_a_time() {
+    run_js_tests("replay.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
+fn demo_shows_a_conflict() {
+    run_js_tests("conflict.mjs");
+}
+
+#[test]
+#[ignore = "needs root and a browser"]
+fn demo_partition_command_divides_real_agents() {
+    require_root();
+    require(&[("nftables", "nft"), ("iproute2", "ip")]);
+    let mut node = tools::with_node("unshare");
+    node.args(["--net", "sh", "-c", r#"ip link set lo up && exec node "$@""#, "sh"]);
+    run_js_tests_with(node, "partition.mjs");
 }
 
 #[test]

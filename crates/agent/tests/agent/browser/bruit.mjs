@@ -48,7 +48,8 @@ export async function lab() {
 /** Starts a demo that serves its page. With `--play` it runs no scenes and has 24 nodes by default. */
 export async function demo(...args) {
   const { env, clear } = machine();
-  const { lines, stop } = await start(["demo", "--http", "127.0.0.1:0", ...args], env, served);
+  const http = args.includes("--http") ? [] : ["--http", "127.0.0.1:0"];
+  const { lines, stop } = await start(["demo", ...http, ...args], env, served);
   return { page: served(lines), stop: async () => (await stop(), clear()) };
 }
 

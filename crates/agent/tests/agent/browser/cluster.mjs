@@ -163,7 +163,7 @@ test("replaying an event from before the page was opened shows the oldest known 
   await late.close();
 });
 
-test("suspicions are shown as a table, and the charts share one axis", async () => {
+test("suspicions are shown as a table, and the charts share one axis unless it is that of an event", async () => {
   await page.click("nav >> text=Suspicions");
   const column = (sign) => page.locator("#view-accusations .grids > :first-child td", { hasText: sign });
   await until(
@@ -173,16 +173,19 @@ test("suspicions are shown as a table, and the charts share one axis", async () 
   await shot(page, "accusations");
   await page.click("nav >> text=Charts");
   await until(async () => (await page.locator(".plot .curve.logistic").count()) === 1, "a logistic curve");
-  const axes = await page.locator(".plot").evaluateAll((all) =>
-    all.map((one) =>
-      [...one.querySelectorAll(".axis text")]
-        .slice(3)
-        .map((text) => text.textContent)
-        .join(),
-    ),
-  );
-  assert.equal(new Set(axes).size, 1, axes.join(" | "));
+  const axes = () =>
+    page.locator(".plot").evaluateAll((all) =>
+      all.map((one) =>
+        [...one.querySelectorAll(".axis text")]
+          .slice(3)
+          .map((text) => text.textContent)
+          .join(),
+      ),
+    );
+  assert.deepEqual((await axes()).map((labels) => /\d\d:\d\d:\d\d/.test(labels)), [false, true, true]);
   await shot(page, "charts");
+  await page.click("#view-charts >> text=1 min");
+  assert.equal(new Set(await axes()).size, 1, (await axes()).join(" | "));
 });
 
 test("a node is paused and resumed with the controls, which need no selection or scrolling", async () => {

@@ -29,15 +29,16 @@ async function use(name, node, notice) {
 }
 
 test("a write is drawn on every node that has it", async () => {
+  await page.fill("#control-key", "version");
   await use("Write", "n1", "n1 wrote the key version");
-  await untilText(page, "#write", /version\s*v2\s+written by n1\s+on 6 of 6 running nodes/);
+  await untilText(page, "#write", /version\s*v2\s+n1's own key, not shared\s+on 6 of 6 running nodes/);
   await untilCount(".node .halo.written", 6);
   assert.deepEqual(await violations(page), []);
 });
 
 test("an event and a write stay inside a partition, and the write spreads when it heals", async () => {
   await use("Apply", "n1", "traffic to and from n1 is blocked");
-  await nodes(page, 1, "dead");
+  await untilCount("[data-side] >> text=see 1 as dead", 1);
   await use("Send", "n1", "n1 sent the event deploy inside a partition");
   await untilText(page, "#caption", /1 of 6 nodes/);
   await page.fill("#control-value", "v3");
@@ -59,7 +60,7 @@ test("a shared key is drawn too, and its value stays text", async () => {
   await page.fill("#control-key", "app/colour");
   await page.fill("#control-value", "<b>red</b>");
   await use("Write", "n2", "n2 wrote the key app/colour");
-  await untilText(page, "#write", /app\/colour\s*<b>red<\/b>\s+written by n2\s+on 6 of 6/);
+  await untilText(page, "#write", /app\/colour\s*<b>red<\/b>\s+shared key, written by n2\s+on 6 of 6/);
 });
 
 test("a key without a name is refused", async () => {
@@ -80,7 +81,7 @@ for (const { fault, node, state, inject } of [
     await use("Send", node, `cannot send the event: ${node} is ${state}`);
     await untilCount("#caption > *, .node .halo.origin", 0);
     await use("Write", "n2", "n2 wrote the key version");
-    await untilText(page, "#write", /written by n2/);
+    await untilText(page, "#write", /n2's own key/);
     await use("Write", node, `cannot write the key: ${node} is ${state}`);
     await untilCount("#write > *, .node .halo.written", 0);
     await use("Apply", node, `traffic to and from ${node} is blocked, which takes effect after a restart or resume`);

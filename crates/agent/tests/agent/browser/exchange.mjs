@@ -108,10 +108,11 @@ test("the demo's cards match /v1/trace, differences are highlighted, and the nex
     );
     assert.ok((await page.locator(".message .lit").count()) > 0, "differences are highlighted");
     await shot(page, "exchange");
+    await page.selectOption("#exchange-at", "n7");
     await page.click("text=Capture next");
     const title = page.locator("#view-exchange .lead");
     await until(
-      async () => /\d\d:\d\d:\d\d/.test(await title.textContent()),
+      async () => /^n7 with n\d+ at \d\d:\d\d:\d\d/.test(await title.textContent()),
       () => title.textContent(),
     );
     assertNoErrors(page);
@@ -120,33 +121,16 @@ test("the demo's cards match /v1/trace, differences are highlighted, and the nex
   }
 });
 
-/** Runs in the page before its own script. Lets the test inject exchanges in place of the server. */
-function interceptExchanges() {
-  window.EventSource = class extends window.EventSource {
-    addEventListener(kind, listener) {
-      if (kind !== "exchange") return super.addEventListener(kind, listener);
-      window.inject = (exchange) => listener({ data: JSON.stringify({ ...exchange, at: "n1", at_ms: Date.now() }), lastEventId: "" });
-    }
-  };
-}
-
-test("an old exchange that the stream repeats does not get the current time", async () => {
+test("an exchange has the time at which it took place", async (t) => {
   const running = await demo("--play", "--nodes", "3");
-  try {
-    const old = { with: "n2", syn: ["n1:1:1"], ack: [], ack2: [], bytes: [9, 1, 1] };
-    const prepare = async (page) => {
-      await page.addInitScript(interceptExchanges);
-      await page.route("**/v1/trace*", (route) => route.fulfill({ json: old }));
-    };
-    const page = await browser.visit(`${running.page}/#exchange`, { prepare });
-    await page.getByText("n1 with n2: ").waitFor();
-    for (const exchange of [old, { ...old, with: "n3" }]) {
-      await page.evaluate((exchange) => window.inject(exchange), exchange);
-      await page.evaluate(() => new Promise(requestAnimationFrame));
-    }
-    // The view keeps the first exchange that it captures.
-    await page.getByText("n1 with n3, captured at ").waitFor();
-  } finally {
-    await running.stop();
-  }
+  t.after(running.stop);
+  const json = { with: "n2", syn: ["n1:1:1"], ack: [], ack2: [], bytes: [9, 1, 1], at_ms: new Date(2020, 0, 1, 1, 2, 3).getTime() };
+  const prepare = (page) => page.route("**/v1/trace*", (route) => route.fulfill({ json }));
+  const page = await browser.visit(`${running.page}/#exchange`, { prepare });
+  await page.getByText("n1 with n2 at 01:02:03: ").waitFor();
+  await page.click("text=Capture next");
+  // The second request follows the response to the first, which has the old exchange.
+  for (let i = 0; i < 2; i++) await page.waitForRequest("**/v1/trace*");
+  Object.assign(json, { with: "n3", at_ms: Date.now() + 1_000 });
+  await page.getByText("n1 with n3 at ").waitFor();
 });

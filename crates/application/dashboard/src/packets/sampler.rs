@@ -200,12 +200,13 @@ impl Sampler {
         if self.exchanges.insert(watched.name.clone(), trace.clone()) != Some(trace.clone()) {
             self.broadcast(Activity {
                 at: Some(watched.name.clone()),
+                at_ms: trace.at_ms.map(Into::into),
                 with: Some(trace.with),
                 syn: Some(trace.syn),
                 ack: Some(trace.ack),
                 ack2: Some(trace.ack2),
                 bytes: Some(Size::Exchange(trace.bytes)),
-                ..activity::now(ActivityKind::Exchange)
+                ..Activity::new(ActivityKind::Exchange)
             });
         }
     }

@@ -5,6 +5,7 @@ import { byId, h, say, set } from "./dom.js";
 import { alike, duration } from "./words.js";
 
 /** @import {Feed} from "./feed.js" */
+/** @import {Phi} from "./types.js" */
 /** @import {World} from "./world.js" */
 
 /** The maximum number of rows and columns. A larger cluster shows only the nodes that are involved in a suspicion. */
@@ -23,6 +24,8 @@ export class Accusations {
   #note = h("p", { class: "soft" });
   #statuses = grid("Member status by observer");
   #phi = grid("Phi");
+  #noPhi = h("p", {}, "Phi was not recorded at this time. The page records it while this view is open.");
+  #grids = h("div", { class: "grids" });
   #layoutKey = "";
   #refreshedAt = 0;
 
@@ -41,21 +44,20 @@ export class Accusations {
       "Phi rises with the time since the last heartbeat, relative to past intervals. " +
         `At ${PHI_THRESHOLD}, the accrual failure detector marks the node unreachable.`,
     );
-    byId("view-accusations").append(
-      h("div", { class: "head" }, h("h2", {}, "Suspicions")),
-      this.#suspicions,
-      this.#note,
-      h(
-        "div",
-        { class: "grids" },
-        h("div", {}, h("h3", {}, "Member status by observer"), key, this.#statuses.scroll),
-        h("div", {}, h("h3", {}, "Phi"), phi, this.#phi.scroll),
-      ),
+    this.#grids.append(
+      h("div", {}, h("h3", {}, "Member status by observer"), key, this.#statuses.scroll),
+      h("div", {}, h("h3", {}, "Phi"), phi, this.#phi.scroll, this.#noPhi),
     );
+    byId("view-accusations").append(h("div", { class: "head" }, h("h2", {}, "Suspicions")), this.#suspicions, this.#note, this.#grids);
   }
 
   update() {
-    const { moment, names } = this.#world;
+    const { clock, isRecorded, moment, names } = this.#world;
+    /** @type {Phi | undefined} */
+    const sampled = this.#world.sample("phi");
+    this.#grids.hidden = !isRecorded;
+    this.#phi.scroll.hidden = !sampled;
+    this.#noPhi.hidden = !!sampled || clock.live;
     const rows = names.filter((name) => moment.views.has(name));
     const affected = names.filter((name) => this.#world.seen(name).shown !== "alive" || this.#world.seen(name).by.suspect > 0);
     const showsAll = names.length <= MAX_NODES;
@@ -68,18 +70,18 @@ export class Accusations {
     const shape = `${accusers.join()} ${columns.join()}`;
     if (shape !== this.#layoutKey) [this.#statuses, this.#phi].forEach((grid) => grid.shape(accusers, columns));
     this.#layoutKey = shape;
-    for (const observer of accusers) for (const target of columns) this.#updateCell(observer, target);
+    for (const observer of accusers) for (const target of columns) this.#updateCell(observer, target, sampled);
     this.#updateList(affected);
   }
 
   frame() {
-    if (!this.#world.clock.live || performance.now() - this.#refreshedAt < REFRESH_MS) return;
+    if (performance.now() - this.#refreshedAt < REFRESH_MS) return;
     this.#refreshedAt = performance.now();
     if (this.#world.connection === "live") this.#feed.refresh();
   }
 
-  /** @param {string} observer @param {string} target */
-  #updateCell(observer, target) {
+  /** @param {string} observer @param {string} target @param {Phi | undefined} sampled */
+  #updateCell(observer, target, sampled) {
     const [member, phi] = [this.#statuses.cell(observer, target), this.#phi.cell(observer, target)];
     if (!member || !phi || observer === target) return;
     const entry = this.#world.moment.views.get(observer)?.get(target);
@@ -88,7 +90,7 @@ export class Accusations {
     say(member, SYMBOLS[status]);
     set(member, "class", `${status}${accuser ? " accuser" : ""}`);
     set(member, "title", `${observer}: ${target} is ${status}`);
-    const value = entry?.phi ?? null;
+    const value = sampled?.[observer]?.[target] ?? null;
     say(phi, value === null ? "" : value >= 9.95 ? "9+" : value.toFixed(1).replace(/^0/, ""));
     const step = value === null ? "" : `phi-${Math.min(4, Math.floor((value / PHI_THRESHOLD) * 4))}`;
     set(phi, "class", step);
@@ -102,6 +104,7 @@ export class Accusations {
       const suspectedBy = accusers.length > 0 ? `, suspected by ${accusers.join(", ")}` : "";
       return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${duration(this.#world.clock.shown - since)}${suspectedBy}`;
     });
+    if (!this.#world.isRecorded) lines.splice(0, Infinity, "This moment was not recorded.");
     if (lines.length === 0) lines.push("No node is suspected.");
     lines.forEach((line, i) => say(this.#suspicions.children[i] ?? this.#suspicions.appendChild(h("li", {})), line));
     while (this.#suspicions.children.length > lines.length) this.#suspicions.lastElementChild?.remove();

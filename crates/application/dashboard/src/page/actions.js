@@ -24,7 +24,7 @@ export function actions(node, world, { onAction = () => {}, partitions = false }
     execute(command, body);
   };
   const target = { node: node.name };
-  const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name)?.address ?? "";
+  const seed = [...world.moment.nodes.values()].find((other) => other.name !== node.name);
   const restart = commands.restart(node, seed, { partial: world.moment.partial, ring: world.ring });
   const canCut = partitions && node.runs === "runs";
   const canHeal = partitions && node.runs === "cut";
@@ -35,7 +35,7 @@ export function actions(node, world, { onAction = () => {}, partitions = false }
     ["Resume", node.runs === "paused", commands.signal("CONT", node.name), () => perform("resume", target)],
     ["Restart", true, restart, () => perform("restart", target)],
     ["Partition", canCut, commands.cut([node], "both"), () => perform("cut", { nodes: [node.name], way: "both" })],
-    ["Heal all", canHeal, commands.cut([node], "both", true), () => perform("heal", {})],
+    ["Heal all", canHeal, commands.HEAL, () => perform("heal", {})],
   ];
   const applicable = all.filter(([, applies]) => applies);
   const buttons = applicable.map(([label, , command, click]) => {

@@ -1,4 +1,4 @@
-// The charts view: an event's dissemination, the packet rate and the byte rate, on a shared time axis.
+// The charts view: an event's dissemination, the packet rate and the byte rate.
 
 import { byId, h, set } from "./dom.js";
 import { addressed, watchesAll } from "./events.js";
@@ -20,16 +20,16 @@ export class Charts {
   #key;
   #plots;
   /**
-   * The time axis. `origin` is the start of the event if the labels are relative to it.
-   * @type {{from: number, to: number, origin: number | null}}
+   * The time axis of each plot. `origin` is the start of the event if the labels are relative to it.
+   * @type {{from: number, to: number, origin: number | null}[]}
    */
-  #axis = { from: 0, to: 1, origin: null };
+  #axes = [];
   #drawnAt = 0;
 
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    this.#plots = Array.from({ length: 3 }, () => new Plot((fraction) => this.#seek(fraction)));
+    this.#plots = Array.from({ length: 3 }, (_, i) => new Plot((fraction) => this.#seek(this.#axes[i], fraction)));
     this.#buttons = /** @type {Range[]} */ (["5 min", "1 min", "10 s", "This event"]).map((range) =>
       h("button", { type: "button", class: "quiet", click: () => this.#selectRange(range) }, range),
     );
@@ -79,23 +79,22 @@ export class Charts {
     this.#draw();
   }
 
-  /** @param {number} fraction */
-  #seek(fraction) {
-    const { from, to } = this.#axis;
+  /** @param {{from: number, to: number}} axis @param {number} fraction */
+  #seek({ from, to }, fraction) {
     this.#world.clock.look(Math.min(from + fraction * (to - from), this.#world.clock.now));
   }
 
-  /** Returns the time range of the axis: the event's, or a fixed span that ends now or surrounds the displayed time. */
-  #timeRange() {
+  /** Returns the time range of the axis: the event's, or a fixed span that ends now or surrounds the displayed time. @param {Range} range */
+  #timeRange(range) {
     const { clock, rumor } = this.#world;
-    if (this.#range === "This event" && rumor) {
+    if (range === "This event" && rumor) {
       // Twice the time to the last delivery. Forwarding can continue a hundred times as long, which would flatten the curves.
       const times = this.#infections().map(({ at_ms }) => at_ms);
       const first = Math.min(rumor.at_ms, ...times);
       const span = Math.max(0.2, ...times.map((at) => at - first));
       return { from: first, to: first + span * 2, origin: first };
     }
-    const span = SPANS[this.#range] ?? SPAN_MS;
+    const span = SPANS[range] ?? SPAN_MS;
     const to = clock.live || span === SPAN_MS ? clock.now : Math.min(clock.now, clock.shown + span / 2);
     return { from: to - span, to, origin: null };
   }
@@ -111,17 +110,22 @@ export class Charts {
     const { clock, history, rumor } = this.#world;
     this.#buttons.forEach((button) => set(button, "aria-pressed", String(button.textContent === this.#range)));
     for (const element of [this.#key, this.#plots[0].element, this.#buttons[3]]) element.hidden = !this.#showsSpread;
-    const { from, to, origin } = (this.#axis = this.#timeRange());
+    // Traffic is counted once a second, which is far longer than an event takes.
+    /** @type {Range} */
+    const trafficRange = this.#range === "This event" ? "1 min" : this.#range;
+    this.#axes = [this.#range, trafficRange, trafficRange].map((range) => this.#timeRange(range));
+    const axes = this.#axes.map(({ from, to, origin }) => {
+      const time = (/** @type {number} */ at) =>
+        origin === null ? clockTime(at) : `${at < origin ? "−" : ""}${duration(Math.abs(at - origin))}`;
+      return { from, to, shown: clock.shown, time };
+    });
     const infections = this.#infections();
     const of = Math.max(infections.length, addressed(this.#world));
-    const { s, i, r, logistic } = sir(infections, of, Math.min(to, clock.now));
+    const { s, i, r, logistic } = sir(infections, of, Math.min(axes[0].to, clock.now));
     const rate = logistic ? `; dashed: logistic growth, r = ${logistic.rate.toFixed(0)} per second` : "";
-    const time = (/** @type {number} */ at) =>
-      origin === null ? clockTime(at) : `${at < origin ? "−" : ""}${duration(Math.abs(at - origin))}`;
-    const shared = { from, to, shown: clock.shown, time };
     const integer = (/** @type {number} */ n) => String(Math.round(n));
     this.#plots[0].draw({
-      ...shared,
+      ...axes[0],
       title: rumor ? `Nodes by infection state for ${rumor.name} ${rumor.payload}${rate}` : "No event yet",
       curves: [
         { name: "r", series: r, fill: true },
@@ -133,13 +137,13 @@ export class Charts {
       most: of,
     });
     this.#plots[1].draw({
-      ...shared,
+      ...axes[1],
       title: "Packets per second",
       curves: [{ name: "rate", series: steps(history.traffic, "packets"), fill: true }],
       unit: (n) => String(Number(n.toFixed(1))),
     });
     this.#plots[2].draw({
-      ...shared,
+      ...axes[2],
       title: "Bytes per second",
       curves: [{ name: "rate", series: steps(history.traffic, "bytes"), fill: true }],
       unit: (n) => (n < 10 ? `${Number(n.toFixed(1))} B` : bytes(n).replace(".0 ", " ")),

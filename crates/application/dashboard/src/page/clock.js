@@ -4,7 +4,7 @@
 
 export class Clock {
   /** The server's clock minus the browser's, in milliseconds. */
-  #offset = 0;
+  #offset = -Infinity;
   /** The displayed time during a replay, or null when live. @type {number | null} */
   #past = null;
   /** The replay speed: 0 is paused, 1 is real time. */
@@ -13,14 +13,19 @@ export class Clock {
   #until = Infinity;
   #lastFrame = 0;
 
-  /** @param {number} now_ms The server's time in a response that has just arrived. */
-  set(now_ms) {
-    this.#offset = now_ms - Date.now();
+  /**
+   * Corrects the clock as far as a timestamp of the server proves it wrong. A slow response proves little.
+   * @param {number} at_ms A time that has passed.
+   * @param {number} [maxAgeMs] How long ago that was at most.
+   */
+  observe(at_ms, maxAgeMs = Infinity) {
+    const lowest = at_ms - Date.now();
+    this.#offset = Math.min(Math.max(this.#offset, lowest), lowest + maxAgeMs);
   }
 
   /** The server's current time. */
   get now() {
-    return Date.now() + this.#offset;
+    return Date.now() + (Number.isFinite(this.#offset) ? this.#offset : 0);
   }
 
   get live() {

@@ -10,8 +10,8 @@ import { drawSides } from "./sides.js";
 import { drawPackets, FLIGHT_MS } from "./traffic.js";
 import { drawArrows, noteAt, Trail } from "./trail.js";
 import { arrived, drawTree, GROWTH_MS } from "./tree.js";
-import { alike } from "./words.js";
-import { copyAt } from "./write.js";
+import { alike, distinguish } from "./words.js";
+import { copyAt, shownValues } from "./write.js";
 
 /** @import {Layout} from "./layout.js" */
 /** @import {Layer, World} from "./world.js" */
@@ -86,7 +86,7 @@ export class Cluster {
     byId("layers").hidden = !this.#world.demo;
     for (const { layer, button } of this.#layers) {
       set(button, "aria-pressed", String(this.#world.shows(layer)));
-      button.disabled = layer === "event" && !this.#world.rumor;
+      button.disabled = (layer === "event" && !this.#world.rumor) || (layer === "write" && !moment.write);
       button.hidden = layer === "write" && !this.#world.latest.write;
     }
     const { width, height } = this.#size;
@@ -99,6 +99,7 @@ export class Cluster {
     this.#sides.replaceChildren(...(isDivided ? drawSides(this.#world, this.#layout) : []));
     this.#trail.update(this.#world.drawnStory, this.#layout);
     const [infected, average] = [this.#infected(), truth(this.#world)];
+    const values = shownValues(this.#world);
     for (const node of nodes) {
       const { node: selected, picked } = this.#world;
       const glyph = this.#glyphs.get(node.name);
@@ -109,7 +110,7 @@ export class Cluster {
       const hasRoom = !isDivided || (copy?.value.length ?? 0) <= valueLength(0);
       glyph?.showNote(labelled && width >= NARROW_WIDTH ? noteAt(this.#world, node) : "");
       glyph?.number(gauge, isTrue(gauge?.average ?? null, average), labelled);
-      glyph?.showCopy(copy, labelled && hasRoom, valueLength(width));
+      glyph?.showCopy(copy, copy && labelled && hasRoom ? distinguish(copy.value, values, valueLength(width)) : "");
       glyph?.show(node, this.#world.drawnAs(node.name), infected.get(node.name), {
         selected: selected === node.name,
         picked: picked.has(node.name),
@@ -127,6 +128,7 @@ export class Cluster {
     const sides = this.#world.moment.partition.sides.map((side) => ["", nodes.filter(({ name }) => side.includes(name))]);
     const groups = this.#byZone ? groupByZone(nodes) : sides;
     this.#layout = layout(nodes, width, height, groups, labelWidth(characters) + (sides.length === 2 ? SIDE_MARGIN : 0));
+    this.#stage.style.setProperty("--middle", `${this.#layout.middle.x}px`);
     set(this.#svg, "viewBox", `0 0 ${width} ${height}`);
     const zone = (/** @type {Layout["groups"][number]} */ { name, x, y, radius }) => [
       s("circle", { cx: x, cy: y, r: radius + 34 }),

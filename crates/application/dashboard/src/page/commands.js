@@ -4,6 +4,10 @@
 
 /** @typedef {"both" | "in" | "out"} Way */
 
+const PORT = 7946;
+/** The nftables table that holds the partitions. */
+const TABLE = "bruit_demo";
+
 /** @param {string} word */
 function shellQuote(word) {
   return /^[\w.:/=@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
@@ -38,23 +42,35 @@ export function signal(signal, node) {
 }
 
 /**
+ * Returns the IP address of the real agent that stands for a node. Each needs its own, because only the address tells a firewall
+ * which agent has opened a TCP connection. Linux routes all of 127.0.0.0/8 to loopback.
  * @param {Node} node
- * @param {string} seed The address of another node, or empty if there is none.
+ */
+function host({ name, address, watched }) {
+  const number = Number(name.slice(1));
+  return watched ? `127.1.${number >> 8}.${number & 255}` : address.replace(/:\d+$/, "");
+}
+
+/**
+ * @param {Node} node
+ * @param {Node | undefined} seed Another node, if there is one.
  * @param {{partial: boolean, ring: boolean}} cluster
  */
 export function restart(node, seed, { partial, ring }) {
-  const options = [seed && `--join ${seed}`, partial && "--membership partial", ring && "--ring ready"].filter(Boolean);
-  return [`bruit agent --node ${shellQuote(node.name)} --bind ${node.address}`, ...options].join(" ");
+  const options = [seed && `--join ${host(seed)}:${PORT}`, partial && "--membership partial", ring && "--ring ready"].filter(Boolean);
+  return [`bruit agent --node ${shellQuote(node.name)} --bind ${host(node)}:${PORT}`, ...options].join(" ");
 }
 
-/** @param {Node[]} nodes @param {Way} way @param {boolean} [heal] */
-export function cut(nodes, way, heal = false) {
-  const ports = nodes.map(({ address }) => address.split(":").at(-1)).join(",");
-  const rule = (/** @type {string} */ chain, /** @type {string} */ side) =>
-    `iptables -${heal ? "D" : "A"} ${chain} -p $p -m multiport --${side} ${ports} -j DROP`;
-  const rules = [way !== "out" && rule("INPUT", "dports"), way !== "in" && rule("OUTPUT", "sports")].filter(Boolean);
-  return `for p in udp tcp; do ${rules.join("; ")}; done`;
+/** Drops the packets between these nodes and all others. Each call adds rules to one table. @param {Node[]} nodes @param {Way} way */
+export function cut(nodes, way) {
+  const hosts = `{ ${nodes.map(host).join(", ")} }`;
+  const rule = (/** @type {string} */ inside, /** @type {string} */ outside) => `ip ${inside} ${hosts} ip ${outside} != ${hosts} drop;`;
+  const rules = [way !== "out" && rule("daddr", "saddr"), way !== "in" && rule("saddr", "daddr")].filter(Boolean);
+  return `nft ${shellQuote(`table ${TABLE} { chain cut { type filter hook input priority 0; ${rules.join(" ")} }; }`)}`;
 }
+
+/** Removes all partitions. */
+export const HEAL = `nft delete table ${TABLE}`;
 
 /** @param {number} percent */
 export function loss(percent) {

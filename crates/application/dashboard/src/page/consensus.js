@@ -28,9 +28,10 @@ export function seen(moment, target, observers) {
   const by = { alive: 0, suspect: 0, dead: 0, left: 0, unknown: 0 };
   const accusers = new Set();
   let [of, incarnation, since] = [0, 0, 0];
-  for (const [observer, row] of moment.views) {
-    if (observer === target && moment.views.size > 1) continue;
-    if (observers && !observers.includes(observer)) continue;
+  const views = [...moment.views].filter(([observer]) => observers?.includes(observer) ?? true);
+  for (const [observer, row] of views) {
+    // A node's view of itself counts only if it is alone.
+    if (observer === target && views.length > 1) continue;
     const entry = row.get(target);
     of += 1;
     by[entry?.status ?? "unknown"] += 1;

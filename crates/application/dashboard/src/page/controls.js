@@ -10,6 +10,8 @@ import { fullKey } from "./write.js";
 /** @import {Way} from "./commands.js" */
 /** @import {World} from "./world.js" */
 
+const SHARED_KEY = "Shared key: write on both sides of a partition.";
+
 export class Controls {
   #world;
   #card = byId("controls");
@@ -19,7 +21,7 @@ export class Controls {
   #actionsKey = "";
   #event = h("input", { id: "control-event", value: "deploy", required: true, spellcheck: "false" });
   #payload = h("input", { id: "control-payload", value: "v2", spellcheck: "false" });
-  #key = h("input", { id: "control-key", value: "version", required: true, spellcheck: "false" });
+  #key = h("input", { id: "control-key", value: "app/version", required: true, spellcheck: "false" });
   #value = h("input", { id: "control-value", value: "v2", spellcheck: "false" });
   #direction = h(
     "select",
@@ -28,6 +30,7 @@ export class Controls {
     h("option", { value: "in" }, "inbound only"),
     h("option", { value: "out" }, "outbound only"),
   );
+  #scope = h("p", { id: "control-scope", class: "soft small hint" });
   #picked = h("p", { class: "soft small" });
   #loss = h("input", { id: "control-loss", type: "range", min: 0, max: 60, step: 1, value: 0 });
   #lossOutput = h("output", { for: "control-loss" });
@@ -51,6 +54,7 @@ export class Controls {
       "form",
       { submit: (/** @type {Event} */ e) => this.#writeKey(e) },
       h("div", { class: "row" }, labelled("Key", this.#key), labelled("Value", this.#value), button("Write")),
+      this.#scope,
       this.#commands.state,
     );
     const cut = h(
@@ -59,10 +63,12 @@ export class Controls {
       this.#picked,
       h("div", { class: "row" }, labelled("Block traffic", this.#direction), button("Apply"), this.#healButton),
       this.#commands.cut,
+      h("p", { class: "soft small hint" }, "For agents that bind 127.1.0.1, 127.1.0.2 and so on."),
     );
     const slider = h("div", { class: "row" }, labelled("Packet loss", this.#loss), this.#lossOutput);
     const loss = h("form", {}, slider, this.#commands.loss);
     this.#commands.loss.title = "Makes Linux drop packets on the loopback interface. To undo it: tc qdisc del dev lo root";
+    this.#healButton.title = commands.HEAL;
     this.#loss.addEventListener("change", () => this.#setLoss());
     this.#card.append(h("h2", {}, "Controls"), note, faults, send, this.#writeForm, cut, loss);
     this.#card.addEventListener("input", () => this.#updateCommands());
@@ -108,13 +114,10 @@ export class Controls {
     const targets = this.#targets();
     this.#updateActions();
     say(this.#picked, `Partition ${targets.map(({ name }) => name).join(", ")}. Shift-click or Shift-Enter picks nodes.`);
+    say(this.#scope, this.#key.value.includes("/") ? SHARED_KEY : `${at}'s own key, which cannot conflict. To share one, enter namespace/key.`);
     say(this.#commands.event, commands.event(at, this.#event.value, this.#payload.value));
     say(this.#commands.state, commands.write(at, this.#key.value, this.#value.value));
     say(this.#commands.cut, targets.length > 0 ? commands.cut(targets, direction) : "");
-    const cut = this.#world.names
-      .flatMap((name) => this.#world.moment.nodes.get(name) ?? [])
-      .filter(({ runs }) => runs === "cut");
-    set(this.#healButton, "title", cut.length > 0 ? commands.cut(cut, direction, true) : "No partition is active");
     say(this.#commands.loss, commands.loss(Number(this.#loss.value)));
     say(this.#lossOutput, `${this.#loss.value} %`);
     this.#commands.event.hidden = this.#event.value === "";

@@ -123,8 +123,8 @@ export function replay(world, event) {
   const { first, deliveryMs } = deliveries(world.latest, event);
   const speed = Math.min(MAX_REPLAY_SPEED, Math.max(deliveryMs, 0.1) / REPLAY_MS);
   const margin = REPLAY_MARGIN * REPLAY_MS * speed;
-  world.showEvent(event.id);
   world.clock.look(first - margin, speed, first + deliveryMs + GROWTH_MS * speed + 2 * margin);
+  world.showEvent(event.id);
 }
 
 /** @param {World} world @param {Rumor} event */

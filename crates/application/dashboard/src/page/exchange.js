@@ -11,6 +11,8 @@ import { bytes, clockTime } from "./words.js";
 /** @import {World} from "./world.js" */
 
 const MESSAGES = /** @type {const} */ (["syn", "ack", "ack2"]);
+/** The pause between two requests while the view waits for an exchange. */
+const POLL_MS = 500;
 
 export class ExchangeView {
   #world;
@@ -20,21 +22,24 @@ export class ExchangeView {
   #next = h("button", { type: "button" }, "Capture next");
   #node = h("select", { id: "exchange-at" });
   #problem = h("p", { class: "problem", role: "status", hidden: true });
-  /** @type {Exchange | null} */
-  #displayed = null;
+  /** The exchange that is shown in the present. @type {Exchange | undefined} */
+  #captured;
   /** The exchange of the demo's scene, as JSON. */
   #sceneKey = "";
-  #waiting = true;
-  #started = false;
+  /** While the view waits for an exchange, the time after which that must have ended. @type {number | null} */
+  #waitsFrom = 0;
+  /** The time of the next request. It is infinite while a request is pending. */
+  #nextPollAt = 0;
+  #rendered = "";
   #namesKey = "";
 
   /** @param {World} world */
   constructor(world) {
     this.#world = world;
-    const latest = h("button", { type: "button", class: "quiet", click: () => this.#loadLatest() }, "Show latest");
+    const latest = h("button", { type: "button", class: "quiet", click: () => this.#capture(0) }, "Show latest");
     const field = h("label", { class: "field", for: "exchange-at" }, "Node", this.#node);
     const bar = h("div", { class: "row" }, this.#next, field, latest);
-    this.#next.addEventListener("click", () => this.#captureNext());
+    this.#next.addEventListener("click", () => this.#capture(world.clock.now));
     const explanation = h(
       "p",
       { class: "soft small" },
@@ -51,7 +56,7 @@ export class ExchangeView {
   }
 
   update() {
-    const { names, moment, exchange } = this.#world;
+    const { clock, names, moment, story } = this.#world;
     const watched = names.filter((name) => moment.nodes.get(name)?.watched);
     if (this.#namesKey !== watched.join()) {
       this.#namesKey = watched.join();
@@ -59,69 +64,72 @@ export class ExchangeView {
       this.#node.replaceChildren(...watched.map((name) => h("option", { value: name }, name)));
       if (watched.includes(previous)) this.#node.value = previous;
     }
-    this.#followScene();
-    if (!this.#started && watched.length > 0) this.#start();
-    // A new stream repeats a node's last exchange, however old it is.
-    if (this.#waiting && exchange && !isSame(exchange, this.#displayed)) this.#display(exchange);
-    say(this.#next, this.#waiting ? "Waiting for an exchange" : "Capture next");
-    set(this.#next, "aria-busy", this.#waiting ? "true" : null);
-    if (!this.#displayed) say(this.#title, "No exchange yet. Nodes exchange state only when their views differ.");
+    const ofScene = story?.exchange ? { ...story.exchange, at: story.subjects[0] } : undefined;
+    if (clock.live) this.#followScene(ofScene);
+    const isWaiting = clock.live && this.#waitsFrom !== null;
+    say(this.#next, isWaiting ? "Waiting for an exchange" : "Capture next");
+    set(this.#next, "aria-busy", isWaiting ? "true" : null);
+    this.#problem.hidden = !clock.live || this.#problem.textContent === "";
+    this.#display(clock.live ? this.#captured : (ofScene ?? this.#world.sample("exchange")));
   }
 
-  /** Shows the exchange of the demo's scene, until the user asks for another. */
-  #followScene() {
-    const { story } = this.#world.latest;
-    const key = story?.exchange ? JSON.stringify(story.exchange) : "";
+  frame() {
+    const isDue = this.#world.connection === "live" && performance.now() >= this.#nextPollAt;
+    if (isDue && this.#waitsFrom !== null && this.#node.value) this.#poll(this.#node.value);
+  }
+
+  /** Shows the exchange of the demo's scene, until the user asks for another. @param {Exchange | undefined} exchange */
+  #followScene(exchange) {
+    const key = JSON.stringify(exchange) ?? "";
     if (key === this.#sceneKey) return;
     this.#sceneKey = key;
-    if (!story?.exchange) return;
-    this.#started = true;
-    this.#problem.hidden = true;
-    this.#display({ ...story.exchange, at: story.subjects[0], at_ms: NaN });
+    if (!exchange) return;
+    this.#captured = exchange;
+    this.#waitsFrom = null;
+    say(this.#problem, "");
   }
 
-  /** Shows the latest exchange from before the view was opened, until the stream delivers a new one. */
-  async #start() {
-    this.#started = true;
-    await this.#loadLatest();
-    this.#problem.hidden = true;
-    if (!this.#sceneKey) this.#captureNext();
-  }
-
-  #captureNext() {
-    this.#waiting = true;
+  /** Waits for an exchange of the selected node that has ended after this time. @param {number} from */
+  #capture(from) {
+    this.#waitsFrom = from;
+    this.#world.clock.goLive();
     this.#world.revision += 1;
-    this.#world.exchange = null;
   }
 
-  /** Fetches and shows the latest exchange that the selected node initiated. */
-  async #loadLatest() {
-    const at = this.#node.value;
-    const sceneKey = this.#sceneKey;
+  /** Fetches the latest exchange that a node initiated. @param {string} at */
+  async #poll(at) {
+    this.#nextPollAt = Infinity;
     const { data: trace, problem } = await request(`/v1/trace?at=${encodeURIComponent(at)}`);
-    if (sceneKey !== this.#sceneKey) return;
+    this.#nextPollAt = performance.now() + POLL_MS;
+    if (this.#waitsFrom === null || at !== this.#node.value) return;
+    const hasNone = problem?.code === "no-exchange";
     const none = `${at} has not initiated an exchange yet: its state has always matched its peers'.`;
-    this.#problem.hidden = !problem;
-    if (problem) say(this.#problem, problem.code === "no-exchange" ? none : `Cannot show an exchange: ${problem.detail}.`);
-    if (trace) this.#display({ at_ms: NaN, ...trace, at });
+    say(this.#problem, hasNone ? none : problem ? `Cannot show an exchange: ${problem.detail}.` : "");
+    const isNew = trace?.at_ms > this.#waitsFrom;
+    if (isNew) this.#captured = { ...trace, at };
+    if (isNew || (problem && !hasNone)) this.#waitsFrom = null;
+    this.#world.revision += 1;
   }
 
-  /** @param {Exchange} exchange */
+  /** @param {Exchange | undefined} exchange */
   #display(exchange) {
-    this.#displayed = exchange;
-    this.#waiting = false;
-    const lines = read(exchange);
-    const highlighted = differing(lines);
-    const { at, with: peer } = exchange;
-    const time = Number.isFinite(exchange.at_ms) ? `, captured at ${clockTime(exchange.at_ms)}` : "";
-    say(this.#title, `${at} with ${peer}${time}: ${highlighted.size} of ${lines.syn.length} digests differ`);
-    this.#sequence.replaceChildren(...sequence(exchange));
-    this.#cards.replaceChildren(...exchangeCards(exchange));
+    const { live } = this.#world.clock;
+    const rendered = JSON.stringify(exchange ?? live);
+    if (rendered === this.#rendered) return;
+    this.#rendered = rendered;
+    const missing = live ? "No exchange yet. Nodes exchange state only when their views differ." : "No exchange was recorded at this time.";
+    say(this.#title, exchange ? describe(exchange) : missing);
+    this.#sequence.replaceChildren(...(exchange ? sequence(exchange) : []));
+    this.#cards.replaceChildren(...(exchange ? exchangeCards(exchange) : []));
   }
 }
 
-/** @param {Exchange} a @param {Exchange | null} b */
-const isSame = (a, b) => a.at === b?.at && a.with === b.with && MESSAGES.every((name) => a[name].join() === b[name].join());
+/** @param {Exchange} exchange */
+function describe(exchange) {
+  const lines = read(exchange);
+  const { at, with: peer, at_ms } = exchange;
+  return `${at} with ${peer} at ${clockTime(at_ms)}: ${differing(lines).size} of ${lines.syn.length} digests differ`;
+}
 
 /**
  * Returns the cards of SYN, ACK and ACK2, with the lines of the nodes that differ highlighted.

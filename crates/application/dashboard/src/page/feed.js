@@ -39,7 +39,7 @@ const KINDS = [
 
 /**
  * @typedef {object} Listener
- * @property {(picture: Picture) => void} onPicture
+ * @property {(picture: Picture, requestMs: number) => void} onPicture `requestMs` is how long the request took.
  * @property {(item: Item) => void} onItem
  * @property {(connection: Connection) => void} onConnection
  */
@@ -85,19 +85,25 @@ export class Feed {
     this.#resetSilenceTimer();
   }
 
+  /** Whether items are held back until a snapshot arrives. */
+  get isRefreshing() {
+    return this.#pending !== null;
+  }
+
   /** Fetches a snapshot, then delivers the items that arrived meanwhile. A call during a fetch schedules one more. */
   async refresh() {
     window.clearTimeout(this.#refreshTimer);
     this.#refreshAgain = this.#pending !== null;
     if (this.#pending) return;
     const pending = (this.#pending = /** @type {Item[]} */ ([]));
+    const requestedAt = Date.now();
     const { data: picture } = await request("/v1/picture");
     this.#pending = null;
     if (!picture) return this.#onLost(this.#stream);
     // A snapshot may arrive from a server that has just stopped, or that refuses the stream.
     const isOpen = this.#stream?.readyState === EventSource.OPEN;
     if (isOpen || this.lastContact === 0) this.lastContact = Date.now();
-    this.#listener.onPicture(picture);
+    this.#listener.onPicture(picture, Math.max(0, Date.now() - requestedAt));
     if (isOpen) this.#listener.onConnection("live");
     pending.forEach((item) => this.#listener.onItem(item));
     if (this.#refreshAgain) this.refresh();

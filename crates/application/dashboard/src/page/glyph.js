@@ -95,11 +95,10 @@ export class Glyph {
 
   /**
    * @param {KeyCopy | null} copy The node's copy of the written key, if that is shown.
-   * @param {boolean} visible Whether there is room to draw the value.
-   * @param {number} maxLength The number of characters that fit.
+   * @param {string} label As much of its value as there is room for.
    */
-  showCopy(copy, visible, maxLength) {
-    say(this.#copy, visible ? shorten(copy?.value ?? "", maxLength) : "");
+  showCopy(copy, label) {
+    say(this.#copy, label);
     set(this.#copy, "class", copy?.isCurrent ? "written" : null);
     set(this.#copyHalo, "class", copy?.isCurrent ? "halo written" : copy ? "halo older" : "halo");
     this.#copyText = copy ? `has ${copy.isCurrent ? "the written" : "another"} value, ${shorten(copy.value)}` : "";

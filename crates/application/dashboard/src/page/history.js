@@ -1,4 +1,5 @@
-// The last five minutes of stream items, with periodic keyframes from which the state at any time is rebuilt.
+// The last five minutes of stream items, with periodic keyframes from which the state at any time is rebuilt, and the
+// samples of what the stream does not carry.
 
 import { Moment } from "./moment.js";
 
@@ -14,6 +15,8 @@ const MAX_KEYFRAMES = SPAN_MS / 1_000;
 const MAX_ITEMS = 20_000;
 /** The maximum number of sampled packets: five minutes at 100 per second, or 60 s at the server's maximum rate. */
 const MAX_PACKETS = 30_000;
+/** How long a sample stands for the state. This is twice the longest interval at which the page takes one. */
+const SAMPLE_LIFETIME_MS = 2_000;
 
 export class History {
   /** @type {Moment[]} Oldest first. */
@@ -24,25 +27,41 @@ export class History {
   packets = [];
   /** @type {Traffic[]} Oldest first, one per second. */
   traffic = [];
+  /** @type {{at_ms: number, name: string, value: unknown}[]} Oldest first. */
+  #samples = [];
 
   /**
-   * Adds a snapshot as a keyframe, and discards the keyframes and items that are newer than it.
+   * Adds a snapshot as a keyframe, and discards the keyframes and stream items that are newer than it.
    * @param {Moment} now
    */
   restart(now) {
     this.#keyframes = this.#keyframes.filter((moment) => moment.at < now.at);
     insertSorted(this.#keyframes, now.copy(), MAX_KEYFRAMES);
-    this.#items = this.#items.filter((item) => item.at_ms <= now.at);
+    this.#items = this.#items.filter((item) => item.at_ms <= now.at || item.entry === "");
+  }
+
+  /** @param {Item} item */
+  add(item) {
+    insertSorted(this.#items, item, MAX_ITEMS);
+  }
+
+  /** @param {string} name @param {unknown} value @param {number} at_ms */
+  addSample(name, value, at_ms) {
+    this.#samples.splice(0, after(this.#samples, at_ms - SPAN_MS));
+    insertSorted(this.#samples, { at_ms, name, value }, Infinity);
   }
 
   /**
-   * Records an item that has been applied to `now`.
-   * @param {Moment} now
-   * @param {Item} item
+   * Returns the value of a sample from shortly before `at`, or that of the newest one if `at` is null.
+   * @param {string} name
+   * @param {number | null} at
    */
-  add(now, item) {
-    insertSorted(this.#items, item, MAX_ITEMS);
-    this.keep(now);
+  sample(name, at) {
+    const [from, to] = at === null ? [-Infinity, Infinity] : [at - SAMPLE_LIFETIME_MS, at];
+    for (let i = after(this.#samples, to) - 1; i >= 0 && this.#samples[i].at_ms >= from; i--) {
+      if (this.#samples[i].name === name) return this.#samples[i].value;
+    }
+    return undefined;
   }
 
   /** Adds `now` as a keyframe if one is due. @param {Moment} now */

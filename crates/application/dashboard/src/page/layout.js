@@ -12,6 +12,8 @@ const LABELLED_MARGIN = 56;
 const UNLABELLED_MARGIN = 34;
 /** The width on the left that a layout with groups reserves for the event box and the legend, in pixels. */
 const LEGEND_WIDTH = 200;
+/** The width on the right that it reserves for the buttons. Two groups are centred vertically, and so stay below them. */
+const BUTTONS_WIDTH = 110;
 /** With more nodes than this, only the selected node and those that are not alive have labels. */
 const MAX_LABELS = 48;
 /** The height that a narrow layout with groups reserves for the boxes above it, and again for the buttons below. */
@@ -42,8 +44,10 @@ export function layout(nodes, width, height, groups, labelWidth) {
   const available = labels ? Math.min(x - labelWidth, y - LABELLED_MARGIN) : Math.min(x, y) - UNLABELLED_MARGIN;
   const outerRadius = Math.max(40, available);
   if (groups.length < 2) {
-    const ring = rings(nodes, x, y, outerRadius);
-    return { ...ring, labels, middle: { x, y }, groups: [] };
+    // The ring moves out from under the event box and the legend, as far as there is room.
+    const room = x - outerRadius - labelWidth;
+    const middle = { x: x + Math.max(0, Math.min(LEGEND_WIDTH - room, room - BUTTONS_WIDTH / 2)), y };
+    return { ...rings(nodes, middle.x, y, outerRadius), labels, middle, groups: [] };
   }
   return { ...groupLayout(groups, width, height, labels ? labelWidth : UNLABELLED_MARGIN), labels, middle: { x, y } };
 }
@@ -95,8 +99,9 @@ function rings(nodes, x, y, outerRadius) {
  */
 function groupLayout(groups, width, height, labelWidth) {
   const left = width > LEGEND_WIDTH * 3 ? LEGEND_WIDTH : 0;
+  const right = left && groups.length > 2 ? BUTTONS_WIDTH : 0;
   const top = left ? 0 : BOX_HEIGHT;
-  const cellSize = (/** @type {number} */ columns) => [(width - left) / columns, (height - 2 * top) / Math.ceil(groups.length / columns)];
+  const cellSize = (/** @type {number} */ columns) => [(width - left - right) / columns, (height - 2 * top) / Math.ceil(groups.length / columns)];
   const fit = (/** @type {number} */ columns) => Math.min(...cellSize(columns));
   const columns = groups.map((_, i) => i + 1).reduce((best, candidate) => (fit(candidate) > fit(best) ? candidate : best));
   const [w, h] = cellSize(columns);
@@ -107,7 +112,7 @@ function groupLayout(groups, width, height, labelWidth) {
   const placed = groups.map(([name, nodes], i) => {
     const row = Math.floor(i / columns);
     const inRow = Math.min(columns, groups.length - row * columns);
-    const x = (width + left) / 2 + ((i % columns) - (inRow - 1) / 2) * w;
+    const x = (width + left - right) / 2 + ((i % columns) - (inRow - 1) / 2) * w;
     const y = top + (row + 0.5) * h;
     const ring = rings(nodes, x, y, outerRadius);
     ring.spots.forEach((spot, node) => spots.set(node, spot));

@@ -30,9 +30,9 @@ import { WrittenKey } from "./write.js";
 const world = new World();
 const meter = new Meter();
 const feed = new Feed({
-  onPicture(picture) {
+  onPicture(picture, requestMs) {
     const isFirst = !world.known;
-    meter.spend(() => world.onPicture(picture));
+    meter.spend(() => world.onPicture(picture, requestMs));
     dashboard.invalidate();
     if (isFirst) showRoute();
   },
@@ -40,6 +40,8 @@ const feed = new Feed({
     meter.spend(() => world.onItem(item));
     if (item.member) dashboard.onMemberChange(item.member.name);
     if (item.key) dashboard.onStateChange(item.key);
+    // A hidden page has no frames, but must still record the story.
+    story.poll();
   },
   onConnection: (connection) => world.onConnection(connection),
 });
@@ -126,7 +128,8 @@ let drawnRevision = -1;
 /** @param {number} time */
 function draw(time) {
   meter.spend(() => {
-    world.clock.tick(time);
+    world.tick(time);
+    story.frame();
     const components = Object.hasOwn(views, shown) ? [views[shown], ...shared] : [];
     const revision = world.revision + (world.clock.live ? 0 : world.clock.shown);
     if (revision !== drawnRevision) {
@@ -134,7 +137,7 @@ function draw(time) {
       updateHeader();
       for (const component of components) component.update();
     }
-    for (const component of [...components, banner, dashboard, story]) component.frame?.();
+    for (const component of [...components, banner, dashboard]) component.frame?.();
   });
   meter.frame();
   requestAnimationFrame(draw);
@@ -148,7 +151,7 @@ window.addEventListener("keydown", (event) => {
   routeSelection();
 });
 window.addEventListener("click", routeSelection);
-window.setInterval(() => world.keep(), 1_000);
+window.setInterval(() => feed.isRefreshing || world.keep(), 1_000);
 startTheme(() => (world.revision += 1));
 watchRoute(showRoute);
 showRoute();

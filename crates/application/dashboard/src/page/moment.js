@@ -1,9 +1,9 @@
-// The state of the cluster at one time: its nodes, their membership views, and the nodes that have each event.
+// The state of the cluster at one time: its nodes, their membership views, the nodes that have each event, and the demo's scene.
 //
 // Stream items change the state only here. Views are copied on write, so copying a moment costs one entry per observer,
 // and later changes do not affect the copy.
 
-/** @import {Infection, Item, Kept, Node, Partition, Picture, Row, Rumor, Status, Story, Write} from "./types.js" */
+/** @import {Caption, Infection, Item, Kept, Node, Partition, Picture, Row, Rumor, Scene, Status, Story, Write} from "./types.js" */
 
 /** The maximum number of events, which matches the server's limit. */
 const MAX_EVENTS = 64;
@@ -40,18 +40,24 @@ export class Moment {
   story = null;
   /** @type {Partition} */
   partition = { sides: [], isHealed: false };
+  /** @type {Caption | null} The demo's scene, or null once the scenes have ended. */
+  caption = null;
+  /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
+  scenes = new Map();
 
-  /** @param {Picture} picture */
-  static of(picture) {
-    const moment = new Moment();
+  /** @param {Picture} picture @param {Moment} before Supplies the parts that a snapshot does not include. */
+  static of(picture, { kept, write, story, partition }) {
+    const moment = Object.assign(new Moment(), { kept, write, story, partition });
+    moment.caption = picture.caption ?? null;
+    moment.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
     moment.at = picture.now_ms;
     moment.loss = picture.loss;
     moment.partial = picture.membership === "partial";
     for (const node of picture.nodes) moment.nodes.set(node.name, node);
     for (const [observer, targets] of Object.entries(picture.views)) {
       const row = new Map();
-      for (const [target, { since_ms, ...rest }] of Object.entries(targets)) {
-        row.set(target, { ...rest, since: picture.now_ms - since_ms });
+      for (const [target, { status, incarnation, by, since_ms }] of Object.entries(targets)) {
+        row.set(target, { status, incarnation, by, since: picture.now_ms - since_ms });
       }
       moment.views.set(observer, row);
     }
@@ -77,6 +83,8 @@ export class Moment {
     copy.write = this.write;
     copy.story = this.story;
     copy.partition = this.partition;
+    copy.caption = this.caption;
+    copy.scenes = new Map(this.scenes);
     return copy;
   }
 
@@ -105,6 +113,15 @@ export class Moment {
     else if (item.kind === "kept") this.kept = item.kept ?? [];
     else if (item.kind === "write") this.write = item.write ?? null;
     else if (item.kind === "story") Object.assign(this, { story: item.story, partition: item.partition });
+    else if (item.kind === "caption" || item.kind === "scene") this.#applyScene(item);
+  }
+
+  /** @param {Item} item */
+  #applyScene(item) {
+    const scene = "step" in item ? /** @type {Scene} */ (/** @type {unknown} */ (item)) : null;
+    if (item.kind === "caption") this.caption = scene;
+    if (scene && item.kind === "scene") this.scenes.set(scene.step, scene);
+    else if (scene) this.scenes.delete(scene.step);
   }
 
   /** @param {Item} item */
@@ -124,7 +141,7 @@ export class Moment {
     const status = STATUS_BY_KIND[kind];
     const accusers = status === "alive" || status === "left" ? null : by ? [by] : (before?.by ?? null);
     const since = before?.status === status ? before.since : at_ms;
-    row.set(member.name, { status, incarnation: member.incarnation, since, by: accusers, phi: before?.phi ?? null });
+    row.set(member.name, { status, incarnation: member.incarnation, since, by: accusers });
   }
 
   /**

@@ -1,13 +1,12 @@
 // The panel of the selected node: its status and details and, in the demo, the fault injection buttons.
 
 import { actions } from "./actions.js";
+import { request } from "./ask.js";
 import { STATUSES } from "./consensus.js";
 import { byId, h, say } from "./dom.js";
-import { inside } from "./inside.js";
-import { fetchWithToken } from "./token.js";
+import { Details } from "./inside.js";
 import { duration, figure } from "./words.js";
 
-/** @import {Inside} from "./types.js" */
 /** @import {World} from "./world.js" */
 
 /** The interval at which the selected node's details are fetched. */
@@ -21,7 +20,7 @@ export class Panel {
   #title = h("h2", {});
   #facts = h("dl", { class: "facts" });
   #actions = h("div", { class: "actions" });
-  #details = h("div", { class: "inside" });
+  #details = new Details();
   /** @type {string | null} */
   #openNode = null;
   #polledAt = 0;
@@ -35,7 +34,7 @@ export class Panel {
     this.#world = world;
     this.#onClose = onClose;
     const close = h("button", { type: "button", class: "quiet close", "aria-label": "Close", click: () => this.close() }, "✕");
-    this.#panel.append(h("header", {}, this.#title, close), this.#facts, this.#actions, this.#details);
+    this.#panel.append(h("header", {}, this.#title, close), this.#facts, this.#actions, this.#details.element);
   }
 
   close() {
@@ -69,9 +68,8 @@ export class Panel {
   frame() {
     if (!this.#openNode || performance.now() - this.#polledAt < POLL_MS) return;
     this.#polledAt = performance.now();
-    const runs = this.#world.latest.nodes.get(this.#openNode)?.runs;
-    if (runs === "stopped" || runs === "paused") inside(this.#details, null, this.#world);
-    else this.#loadDetails(this.#openNode);
+    const node = this.#world.latest.nodes.get(this.#openNode);
+    if (node?.watched && ["runs", "cut"].includes(node.runs)) this.#loadDetails(this.#openNode);
     this.#updateFacts();
   }
 
@@ -80,11 +78,10 @@ export class Panel {
     this.#openNode = name;
     this.#polledAt = 0;
     say(this.#title, name);
-    this.#details.replaceChildren();
     this.#panel.scrollTop = 0;
   }
 
-  /** Updates the node's status among its peers, its address and its gauges. */
+  /** Updates the node's status among its peers, its address, its gauges and its details. */
   #updateFacts() {
     const node = this.#openNode ? this.#world.moment.nodes.get(this.#openNode) : undefined;
     if (!node) return;
@@ -107,14 +104,13 @@ export class Panel {
     if (node.runs !== "runs") facts.push(["Actual state", [node.runs === "cut" ? "partitioned" : node.runs]]);
     if (seen.accusers.length > 0) facts.push(["Suspected by", [seen.accusers.join(", ")]]);
     this.#facts.replaceChildren(...facts.map(([term, values]) => h("div", {}, h("dt", {}, term), h("dd", {}, ...values))));
+    this.#facts.hidden = !this.#world.isRecorded;
+    this.#details.update(node, this.#world);
   }
 
   /** @param {string} name */
   async #loadDetails(name) {
-    const failure = { ok: false, json: async () => null };
-    const response = await fetchWithToken(`/v1/nodes/${encodeURIComponent(name)}`).catch(() => failure);
-    if (this.#openNode !== name) return;
-    const content = response.ok ? /** @type {Inside} */ (await response.json()) : null;
-    inside(this.#details, content, this.#world);
+    const { data } = await request(`/v1/nodes/${encodeURIComponent(name)}`);
+    if (data) this.#world.onSample(`node ${name}`, data);
   }
 }

@@ -1,4 +1,4 @@
-// The ring view: one node's current hash ring, with an arc for each member's slots and a chord for each transfer of slots.
+// The ring view: one node's hash ring, with an arc for each member's slots and a chord for each transfer of slots.
 
 import { inOrder } from "./consensus.js";
 import { byId, h, s, say } from "./dom.js";
@@ -9,6 +9,7 @@ import { fetchWithToken } from "./token.js";
 /** @typedef {{name: string, standing: string, held: boolean, zone: string | null, slots: number}} Member */
 /** @typedef {{from: string | null, to: string, slots: number}} Move */
 /** @typedef {{slots: number, version: string | null, members: Member[]}} Shares */
+/** @typedef {{at: string, shares: Shares, moves: Move[], moved: Move[]}} Sample */
 
 const POLL_MS = 500;
 const RADIUS = 200;
@@ -24,7 +25,11 @@ export class Ring {
   #caption = h("p", { id: "ring-caption", class: "soft", role: "status" });
   #drawing = s("svg", { viewBox: "-300 -250 600 500", role: "img", "aria-labelledby": "ring-caption" });
   #rows = h("tbody");
-  #rendered = "";
+  #picture = h("div", { class: "slots" });
+  /** @type {Sample | undefined} */
+  #rendered;
+  /** @type {Sample | undefined} */
+  #polled;
   /** The time of the next request. It is infinite while a request is pending. */
   #nextPollAt = 0;
 
@@ -33,11 +38,18 @@ export class Ring {
     this.#world = world;
     const head = h("tr", {}, ...["member", "status", "zone", "slots"].map((name) => h("th", { scope: "col" }, name)));
     const table = h("table", { tabindex: 0 }, h("thead", {}, head), this.#rows);
-    byId("view-ring").append(h("h2", {}, "Key ownership"), this.#caption, h("div", { class: "slots" }, this.#drawing, table));
+    this.#picture.append(this.#drawing, table);
+    byId("view-ring").append(h("h2", {}, "Key ownership"), this.#caption, this.#picture);
   }
 
   update() {
-    if (!this.#world.ring) say(this.#caption, "No watched node is a ring member. Start the nodes with --ring.");
+    const { ring, clock } = this.#world;
+    const sample = this.#world.sample("ring");
+    this.#picture.hidden = !sample;
+    if (sample && sample !== this.#rendered) this.#draw(sample);
+    this.#rendered = sample;
+    if (!ring) say(this.#caption, "No watched node is a ring member. Start the nodes with --ring.");
+    else if (!sample) say(this.#caption, clock.live ? "" : "The ring was not recorded at this time. The page records it while this view is open.");
   }
 
   frame() {
@@ -55,16 +67,19 @@ export class Ring {
   async #load(at) {
     /** @type {Shares} */
     const shares = await get("/v1/ring", at);
-    const rendered = JSON.stringify(shares);
-    if (rendered === this.#rendered) return;
-    /** @type {{moves: Move[], moved: Move[]}} */
-    const { moves, moved } = await get("/v1/ring/plan", at);
-    this.#rendered = rendered;
+    const isSame = JSON.stringify(shares) === JSON.stringify(this.#polled?.shares);
+    const { moves, moved } = isSame ? this.#polled : await get("/v1/ring/plan", at);
+    this.#polled = { at, shares, moves, moved };
+    this.#world.onSample("ring", this.#polled);
+  }
+
+  /** @param {Sample} sample */
+  #draw({ at, shares, moves, moved }) {
     const planned = moves.length > 0;
     const transfers = (planned ? moves : moved).filter(({ from }) => from !== null);
     const count = total(transfers).toLocaleString("en");
     const change = transfers.length === 0 ? "" : planned ? ` ${count} are about to move.` : ` The last change moved ${count}.`;
-    say(this.#caption, `${shares.slots.toLocaleString("en")} slots by owner, as currently seen by node ${at}.${change}`);
+    say(this.#caption, `${shares.slots.toLocaleString("en")} slots by owner, as seen by node ${at}.${change}`);
     const gone = new Set(transfers.flatMap(({ from }) => from ?? []));
     for (const { name } of shares.members) gone.delete(name);
     const members = [...shares.members, ...[...gone].map((name) => ({ name, standing: "gone", held: false, zone: null, slots: 0 }))];

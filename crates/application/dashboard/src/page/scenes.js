@@ -3,7 +3,7 @@
 import { byId, h, say, set } from "./dom.js";
 import { attempt } from "./notice.js";
 import { navigate } from "./route.js";
-import { duration } from "./words.js";
+import { clockTime, duration } from "./words.js";
 
 /** @import {Caption, Scene, Story} from "./types.js" */
 /** @import {World} from "./world.js" */
@@ -30,19 +30,17 @@ export class Scenes {
   }
 
   update() {
-    const { demo, caption, scenes: results, steps } = this.#world;
+    const { demo, isRecorded, moment, story, steps } = this.#world;
     this.#section.hidden = !demo;
     if (!demo) return;
-    const shown = caption && (results.get(caption.step) ?? caption);
     // The buttons are updated in place, so that they keep the keyboard focus.
     for (const [i, step] of steps.entries()) {
-      const isShown = step === shown?.step;
-      updateButton(this.#button(i), { step, scene: isShown ? shown : results.get(step), isShown });
+      updateButton(this.#button(i), { step, result: moment.scenes.get(step), isShown: step === story?.step });
     }
     while (this.#list.children.length > steps.length) this.#list.lastElementChild?.remove();
-    const { story } = this.#world.latest;
-    const lines = story ? describe(story, caption) : caption ? [] : INSTRUCTIONS;
-    const rendered = JSON.stringify([lines, shown?.step]);
+    const withoutStory = !isRecorded ? notRecorded(this.#world) : moment.caption ? [] : INSTRUCTIONS;
+    const lines = story ? describe(story, moment.caption) : withoutStory;
+    const rendered = JSON.stringify([lines, story?.step]);
     if (rendered === this.#rendered) return;
     this.#rendered = rendered;
     set(this.#caption, "data-scene", story?.step);
@@ -77,17 +75,17 @@ export class Scenes {
   }
 }
 
-/** @param {Caption | Scene} scene */
-const stateOf = (scene) => ("done" in scene ? (scene.done ? "kept" : "missed") : "running");
+/** @param {World} world */
+const notRecorded = ({ recordedFrom }) => ["This moment was not recorded", `The page's record begins at ${clockTime(recordedFrom)}.`];
 
-/** @param {Element} button @param {{step: string, scene?: Caption | Scene, isShown: boolean}} content */
-function updateButton(button, { step, scene, isShown }) {
-  const state = scene ? stateOf(scene) : "unplayed";
+/** @param {Element} button @param {{step: string, result?: Scene, isShown: boolean}} content */
+function updateButton(button, { step, result, isShown }) {
+  const state = result ? (result.done ? "kept" : "missed") : isShown ? "running" : "unplayed";
   const [symbol, word] = STATES[state];
-  const result = scene && "done" in scene && scene.done ? ` again\n${duration(scene.ms)} until ${scene.goal}` : "";
+  const timing = result?.done ? ` again\n${duration(result.ms)} until ${result.goal}` : "";
   set(button, "class", `scene ${state}`);
   set(button, "data-scene", step);
-  set(button, "title", `Play this scene${result}`);
+  set(button, "title", `Play this scene${timing}`);
   set(button, "aria-label", `Play ${step}, ${word}`);
   set(button, "aria-current", isShown ? "step" : null);
   say(button.children[0], symbol);

@@ -1,8 +1,8 @@
 // Draws the sides of a partition: each side's values of the written key, its view of the others, and the gap between them.
 
 import { s } from "./dom.js";
-import { shorten } from "./words.js";
-import { copyAt } from "./write.js";
+import { distinguish } from "./words.js";
+import { copyAt, shownValues } from "./write.js";
 
 /** @import {Group, Layout} from "./layout.js" */
 /** @import {World} from "./world.js" */
@@ -12,6 +12,8 @@ const MIN_LABELLED_RADIUS = 70;
 /** How far the nodes extend beyond their ring, in pixels. */
 const RIM = 18;
 const LINE_HEIGHT = 22;
+/** The radius that a ring needs for each character of a value in its centre, in pixels. */
+const RADIUS_PER_CHARACTER = 8;
 
 /** @param {World} world @param {Layout} layout */
 export function drawSides(world, { groups }) {
@@ -24,7 +26,8 @@ function side(world, { x, y, radius }, index) {
   const { partition, story } = world.moment;
   const names = partition.sides[index];
   const copies = new Map(names.flatMap((name) => copyAt(world, name) ?? []).map(({ value, isCurrent }) => [value, isCurrent]));
-  const lines = [...copies].map(([value, isCurrent]) => ({ text: shorten(value, 9), kind: `value ${isCurrent ? "written" : "older"}` }));
+  const label = (/** @type {string} */ value) => distinguish(value, shownValues(world), Math.floor(radius / RADIUS_PER_CHARACTER));
+  const lines = [...copies].map(([value, isCurrent]) => ({ text: label(value), kind: `value ${isCurrent ? "written" : "older"}` }));
   const replaced = index === 0 && story?.replaced;
   if (replaced && copies.size > 0 && !copies.has(replaced)) lines.unshift({ text: replaced, kind: "value older replaced" });
   lines.push(...describe(world, names).map((text) => ({ text, kind: "" })));

@@ -14,6 +14,7 @@ export class StoryFollower {
   #nextPollAt = 0;
   /** The id of the current scene's event, once its replay has begun. @type {string | null} */
   #replayed = null;
+  #hadExchange = false;
   #hasOpenedExchange = false;
 
   /** @param {World} world */
@@ -22,38 +23,41 @@ export class StoryFollower {
   }
 
   frame() {
-    const { demo, connection } = this.#world;
-    if (demo && connection === "live" && performance.now() >= this.#nextPollAt) this.#poll();
+    this.poll();
+    this.#followEvent(this.#world.latest.story?.event ?? null);
+    this.#followExchange(!!this.#world.story?.exchange);
   }
 
-  async #poll() {
+  /** Fetches the story if that is due. */
+  async poll() {
+    const { demo, connection } = this.#world;
+    if (!demo || connection !== "live" || performance.now() < this.#nextPollAt) return;
     this.#nextPollAt = Infinity;
     const { data } = await request("/story.json");
     this.#nextPollAt = performance.now() + POLL_MS;
     if (!data) return;
-    const before = this.#world.latest.story;
     /** @type {Story | null} */
     const story = data.story.step ? { ...data.story, preparation: data.preparation } : null;
     this.#world.onStory(story, data.sides);
-    this.#followEvent(story?.event ?? null);
-    if (!story?.exchange !== !before?.exchange) this.#followExchange(!!story?.exchange);
   }
 
   /** @param {string | null} id */
   #followEvent(id) {
     const { clock, latest } = this.#world;
     const event = latest.events.get(id ?? "");
-    if (id === this.#replayed) return;
+    // The present does not interrupt a user who has gone back in time.
+    if (id === this.#replayed || !(clock.live || clock.isInExcerpt)) return;
     // The stream may be behind the story.
     if (id && (latest.infections.get(id)?.size ?? 0) < latest.nodes.size) return;
     this.#replayed = id;
-    if (clock.isInExcerpt) clock.goLive();
-    if (event && clock.live) replay(this.#world, event);
-    else if (event) this.#world.showEvent(event.id);
+    clock.goLive();
+    if (event) replay(this.#world, event);
   }
 
   /** Switches between the cluster and the exchange, unless the user has opened another view. @param {boolean} hasExchange */
   #followExchange(hasExchange) {
+    if (hasExchange === this.#hadExchange) return;
+    this.#hadExchange = hasExchange;
     const view = currentRoute().view || "cluster";
     if (this.#hasOpenedExchange && view === "exchange") navigate("#cluster", { replace: true });
     this.#hasOpenedExchange = hasExchange && ["cluster", "exchange"].includes(view);

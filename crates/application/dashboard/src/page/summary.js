@@ -29,7 +29,7 @@ export function bannered(world) {
  * Describes the displayed time. Events have timestamps, but membership is unknown for times before the page was opened.
  * @param {World} world
  */
-function describeReplay({ clock, history }) {
-  const [at, from] = [clockTime(clock.shown), clockTime(history.start)];
-  return clock.shown < history.start ? `events as of ${at}, members as of ${from}` : `state as of ${at}`;
+function describeReplay({ clock, isRecorded, recordedFrom }) {
+  const [at, from] = [clockTime(clock.shown), clockTime(recordedFrom)];
+  return isRecorded ? `state as of ${at}` : `events as of ${at}, members as of ${from}`;
 }

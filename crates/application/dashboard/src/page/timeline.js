@@ -31,7 +31,9 @@ export class Timeline {
     value: 0,
     "aria-label": "Displayed time, relative to now",
   });
-  #track = h("div", { class: "track" }, this.#canvas, this.#range);
+  /** Covers the part of the track that precedes the page's record. */
+  #unrecorded = h("p", { class: "unrecorded" });
+  #track = h("div", { class: "track" }, this.#canvas, this.#unrecorded, this.#range);
   #drawnAt = 0;
 
   /** @param {World} world */
@@ -41,7 +43,7 @@ export class Timeline {
     byId("timeline").append(this.#live, this.#play, this.#speed, this.#track, this.#time);
     this.#live.addEventListener("click", () => clock.goLive());
     this.#play.addEventListener("click", () => {
-      if (clock.live) clock.look(Math.max(clock.now - 10_000, world.history.start), Number(this.#speed.value));
+      if (clock.live) clock.look(Math.max(clock.now - 10_000, world.recordedFrom), Number(this.#speed.value));
       else clock.speed = clock.speed === 0 ? Number(this.#speed.value) : 0;
       world.revision += 1;
     });
@@ -51,7 +53,8 @@ export class Timeline {
     this.#range.addEventListener("input", () => {
       const back = Number(this.#range.value);
       if (back >= -STEP_MS) clock.goLive();
-      else clock.look(Math.max(clock.now + back, world.history.start));
+      else clock.look(Math.max(clock.now + back, world.recordedFrom));
+      this.#range.value = String(clock.shown - clock.now);
       world.revision += 1;
     });
   }
@@ -81,6 +84,11 @@ export class Timeline {
     const text = clock.live ? clockTime(clock.shown) : `${clockTime(clock.shown)}, ${duration(back)} ago`;
     say(this.#time, this.#world.known ? text : "");
     set(this.#range, "aria-valuetext", clock.live ? "now" : `${duration(back)} ago`);
+    const { known, recordedFrom } = this.#world;
+    const unrecorded = known ? 1 - (clock.now - recordedFrom) / SPAN_MS : 0;
+    this.#unrecorded.hidden = unrecorded <= 0;
+    this.#unrecorded.style.width = `${(100 * unrecorded).toFixed(1)}%`;
+    say(this.#unrecorded, `not recorded: this page's record begins at ${clockTime(recordedFrom)}`);
     this.#drawTrack();
   }
 

@@ -7,9 +7,10 @@
 
 /**
  * How one node sees another. `since` is on the server's clock, in milliseconds since 1970.
- * @typedef {{status: Status, incarnation: number, since: number, by: string[] | null, phi: number | null}} Opinion
+ * @typedef {{status: Status, incarnation: number, since: number, by: string[] | null}} Opinion
  */
 /** @typedef {Map<string, Opinion>} Row What one observer thinks of each node. */
+/** @typedef {Record<string, Record<string, number | null>>} Phi By observer, then by node. */
 
 /** @typedef {{id: string, name: string, payload: string, from: string, at_ms: number}} Rumor */
 /** @typedef {{node: string, via: string | null, hop: number, at_ms: number, state: "infective" | "removed", removed_ms?: number}} Infection */
@@ -33,7 +34,7 @@
  * @property {string[]} arrows
  * @property {string[][] | null} old_links
  * @property {string | null} event
- * @property {Omit<Exchange, "at" | "at_ms"> | null} exchange
+ * @property {Omit<Exchange, "at"> | null} exchange
  * @property {StateValue | null} written
  * @property {string[] | null} readers
  * @property {string[][]} healed
@@ -43,8 +44,8 @@
 
 /** @typedef {{node: string, namespace?: string, key: string, value: string, version: number}} StateValue */
 /**
- * A write, and each running node's copy. The page polls the copies, unless a scene supplies them.
- * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>, isSupplied?: boolean}} Write
+ * A write. It has each running node's copy if a scene supplies them. Otherwise the page samples them.
+ * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>}} Write
  */
 /** @typedef {{value: string, isCurrent: boolean}} KeyCopy A node's value of the written key, and whether it is the new one. */
 

@@ -63,3 +63,21 @@ export function shorten(text, maxLength = 40) {
   const characters = [...text];
   return characters.length > maxLength ? `${characters.slice(0, maxLength - 1).join("")}…` : text;
 }
+
+/**
+ * Shortens a text, but keeps the place at which it differs from the most similar of the others.
+ * @param {string} text
+ * @param {string[]} others
+ * @param {number} maxLength In characters.
+ */
+export function distinguish(text, others, maxLength) {
+  const characters = [...text];
+  const differences = others.filter((other) => other !== text).map((other) => [...other]).map((other) => {
+    const index = characters.findIndex((character, i) => character !== other[i]);
+    return index < 0 ? characters.length : index;
+  });
+  const differsAt = Math.max(0, ...differences);
+  if (characters.length <= maxLength || differsAt < maxLength - 1) return shorten(text, maxLength);
+  const rest = characters.slice(Math.min(differsAt, characters.length - maxLength + 1)).join("");
+  return `…${shorten(rest, Math.max(2, maxLength - 1))}`;
+}

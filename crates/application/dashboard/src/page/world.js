@@ -1,4 +1,7 @@
 // The page's state: the cluster, the displayed time and the selection. Views update when `revision` changes.
+//
+// A view draws only the displayed time. It reads `moment` for what the stream carries, and `sample` for what the page polls, which
+// it says was not recorded if there is none. `latest` is for the code that polls the cluster or acts on it.
 
 import { Clock } from "./clock.js";
 import { inOrder, seen } from "./consensus.js";
@@ -7,7 +10,7 @@ import { Moment } from "./moment.js";
 
 /** @import {Seen} from "./consensus.js" */
 /** @import {Connection} from "./feed.js" */
-/** @import {Caption, Exchange, Item, Packet, Picture, Rumor, Scene, Story, Traffic, Write} from "./types.js" */
+/** @import {Item, Packet, Phi, Picture, Rumor, Story, Traffic, Write} from "./types.js" */
 
 /**
  * What the demo's cluster view shows. Each layer includes the status of the nodes.
@@ -16,6 +19,8 @@ import { Moment } from "./moment.js";
 
 /** A scene that begins this soon after the user has chosen a layer leaves it in place, so that a result can be seen. */
 const LAYER_HOLD_MS = 3_000;
+/** The key in session storage of the last write, which the demo does not remember. */
+const STORED_WRITE = "bruit-write";
 
 export class World {
   clock = new Clock();
@@ -40,17 +45,17 @@ export class World {
   #sentEvent = null;
   /** The nodes that are selected for a partition. @type {Set<string>} */
   picked = new Set();
-  /** @type {Exchange | null} The latest exchange on the stream. */
-  exchange = null;
-  /** @type {Caption | null} The demo's current scene, or null once the scenes have ended. */
-  caption = null;
-  /** @type {Map<string, Scene>} The results of the demo's scenes, by name. */
-  scenes = new Map();
   /** @type {string[]} The names of all of the demo's scenes, in order. */
   steps = [];
   /** The layer that replaces the scene's own until another scene is shown. @type {Layer | null} */
   #layer = null;
   #layerHeldUntil = 0;
+  /** Identifies the scene whose layer was last shown. */
+  #followedScene = "";
+  /** The story of the scene that sent each event, by the event's id. @type {Map<string, Story>} */
+  #eventStories = new Map();
+  /** When the page first received the demo's story. */
+  #firstStoryAt = 0;
   #live = new Moment();
   /** The id of the last journal entry that the latest snapshot is known to include. */
   #snapshotEntry = "";
@@ -73,6 +78,35 @@ export class World {
     return this.#live;
   }
 
+  /** The earliest time of which the page has a record. */
+  get recordedFrom() {
+    return Math.max(this.history.start, this.#firstStoryAt);
+  }
+
+  /** Whether the page has a record of the displayed time. Only events are known from before that. */
+  get isRecorded() {
+    return this.clock.live || this.clock.shown >= this.recordedFrom;
+  }
+
+  /** Records a value that the page has polled. @param {string} name @param {unknown} value @param {number} [at] */
+  onSample(name, value, at = this.clock.now) {
+    const before = this.history.sample(name, null);
+    const isSame = isEqual(value, before);
+    this.history.addSample(name, isSame ? before : value, at);
+    if (!isSame) this.revision += 1;
+  }
+
+  /** Returns a polled value as of the displayed time, or undefined if it was not recorded. @param {string} name @returns {any} */
+  sample(name) {
+    return this.history.sample(name, this.clock.live ? null : this.clock.shown);
+  }
+
+  /** The story of the displayed time. A scene reports its event only afterwards, so the event's replay has that report. */
+  get story() {
+    const ofEvent = this.clock.isInExcerpt && this.#eventStories.get(this.rumor?.id ?? "");
+    return ofEvent || (this.isRecorded ? this.moment.story : null);
+  }
+
   /** The node names, in natural order. */
   get names() {
     const { nodes } = this.moment;
@@ -90,7 +124,7 @@ export class World {
   }
 
   /**
-   * Returns the status with which a node is drawn. In a partition, only the peers on its side count, if it has any.
+   * Returns the status with which a node is drawn. In a partition, only the views on its side count, if there are any.
    * @param {string} name
    * @returns {Seen}
    */
@@ -126,7 +160,8 @@ export class World {
 
   /** Whether a scene is being prepared or played. */
   get #isPlaying() {
-    return this.caption !== null && !this.scenes.has(this.caption.step);
+    const { caption, scenes } = this.#live;
+    return caption !== null && !scenes.has(caption.step);
   }
 
   /**
@@ -150,6 +185,21 @@ export class World {
     this.#layerHeldUntil = 0;
     this.#event = null;
     this.revision += 1;
+  }
+
+  /** Shows the layer of a scene when the displayed time reaches it. The replay of an event does not count as a change of scene. */
+  #followNewScene() {
+    const { caption } = this.clock.isInExcerpt ? this.#live : this.moment;
+    const scene = caption ? `${caption.step} ${caption.preparation ?? ""}` : "";
+    const isNew = scene !== "" && scene !== this.#followedScene;
+    this.#followedScene = scene;
+    if (isNew && performance.now() >= this.#layerHeldUntil) this.followScene();
+  }
+
+  /** Advances the displayed time. @param {number} frame The browser's timestamp of this frame. */
+  tick(frame) {
+    this.clock.tick(frame);
+    this.#followNewScene();
   }
 
   /** Shows the present, without an earlier event, so that the effect of a fault is visible. Live values remain. */
@@ -180,23 +230,41 @@ export class World {
 
   /** Records a write, or how far it has spread. @param {Write | null} write */
   onWrite(write) {
-    if (!isEqual(write, this.#live.write)) this.#record({ kind: "write", write });
+    if (isEqual(write, this.#live.write)) return;
+    this.#record({ kind: "write", write });
+    sessionStorage.setItem(STORED_WRITE, JSON.stringify({ session: sessionOf(this.#snapshotEntry), write }));
+  }
+
+  /** Restores the last write after a reload, unless it belongs to an earlier run of the demo. A scene repeats its own. */
+  #restoreWrite() {
+    const { session, write } = JSON.parse(sessionStorage.getItem(STORED_WRITE) ?? "{}");
+    if (session !== sessionOf(this.#snapshotEntry) || !write || write.copies) return;
+    this.#live.write = write;
+    if (!this.#live.caption) this.#layer = "write";
   }
 
   /** @param {Story | null} story @param {string[][]} sides The groups of nodes that no partition divides. */
   onStory(story, sides) {
+    this.#recordStory(story, sides);
+    this.#firstStoryAt ||= this.clock.now;
+  }
+
+  /** @param {Story | null} story @param {string[][]} sides */
+  #recordStory(story, sides) {
     const before = this.#live.story;
     const partition = sides.length > 1 ? { sides, isHealed: false } : { sides: this.#healedSides(story), isHealed: true };
     if (isEqual([story, partition], [before, this.#live.partition])) return;
     this.#record({ kind: "story", story, partition });
+    for (const id of this.#eventStories.keys()) if (!this.#live.events.has(id) && id !== before?.event) this.#eventStories.delete(id);
+    if (story?.event) this.#eventStories.set(story.event, story);
     if (isEqual([story?.written, story?.readers], [before?.written, before?.readers])) return;
     const { written, readers } = story ?? {};
     if (written && readers) {
       const running = [...this.#live.nodes.values()].filter(({ name, runs }) => runs !== "stopped" || readers.includes(name));
       const copies = Object.fromEntries(running.map(({ name }) => [name, readers.includes(name) ? written : null]));
-      this.onWrite({ written, copies, isSupplied: true });
+      this.onWrite({ written, copies });
     } else if (written) this.onWrite({ written });
-    else if (this.#live.write?.isSupplied) this.onWrite(null);
+    else if (this.#live.write?.copies) this.onWrite(null);
   }
 
   /** The sides of a healed partition stay apart until they have found each other. @param {Story | null} story */
@@ -211,12 +279,13 @@ export class World {
   #record(change) {
     const item = { ...change, entry: "", at_ms: this.clock.now };
     this.#live.apply(item);
-    this.history.add(this.#live, item);
+    this.history.add(item);
     this.revision += 1;
   }
 
   /** Shows an event only until the next scene begins, however soon that is. @param {string} id */
   showEvent(id) {
+    this.#followNewScene();
     this.chooseEvent(id);
     this.#layerHeldUntil = 0;
   }
@@ -239,19 +308,19 @@ export class World {
     this.revision += 1;
   }
 
-  /** @param {Picture} picture */
-  onPicture(picture) {
+  /** @param {Picture} picture @param {number} requestMs How long the request took. */
+  onPicture(picture, requestMs) {
+    const isFirst = !this.known;
     Object.assign(this, { known: true, demo: picture.demo, ring: picture.ring, me: picture.me, roundMs: picture.round_ms });
-    this.clock.set(picture.now_ms);
-    this.#setCaption(picture.caption ?? null);
-    this.scenes = new Map(picture.scenes?.map((scene) => [scene.step, scene]));
+    this.clock.observe(picture.now_ms, requestMs + 1);
     this.steps = picture.steps ?? [];
-    // Snapshots do not include these, so keep them until there are new results.
-    const { kept, write, story, partition } = this.#live;
-    this.#live = Object.assign(Moment.of(picture), { kept, write, story, partition });
-    this.#showSentEvent();
     this.#snapshotEntry = picture.entry;
-    this.history.restart(this.#live);
+    this.#live = Moment.of(picture, this.#live);
+    if (isFirst && this.demo) this.#restoreWrite();
+    this.history.restart(Moment.of(picture, isFirst ? this.#live : this.history.moment(picture.now_ms)));
+    if (this.demo) this.onSample("phi", phiOf(picture), picture.now_ms);
+    this.#followNewScene();
+    this.#showSentEvent();
     this.#seen.clear();
     this.revision += 1;
   }
@@ -266,42 +335,32 @@ export class World {
   /** @param {Item} item */
   onItem(item) {
     const untyped = /** @type {unknown} */ (item);
+    this.clock.observe(item.at_ms);
     if (item.kind === "packet") return this.history.packet(/** @type {Packet} */ (untyped));
+    if (item.kind === "exchange") return this.onSample("exchange", item, item.at_ms);
     if (item.kind === "traffic") this.history.addTraffic(/** @type {Traffic} */ (untyped));
-    else if (item.kind === "exchange") this.exchange = /** @type {Exchange} */ (untyped);
     else if (item.kind === "kept") {
       if (isEqual(item.kept, this.#live.kept)) return;
       this.#live.apply(item);
-      this.history.add(this.#live, item);
-    } else if (!isAfter(item.entry, this.#snapshotEntry)) return;
-    else if (item.kind === "caption") this.#setCaption("step" in item ? /** @type {Caption} */ (untyped) : null);
-    else if (item.kind === "scene") this.onScene(/** @type {Scene} */ (untyped));
-    else {
-      // An event that is sent from the terminal or through the API appears too.
-      const isNewEvent = item.kind === "event" && !this.#live.events.has(item.id ?? "");
-      if (isNewEvent && !this.#isPlaying) this.#layer ??= "event";
-      this.#live.apply(item);
-      this.history.add(this.#live, item);
-      this.#showSentEvent();
-      if (item.member) this.#seen.delete(item.member.name);
-      else if (item.kind === "runs") this.#seen.clear();
+      this.history.add(item);
+    } else if (sessionOf(item.entry) === sessionOf(this.#snapshotEntry)) {
+      this.history.add(item);
+      // The snapshot includes the items that arrived while it was fetched, and those that a resumed stream repeats.
+      if (numberOf(item.entry) > numberOf(this.#snapshotEntry)) this.#applyNew(item);
     }
     this.revision += 1;
   }
 
-  /** @param {Caption | null} caption */
-  #setCaption(caption) {
-    const isNew = caption?.step !== this.caption?.step || caption?.preparation !== this.caption?.preparation;
-    this.caption = caption;
-    if (!caption) return;
-    this.scenes.delete(caption.step);
-    if (isNew && performance.now() >= this.#layerHeldUntil) this.followScene();
-  }
-
-  /** @param {Scene} scene */
-  onScene(scene) {
-    this.scenes.set(scene.step, scene);
-    this.revision += 1;
+  /** @param {Item} item */
+  #applyNew(item) {
+    // An event that is sent from the terminal or through the API appears too.
+    const isNewEvent = item.kind === "event" && !this.#live.events.has(item.id ?? "");
+    if (isNewEvent && !this.#isPlaying && this.clock.live) this.#layer ??= "event";
+    this.#live.apply(item);
+    if (item.kind === "caption") this.#followNewScene();
+    this.#showSentEvent();
+    if (item.member) this.#seen.delete(item.member.name);
+    else if (item.kind === "runs") this.#seen.clear();
   }
 
   /** Called once a second, so that the history gets keyframes even while the stream is idle. */
@@ -321,12 +380,13 @@ function layerOf(story) {
   return story?.step === "average" && !story.preparation ? "average" : "status";
 }
 
-/**
- * Returns whether an entry is newer than the snapshot. A resumed stream or a restarted server also sends older entries.
- * @param {string} entry `session.number`
- * @param {string} snapshotEntry The snapshot's entry, in the same form.
- */
-function isAfter(entry, snapshotEntry) {
-  const [[session, number], [snapshotSession, snapshotNumber]] = [entry.split("."), snapshotEntry.split(".")];
-  return session === snapshotSession && Number(number) > Number(snapshotNumber);
+/** @param {Picture} picture @returns {Phi} */
+function phiOf({ views }) {
+  const ofView = (/** @type {Picture["views"][string]} */ view) => Object.fromEntries(Object.entries(view).map(([name, { phi }]) => [name, phi]));
+  return Object.fromEntries(Object.entries(views).map(([observer, view]) => [observer, ofView(view)]));
 }
+
+/** Returns the run of the server to which a journal entry belongs. @param {string} entry `session.number` */
+const sessionOf = (entry) => entry.split(".")[0];
+/** @param {string} entry `session.number` */
+const numberOf = (entry) => Number(entry.split(".")[1]);
