@@ -17,7 +17,7 @@ const BUTTONS_WIDTH = 110;
 /** With more nodes than this, only the selected node and those that are not alive have labels. */
 const MAX_LABELS = 48;
 /** The height that a narrow layout with groups reserves for the boxes above it, and again for the buttons below. */
-const BOX_HEIGHT = 48;
+const BOX_HEIGHT = 64;
 
 /** @typedef {{name: string, x: number, y: number, radius: number}} Group */
 
