@@ -292,6 +292,9 @@ pub(super) fn stop_signal() -> Result<impl Future<Output = ()>, Failure> {
         bruit_terminal::signals::signal(kind)
             .map_err(|e| Failure::new(exit::FAILED, format!("cannot handle signals: {e}")))
     };
+    // Like the agent, the command ignores these. A handler stays installed without its listener.
+    _ = listen(SignalKind::user_defined1())?;
+    _ = listen(SignalKind::user_defined2())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
     let hangup = (!is_hangup_ignored()).then(|| listen(SignalKind::hangup())).transpose()?;
