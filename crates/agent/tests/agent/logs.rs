@@ -1,6 +1,6 @@
 //! The levels and the wording of the agent's log.
 
-use crate::http::{get, post};
+use crate::http::{connect, get, post, request};
 use crate::machine::{Agent, Machine, assert_exit, assert_has_line, start_one};
 use crate::wait;
 use bruit::proto::PeerId;
@@ -8,6 +8,7 @@ use bruit::stacks::state::Message;
 use bruit_wire::{Envelope, Packer};
 use serde_json::json;
 use std::fs::File;
+use std::io::Write;
 use std::net::UdpSocket;
 
 /// Returns the log of an agent that has rejected endpoint state from a non-member, as happens
@@ -81,4 +82,14 @@ fn a_change_is_logged_with_its_keys_but_never_its_values() {
     assert_has_line(&log, &["by=user", "refused", "invalid request body"]);
     assert_eq!(log.matches("/v1/aggregates/load").count(), 2, "{log}");
     assert!(!log.contains("secret"), "{log}");
+}
+
+#[test]
+fn a_request_without_a_response_is_not_logged_as_applied() {
+    let (machine, agent) = start_one(&[]);
+    let mut client = connect(&machine, "a");
+    client.write_all(request("PUT", "/v1/kv/k?ack=2&wait=50s", "", "1").as_bytes()).unwrap();
+    assert_exit(&machine.run("wait --key k"), 0);
+    drop(client);
+    assert_has_line(&agent.terminate(), &["API request interrupted", "/v1/kv/k"]);
 }

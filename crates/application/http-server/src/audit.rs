@@ -67,6 +67,8 @@ pub(super) struct Entry {
     /// `None` for a read.
     audit: Option<Audit>,
     failure: Option<(StatusCode, ProblemCode, Reason)>,
+    /// Without a response, the request may or may not have had its effect.
+    has_response: bool,
 }
 
 impl Entry {
@@ -75,10 +77,18 @@ impl Entry {
         if let Some(audit) = &audit {
             head.extensions.insert(audit.clone());
         }
-        Entry { method: head.method.clone(), uri: head.uri.clone(), caller, audit, failure: None }
+        Entry {
+            method: head.method.clone(),
+            uri: head.uri.clone(),
+            caller,
+            audit,
+            failure: None,
+            has_response: false,
+        }
     }
 
     pub(super) fn finish(mut self, response: &mut Response) {
+        self.has_response = true;
         let reason = response.extensions_mut().remove::<Reason>();
         let code = response.extensions().get::<ProblemCode>().cloned();
         self.failure = code.zip(reason).map(|(code, reason)| (response.status(), code, reason));
@@ -132,6 +142,7 @@ impl Drop for Entry {
                 }
             }
             _ if notes.is_unchanged => log!(debug, "API request"),
+            _ if !self.has_response => log!(info, "API request interrupted"),
             _ => log!(info, "API request"),
         }
     }
