@@ -6,7 +6,8 @@ use bruit_api::left_out::LeftOut;
 use std::sync::Arc;
 
 /// Returns the dead members of `group`, however long ago they failed. It omits those in `missing`,
-/// which were asked before they died. With partial membership, a node does not know the dead.
+/// which were asked before they died. A node that has partial membership, or is switching to or
+/// from it, does not know the dead.
 pub async fn left_out(
     node: &Node,
     group: &Filter,
@@ -14,7 +15,7 @@ pub async fn left_out(
 ) -> Result<LeftOut, Stopped> {
     let group = group.clone();
     let read = move |stack: &Stack| {
-        if stack.swim().is_partial() {
+        if stack.view().is_some() {
             return Vec::new();
         }
         let dead = stack.swim().missing_members().map(|member| &member.record);
