@@ -228,7 +228,15 @@ fn a_first_run_overwrites_nothing_until_it_is_forced() {
     sites.put("b", "p/00002", "source");
     let before = sites.keys("b");
     let line = sites.line(Direction::Pull, "cursor");
-    assert_stderr(&sites.machine.run(&line), 7, &["3 keys", r#""p/00001", "p/01300", "p/01400""#]);
+    assert_stderr(
+        &sites.machine.run(&line),
+        7,
+        &[
+            "3 keys",
+            r#""p/00001", "p/01300", "p/01400""#,
+            r#"also deletes 1 key that the source lacks: "p/extra""#,
+        ],
+    );
     assert_eq!(sites.keys("b"), before);
 
     let forced = sites.machine.run(&format!("{line} --force"));
@@ -240,6 +248,8 @@ fn a_first_run_overwrites_nothing_until_it_is_forced() {
     sites.put("a", "p/00001", "new");
     let mirror = sites.mirror(Direction::Pull);
     sites.until_equal();
+    mirror.signal("-USR1");
+    mirror.signal("-USR2");
     mirror.terminate();
     let itself = line.replace("--agent b", "--agent a");
     assert_stderr(&sites.machine.run(&format!("{itself} --force")), 7, &["the same cluster"]);
@@ -258,7 +268,7 @@ fn keep_alives_advance_the_cursor_and_state_the_replica() {
         |index: usize, field| streams[index].find(|line| line.starts_with(field)).unwrap();
     let start = next(0, "id: ");
     let cluster = sites.send("a", "GET", "/v1/info", "")["cluster"].take();
-    let replica = format!(r#""replica":{{"cluster":{cluster},"ready":true}}"#);
+    let replica = format!(r#""replica":{{"cluster":{cluster},"ready":true"#);
     assert_contains_all(&next(1, "data: "), &[r#""kind":"replica""#, &replica]);
     sites.put("a", "elsewhere", "1");
     let advanced = wait::poll("a new cursor", || next(0, "id: "), |id| *id != start);

@@ -31,6 +31,8 @@ pub struct Replica {
     pub cluster: String,
     /// Whether the agent is ready: it has found its cluster, and has caught up with it.
     pub ready: bool,
+    /// Whether it knows of dead members, which may be running behind a partition.
+    pub has_dead_members: bool,
 }
 
 /// The query that makes a batch write only differences.

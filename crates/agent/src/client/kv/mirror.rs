@@ -10,6 +10,7 @@
 
 mod compare;
 mod cursor;
+mod edits;
 mod link;
 mod session;
 
@@ -21,6 +22,7 @@ use crate::client::print::sanitize;
 use crate::client::process::stop_signal;
 use crate::exit;
 use crate::output;
+use compare::Conflicts;
 use cursor::{Cursor, Tally};
 use link::{Role, Side};
 use session::{End, Session};
@@ -103,7 +105,8 @@ impl Mirror<'_> {
                 }
                 Err(failure) if failure.is_permanent => return Err(failure),
                 Err(failure) => {
-                    self.cursor.save().await?;
+                    // The next session reports it if the cursor cannot be saved.
+                    _ = self.cursor.save().await;
                     self.report(format!("{}; retrying", failure.text));
                     let failures = self.source.failures().max(self.destination.failures());
                     sleep((RETRY_INTERVAL * failures.max(1)).min(MAX_RETRY_INTERVAL)).await;
@@ -155,16 +158,20 @@ async fn refuse_overwrites(
     source: &mut link::Link,
     destination: &mut link::Link,
 ) -> Result<(), Failure> {
-    let overwritten = compare::overwritten(source, destination).await?;
+    let Conflicts { overwritten, extra } = compare::conflicts(source, destination).await?;
     if overwritten.count == 0 {
         return Ok(());
     }
-    let text = format!(
+    let mut text = format!(
         "a first run would overwrite or delete {} at the destination: {}. Nothing was written. \
-         Check the prefix and the direction, and run once with --force to replace them",
+         Check the prefix and the direction. One run with --force replaces them",
         counted(overwritten.count, "key"),
         overwritten.names(),
     );
+    if extra.count > 0 {
+        let count = counted(extra.count, "key");
+        text += &format!(", and also deletes {count} that the source lacks: {}", extra.names());
+    }
     Err(Failure::permanent(exit::CONFLICT, sanitize(&text)))
 }
 

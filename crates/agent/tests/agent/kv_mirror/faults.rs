@@ -94,6 +94,47 @@ fn another_agent_stands_in_but_only_a_ready_one() {
 }
 
 #[test]
+fn a_remote_destination_must_be_ready_but_a_local_one_need_not() {
+    let mut sites = Sites::new();
+    let seed = sites.hosts["b"].bind.clone();
+    sites.start("c", &["--join", &seed]);
+    sites.put("b", "other?ack=2&wait=50s", "1");
+    for (direction, cursor) in [(Direction::Push, "push"), (Direction::Pull, "pull")] {
+        assert_exit(&sites.machine.run(&(sites.line(direction, cursor) + " --force")), 0);
+    }
+    for name in ["b", "c"] {
+        sites.hosts[name].agent.as_ref().unwrap().signal("-STOP");
+    }
+    sites.kill("c");
+    sites.launch("b", &[]);
+    sites.put("a", "p/key", "1");
+    let _push = sites.spawn(&sites.line(Direction::Push, "push"));
+    sites.until_logged("the agent is not ready", 1);
+    assert!(sites.keys("b").is_empty());
+    let _pull = sites.spawn(&sites.line(Direction::Pull, "pull"));
+    sites.until_equal();
+}
+
+#[test]
+fn a_source_with_dead_members_yields_a_key_that_returns() {
+    let mut sites = Sites::new();
+    let seed = sites.hosts["a"].bind.clone();
+    sites.start("c", &["--join", &seed]);
+    sites.put("a", "p/key", "old");
+    sites.kill("c");
+    sites.machine.wait_for_status("a", "c", "dead");
+    let _mirror = sites.mirror(Direction::Pull);
+    sites.until_equal();
+    sites.put("b", "p/key", "new");
+    sites.until_equal();
+    sites.put("b", "p/key", "new");
+    sites.until_logged("leaving 1 key to another writer", 1);
+    assert_eq!(sites.keys("b")["p/key"].0, "new");
+    sites.put("a", "p/key", "newer");
+    sites.until_equal();
+}
+
+#[test]
 fn a_restored_or_rebuilt_source_deletes_nothing() {
     let mut sites = Sites::new();
     sites.put("a", "p/old", "1");

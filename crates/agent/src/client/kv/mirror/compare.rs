@@ -86,37 +86,45 @@ impl Pair {
     }
 }
 
-/// Returns the keys whose values at the destination the mirror would replace or delete.
-///
-/// Another mirror of the prefix may be about to deliver a change. A value therefore counts only if
-/// it differs in two passes.
-pub(super) async fn overwritten(
+/// The keys of the destination that a first run must not touch.
+pub(super) struct Conflicts {
+    /// Those that the mirror would replace or delete.
+    pub(super) overwritten: KeySample,
+    /// Those that only `--force` would delete.
+    pub(super) extra: KeySample,
+}
+
+/// Another mirror of the prefix may be about to deliver a change. A value therefore counts as
+/// overwritten only if it differs in two passes.
+pub(super) async fn conflicts(
     source: &mut Link,
     destination: &mut Link,
-) -> Result<KeySample, Failure> {
+) -> Result<Conflicts, Failure> {
     let hasher = RandomState::new();
     let mut first = BTreeSet::new();
     let record = |key: &str, digest: &str| _ = first.insert(hasher.hash_one((key, digest)));
-    for_each_overwritten(source, destination, record).await?;
-    let mut keys = KeySample::default();
+    let extra = for_each_overwritten(source, destination, record).await?;
+    let mut overwritten = KeySample::default();
     if !first.is_empty() {
         sleep(DELIVERY_TIME).await;
         let confirm = |key: &str, digest: &str| {
             if first.contains(&hasher.hash_one((key, digest))) {
-                keys.add(key);
+                overwritten.add(key);
             }
         };
         for_each_overwritten(source, destination, confirm).await?;
     }
-    Ok(keys)
+    Ok(Conflicts { overwritten, extra })
 }
 
-/// Passes each such key to `found`, with the digest of its value at the destination.
+/// Passes each such key to `found`, with the digest of its value at the destination. Returns the
+/// extra keys.
 async fn for_each_overwritten(
     source: &mut Link,
     destination: &mut Link,
     mut found: impl FnMut(&str, &str),
-) -> Result<(), Failure> {
+) -> Result<KeySample, Failure> {
+    let mut extra = KeySample::default();
     let progress = Progress::new("keys checked", None);
     let mut checked = 0;
     let mut after = None;
@@ -134,10 +142,12 @@ async fn for_each_overwritten(
         for (old, state) in missing.iter().zip(source.states(&keys).await?) {
             if state.deleted {
                 found(&old.key, &old.digest);
+            } else if !state.has_value() {
+                extra.add(&old.key);
             }
         }
         if page.next.is_none() || !page.has_more_at_destination {
-            return Ok(());
+            return Ok(extra);
         }
         checked += page.keys;
         progress.set(checked);

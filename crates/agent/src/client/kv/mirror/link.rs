@@ -87,7 +87,7 @@ struct Endpoint {
     /// The agent's URL, or a description of the local one.
     name: String,
     cluster: Option<String>,
-    /// A site that has booted alone may receive keys once the mirror has checked what it holds.
+    /// Only the local agent may receive keys while it is cut off, because its host reads them.
     must_be_ready: bool,
 }
 
@@ -113,12 +113,13 @@ impl Side {
         let first = last.unwrap_or(0) + usize::from(self.failures() > 1);
         let mut failures = Vec::new();
         for agent in self.agents.iter().cycle().skip(first).take(self.agents.len()) {
+            let is_local = matches!(agent, Agent::Local(_));
             let end = Endpoint {
                 role: self.role,
-                is_local: matches!(agent, Agent::Local(_)),
+                is_local,
                 name: agent.name().into(),
                 cluster: from.cluster.clone(),
-                must_be_ready: self.role == Role::Source || from.cluster.is_none(),
+                must_be_ready: self.role == Role::Source || !is_local || from.cluster.is_none(),
             };
             match self.open(agent, end.clone(), prefix, from).await {
                 Ok(link) => return Ok(link),
@@ -161,7 +162,9 @@ impl Side {
             loop {
                 // The next attempt to connect shows whether a failure is permanent.
                 let event = reading.next_event(&mut stream).await;
-                let event = event.map_err(|failure| Failure::new(exit::UNREACHABLE, failure.text));
+                let event = event.map_err(|Failure { code, text, .. }| {
+                    Failure::new(if code == exit::TIMEOUT { code } else { exit::UNREACHABLE }, text)
+                });
                 let is_last = event.is_err();
                 if sender.send(event).await.is_err() || is_last {
                     return;
@@ -250,7 +253,9 @@ impl Link {
     }
 
     fn fail(&self, failure: Failure) -> Failure {
-        self.failures.fetch_add(1, Ordering::Relaxed);
+        // A path that stalls, as behind a wrong MTU, is too slow to try twice.
+        self.failures
+            .fetch_add(if failure.code == exit::TIMEOUT { 2 } else { 1 }, Ordering::Relaxed);
         self.end.explain(failure)
     }
 
@@ -282,12 +287,13 @@ impl Link {
     }
 
     /// Keeps the connection for requests open, and records that the link has stayed up.
-    pub(super) async fn ping(&mut self) -> Result<(), Failure> {
-        self.lookup(&[], None).await?;
+    pub(super) async fn ping(&mut self) -> Result<Replica, Failure> {
+        let Found { replica, .. } = self.call(&lookup(&[], None)).await?;
+        self.verify(&replica)?;
         if self.opened.elapsed() >= PROBATION {
             self.failures.store(0, Ordering::Relaxed);
         }
-        Ok(())
+        Ok(replica)
     }
 
     pub(super) async fn digests(
@@ -305,7 +311,7 @@ impl Link {
         Ok(page)
     }
 
-    /// Returns the states of as many of the first `keys` as one request allows.
+    /// Returns the states of as many of the first `keys` as one request allows, and of at least one.
     pub(super) async fn lookup(
         &mut self,
         keys: &[String],
@@ -315,7 +321,7 @@ impl Link {
         let mut found: Found = self.call(&lookup(keys, cut)).await?;
         self.verify(&found.replica)?;
         found.keys.truncate(keys.len());
-        if found.keys.is_empty() && !keys.is_empty() {
+        if found.keys.is_empty() {
             return Err(self.fail(Failure::new(exit::FAILED, "it has answered for no key")));
         }
         Ok(found.keys)

@@ -2,23 +2,16 @@
 
 use super::super::progress::Progress;
 use super::cursor::{Comparison, Cursor, KeySample, Tally};
+use super::edits::{CONTESTED_DELAY, Edits};
 use super::link::{Link, Received, Role, fitting};
 use super::{compare, counted, log};
 use crate::client::Failure;
 use bruit_api::kv::{Change, WatchEvent, WatchKind};
 use bruit_api::mirror::{KeyState, LOOKUP_BYTES};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// How long an edit at the destination stays. It may be that of another mirror, whose source agent
-/// was a little ahead.
-const UNDO_DELAY: Duration = Duration::from_secs(10);
-/// With more edited keys than this, at most 10 MB, the sides are compared instead.
-const MAX_EDITED_KEYS: usize = 10_000;
-/// The number of writes whose return on the destination's stream is awaited. One that is forgotten
-/// is checked like an edit.
-const MAX_OWN_WRITES: usize = 1000;
 /// The agent closes a connection that is idle for 125 s, and nginx one that is idle for 75 s.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// The shortest time between two saves of the cursor.
@@ -37,13 +30,9 @@ pub(super) struct Session<'a> {
     destination: Link,
     cursor: &'a mut Cursor,
     is_forced: bool,
-    /// The keys that others have changed at the destination, and when to check them.
-    edited: BTreeSet<String>,
-    undo_at: Option<Instant>,
-    /// The cursor of the destination's stream, which is saved once `edited` is empty.
+    edits: Edits,
+    /// The cursor of the destination's stream, which is saved once no edit waits.
     edited_until: Option<String>,
-    /// The versions of the mirror's last writes, oldest first.
-    own_writes: VecDeque<String>,
     /// The progress line of a comparison, and the number of keys that it shows.
     progress: Option<(Progress, u64)>,
 }
@@ -61,9 +50,7 @@ impl<'a> Session<'a> {
             destination,
             cursor,
             is_forced,
-            edited: BTreeSet::new(),
-            undo_at: None,
-            own_writes: VecDeque::new(),
+            edits: Edits::default(),
             progress: None,
         }
     }
@@ -73,7 +60,8 @@ impl<'a> Session<'a> {
         let mut save_at = None;
         loop {
             if self.cursor.saved.comparison.is_none() {
-                let wake = [self.undo_at, save_at].into_iter().flatten().fold(ping_at, Ord::min);
+                let wake =
+                    [self.edits.next_due(), save_at].into_iter().flatten().fold(ping_at, Ord::min);
                 tokio::select! {
                     () = self.source.wait() => {}
                     () = self.destination.wait() => {}
@@ -112,35 +100,43 @@ impl<'a> Session<'a> {
         }
         self.note_edits(edits);
         self.copy_changes(changes).await?;
-        if self.undo_at.take_if(|at| *at <= Instant::now()).is_some() {
-            let keys = Vec::from_iter(std::mem::take(&mut self.edited));
-            let mut tally = Tally::default();
-            self.copy(&keys, &mut tally).await?;
-            report_extra(&tally.extra);
+        if self.edits.next_due().is_some_and(|due| due <= Instant::now()) {
+            self.undo_edits().await?;
         }
-        if self.edited.is_empty() {
+        if self.edits.is_empty() {
             self.cursor.saved.destination.after.clone_from(&self.edited_until);
         }
         self.compare_page().await
     }
 
-    /// Records the changes at the destination that are not the mirror's own.
     fn note_edits(&mut self, events: Vec<Received>) {
         for Received { event: WatchEvent { key, version, place, .. }, at } in events {
             self.edited_until = Some(place);
-            let Some(key) = key else { continue };
-            match self.own_writes.iter().position(|own| Some(own) == version.as_ref()) {
-                Some(index) => _ = self.own_writes.drain(..index),
-                None => {
-                    self.edited.insert(key);
-                    self.undo_at.get_or_insert(at + UNDO_DELAY);
-                }
+            if let Some((key, version)) = key.zip(version) {
+                self.edits.on_change(key, &version, at);
             }
         }
-        if self.edited.len() > MAX_EDITED_KEYS {
-            self.edited.clear();
+        if self.edits.take_overflow() {
             self.cursor.saved.request_comparison();
         }
+    }
+
+    async fn undo_edits(&mut self) -> Result<(), Failure> {
+        let has_dead_members = self.source.ping().await?.has_dead_members;
+        let (keys, contested) = self.edits.take_due(Instant::now(), has_dead_members);
+        if contested.count > 0 {
+            log(&format!(
+                "warning: leaving {} to another writer for up to {}, because the source has dead \
+                 members, and another mirror may read from them: {}",
+                counted(contested.count, "key"),
+                humantime::format_duration(CONTESTED_DELAY),
+                contested.names()
+            ));
+        }
+        let mut tally = Tally::default();
+        self.copy(&keys, &mut tally).await?;
+        report_extra(&tally.extra);
+        Ok(())
     }
 
     /// Copies the source's changes. A small value comes with its event, and all else is looked up.
@@ -152,6 +148,7 @@ impl<'a> Session<'a> {
         let mut puts = Vec::new();
         let mut others = Vec::new();
         for (key, received) in latest {
+            self.edits.on_source_change(&key);
             match whole_value(received) {
                 Some(state) => puts.push(put(key, state)),
                 None => others.push(key),
@@ -238,10 +235,7 @@ impl<'a> Session<'a> {
         while !changes.is_empty() {
             let rest = changes.split_off(fitting(&changes, LOOKUP_BYTES, size));
             let version = self.destination.write(std::mem::replace(&mut changes, rest)).await?;
-            if self.own_writes.len() == MAX_OWN_WRITES {
-                self.own_writes.pop_front();
-            }
-            self.own_writes.push_back(version);
+            self.edits.on_own_write(version);
         }
         Ok(())
     }
