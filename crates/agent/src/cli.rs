@@ -404,7 +404,7 @@ fn refuse_member(name: &str) -> Result<String, String> {
 pub(crate) enum Config {
     /// Check the settings without starting an agent.
     ///
-    /// Reports all errors at once, and exits 78 if there are any.
+    /// Reports up to 20 errors at once, and exits 78 if there are any.
     Validate(Box<AgentOptions>),
     /// Print the effective settings in configuration file format.
     ///

@@ -22,8 +22,9 @@ pub(crate) enum Tokens {
         /// The name that the log and the history record.
         #[arg(value_parser = name)]
         name: String,
-        /// What the token may do: read, write, write:kv, write:kv:PREFIX, write:state,
-        /// write:services, execute, execute:events, execute:queries, admin or admin:tags.
+        /// What the token may do: read, read:kv, read:kv:PREFIX, write, write:kv, write:kv:PREFIX,
+        /// write:state, write:services, execute, execute:events, execute:queries, admin or
+        /// admin:tags.
         #[arg(
             long = "scope",
             value_name = "SCOPE",

@@ -68,8 +68,8 @@ async fn take_step(
     }
     let detail = match settings.encrypt_mode() {
         Encrypt::Off => Some(
-            "this agent does not encrypt, so it has no key to rotate; SECURITY.md shows how to \
-             enable encryption",
+            "this agent does not encrypt, so it has no key to rotate; docs/encryption.md shows how \
+             to enable encryption",
         ),
         Encrypt::Permissive => Some(
             "this agent accepts plaintext; set `encrypt = \"require\"` on all members to rotate \
