@@ -7,7 +7,7 @@ import { PHONE, assertNoErrors, illustrate, nodes, open, shot, until, violations
 import { untilEqual, untilText } from "./dashboard.mjs";
 
 /** High enough for all controls, and wide enough that the event box and the legend cover no node. */
-const README_SCREEN = { width: 1480, height: 980 };
+const README_SCREEN = { width: 1520, height: 1030 };
 /** Keeps the screenshot within its size limit. The README shows it smaller still. */
 const README_SCALE = 0.8;
 
