@@ -27,6 +27,8 @@ struct Member {
     generation: Generation,
     /// The ids of the generations that it refuses.
     refused: Vec<u64>,
+    /// Whether it has refused any since it entered its generation.
+    has_refused: bool,
 }
 
 impl Member {
@@ -51,16 +53,31 @@ impl Sides {
         if matches!(origin.claim(), Claim::NoDatabase { is_declining: true, .. }) {
             return;
         }
-        self.remove(peer);
+        let before = self.members.remove(&peer);
         let is_complete = report.map_or(origin.whole, |it| it.progress.is_readable);
-        if is_complete && self.members.len() < MAX_MEMBERS {
-            let refusals = report.into_iter().flat_map(PeerGeneration::refusals);
-            let member = Member {
-                origin: origin.clone(),
-                generation: report.map(|it| it.progress.generation.clone()).unwrap_or_default(),
-                refused: refusals.map(|refusal| refusal.source.generation).collect(),
-            };
-            self.members.insert(peer, member);
+        if !is_complete || self.members.len() >= MAX_MEMBERS {
+            return;
+        }
+        let generation = report.map(|it| it.progress.generation.clone()).unwrap_or_default();
+        let refusals = report.into_iter().flat_map(PeerGeneration::refusals);
+        let refused: Vec<_> = refusals.map(|refusal| refusal.source.generation).collect();
+        let mut has_refused = !refused.is_empty();
+        match before {
+            Some(before) if before.generation.id() == generation.id() => {
+                has_refused |= before.has_refused;
+            }
+            Some(before) if before.has_refused => self.end_side(&before.generation, &generation),
+            _ => {}
+        }
+        let origin = origin.clone();
+        self.members.insert(peer, Member { origin, generation, refused, has_refused });
+    }
+
+    /// Forgets a side whose replica has followed another side, after refusing to. It does so only
+    /// once that costs no key, so it also speaks for the members that have stopped.
+    fn end_side(&mut self, side: &Generation, followed: &Generation) {
+        if self.members.values().any(|member| member.generation.id() == followed.id()) {
+            self.members.retain(|_, member| member.generation.id() != side.id());
         }
     }
 
@@ -181,6 +198,10 @@ mod tests {
             ("2:emptied 3:stops 3:removed 1:purged", false),
             ("1:emptied 2:refusing 3:refusing", false),
             ("2:purged 3:purged 1:purged", false),
+            ("3:stops 2:lagging 2:purged 1:purged", false),
+            ("3:stops 2:emptied 2:purged 1:purged", true),
+            ("2:stops 3:stops 4:lagging 4:purged 1:purged", true),
+            ("2:stops 3:stops 2:refusing 2:purged-again 1:purged", true),
             ("1:merged", true),
             ("3:stops 1:merged 2:merged", false),
         ] {
