@@ -42,6 +42,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("kv put", "key value"),
     ("kv del", "spare"),
     ("kv import", "export.jsonl"),
+    ("kv mirror", "key --to unix://bruit/other.sock --cursor mirror.cursor --force"),
     ("kv merge", "--yes"),
     ("keys ls", "cluster.key"),
     ("tokens generate", "ci --scope read"),
@@ -235,6 +236,7 @@ impl Fixture {
         ];
         let (_a, at) = self.machine.start("a", &options);
         let (_b, peer) = self.machine.start("b", &[&options[..], &["--join", &at]].concat());
+        let _other_cluster = self.machine.start("other", &[]);
         self.peer = peer;
         for line in
             ["state set space/key 1", "agg ls", "ring lookup key", "state trace", "service ls"]
@@ -308,9 +310,9 @@ fn every_unusable_file_exits_78() {
     // Nothing can be read or created below a regular file.
     let (fixture, path) = (Fixture::new(), "cluster.key/file.csv");
     let _agent = fixture.machine.start("a", &[]);
-    // The flags of these two depend on each other.
-    let commands =
-        COMMANDS.iter().filter(|leaf| !["handle", "observe"].contains(&leaf.name.as_str()));
+    // The flags of these commands depend on each other.
+    let special = ["handle", "observe", "kv mirror"];
+    let commands = COMMANDS.iter().filter(|leaf| !special.contains(&leaf.name.as_str()));
     let mut lines: Vec<String> = commands.flat_map(|leaf| leaf.with_path(path)).collect();
     fixture.machine.write("handlers.toml", "handlers.a = { filter = 'user', command = ['true'] }");
     let handle =
@@ -324,6 +326,8 @@ fn every_unusable_file_exits_78() {
     lines.extend(observe.map(|arguments| {
         format!("observe {}", arguments.replace("AT ", "127.0.0.1:1 ").replace("PATH", path))
     }));
+    let mirror = ["", "c --remote-token-file", "c --remote-ca-file"];
+    lines.extend(mirror.map(|flag| format!("kv mirror a --to https://a --cursor {flag} {path}")));
     assert!(lines.len() >= 20, "{lines:#?}");
     lines.push(format!("kv put key @{path}"));
     lines.extend(CREDENTIALS.map(|flag| format!("info {flag} {path}")));

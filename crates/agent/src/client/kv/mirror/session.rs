@@ -261,8 +261,7 @@ fn put(key: String, KeyState { value, value_base64, left_ms, .. }: KeyState) -> 
 fn report_extra(keys: &KeySample) {
     if keys.count > 0 {
         log(&format!(
-            "warning: kept {} that the source neither has nor has deleted: {}; --force deletes such \
-             keys",
+            "warning: kept {} that the source neither has nor has deleted: {}",
             counted(keys.count, "key"),
             keys.names()
         ));
