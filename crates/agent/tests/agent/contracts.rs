@@ -42,7 +42,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("kv put", "key value"),
     ("kv del", "spare"),
     ("kv import", "export.jsonl"),
-    ("kv mirror", "key --to unix://bruit/other.sock --cursor mirror.cursor --force"),
+    ("kv mirror", "key --to=unix://bruit/other.sock --cursor mirror.cursor --force"),
     ("kv merge", "--yes"),
     ("keys ls", "cluster.key"),
     ("tokens generate", "ci --scope read"),
