@@ -64,6 +64,24 @@ fn an_interrupted_comparison_continues_after_a_kill() {
 }
 
 #[test]
+fn a_backlog_shrinks_although_the_link_never_lasts_for_all_of_it() {
+    let sites = Sites::new();
+    let _mirror = sites.mirror(Direction::Pull);
+    sites.until_logged("compared the sides", 1);
+    let uplink = sites.uplink(Direction::Pull);
+    uplink.fail_after(Some(0));
+    for key in 0..8 {
+        sites.put("a", &format!("p/{key}"), &"x".repeat(200_000));
+    }
+    wait::until("all keys have arrived", || {
+        if uplink.is_down() {
+            uplink.fail_after(Some(700_000));
+        }
+        sites.keys("b").len() == 8
+    });
+}
+
+#[test]
 fn a_silent_connection_is_replaced() {
     let sites = Sites::new();
     let _mirror = sites.mirror(Direction::Pull);

@@ -348,7 +348,7 @@ impl Link {
 pub(super) fn fitting<T>(items: &[T], max_bytes: usize, size: impl Fn(&T) -> usize) -> usize {
     let mut bytes = 0;
     let fits = |(index, item): &(usize, &T)| {
-        bytes += size(item);
+        bytes = size(item).saturating_add(bytes);
         *index == 0 || bytes <= max_bytes
     };
     items.iter().enumerate().take(MAX_CHANGES).take_while(fits).count()

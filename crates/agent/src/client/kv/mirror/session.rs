@@ -8,7 +8,7 @@ use super::{compare, counted, log};
 use crate::client::Failure;
 use bruit_api::kv::{Change, WatchEvent, WatchKind};
 use bruit_api::mirror::{KeyState, LOOKUP_BYTES};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -30,6 +30,8 @@ pub(super) struct Session<'a> {
     destination: Link,
     cursor: &'a mut Cursor,
     is_forced: bool,
+    /// The source's events that have been taken from its link, but not copied yet.
+    changes: Vec<Received>,
     edits: Edits,
     /// The cursor of the destination's stream, which is saved once no edit waits.
     edited_until: Option<String>,
@@ -50,6 +52,7 @@ impl<'a> Session<'a> {
             destination,
             cursor,
             is_forced,
+            changes: Vec::new(),
             edits: Edits::default(),
             progress: None,
         }
@@ -59,7 +62,7 @@ impl<'a> Session<'a> {
         let mut ping_at = Instant::now() + PING_INTERVAL;
         let mut save_at = None;
         loop {
-            if self.cursor.saved.comparison.is_none() {
+            if self.cursor.saved.comparison.is_none() && self.changes.is_empty() {
                 let wake =
                     [self.edits.next_due(), save_at].into_iter().flatten().fold(ping_at, Ord::min);
                 tokio::select! {
@@ -88,9 +91,12 @@ impl<'a> Session<'a> {
     async fn step(&mut self) -> Result<Option<End>, Failure> {
         let has_gap =
             |events: &[Received]| events.iter().any(|one| one.event.kind == WatchKind::Gap);
-        let changes = self.source.take_events()?;
+        if self.changes.is_empty() {
+            self.changes = self.source.take_events()?;
+            drop_superseded(&mut self.changes);
+        }
         let edits = self.destination.take_events()?;
-        if has_gap(&changes) {
+        if has_gap(&self.changes) {
             self.cursor.saved.source.after = None;
             return Ok(Some(End::Gap(Role::Source)));
         }
@@ -99,7 +105,7 @@ impl<'a> Session<'a> {
             return Ok(Some(End::Gap(Role::Destination)));
         }
         self.note_edits(edits);
-        self.copy_changes(changes).await?;
+        self.copy_changes().await?;
         if self.edits.next_due().is_some_and(|due| due <= Instant::now()) {
             self.undo_edits().await?;
         }
@@ -139,15 +145,17 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Copies the source's changes. A small value comes with its event, and all else is looked up.
+    /// Copies one batch of changes. A small value comes with its event, and all else is looked up.
     /// That includes deletes, because a replica can also lose a key without a tombstone.
-    async fn copy_changes(&mut self, events: Vec<Received>) -> Result<(), Failure> {
+    async fn copy_changes(&mut self) -> Result<(), Failure> {
+        let size = |one: &Received| one.event.key.as_ref().and(one.event.size).unwrap_or(0);
+        let count = fitting(&self.changes, LOOKUP_BYTES, size);
+        let events = Vec::from_iter(self.changes.drain(..count));
         let Some(after) = events.last().map(|last| last.event.place.clone()) else { return Ok(()) };
-        let latest: BTreeMap<_, _> =
-            events.into_iter().filter_map(|mut one| Some((one.event.key.take()?, one))).collect();
         let mut puts = Vec::new();
         let mut others = Vec::new();
-        for (key, received) in latest {
+        for mut received in events {
+            let Some(key) = received.event.key.take() else { continue };
             self.edits.on_source_change(&key);
             match whole_value(received) {
                 Some(state) => puts.push(put(key, state)),
@@ -238,6 +246,14 @@ impl<'a> Session<'a> {
             self.edits.on_own_write(version);
         }
         Ok(())
+    }
+}
+
+/// Removes the key from each event that a later one supersedes.
+fn drop_superseded(events: &mut [Received]) {
+    let mut later = BTreeSet::new();
+    for Received { event, .. } in events.iter_mut().rev() {
+        event.key.take_if(|key| !later.insert(key.clone()));
     }
 }
 
