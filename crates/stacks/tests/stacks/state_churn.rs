@@ -138,7 +138,7 @@ fn run(seed: u64, collisions: Collisions) -> Result<(), String> {
         watched: BTreeMap::new(),
     };
     // With its two announcements, the larger node is full.
-    let smaller = if collisions == Collisions::Never { 20 } else { 70 };
+    let smaller = if collisions == Collisions::Never { 20 } else { 100 };
     for _ in 0..[254, smaller][seed as usize % 2] {
         scenario.add();
     }
