@@ -236,19 +236,14 @@ impl<S: Copy + Ord> Stalls<S> {
             return None;
         }
         self.prune(|difference| difference.is_current(now));
-        let oldest = self
-            .open
-            .iter_mut()
-            .filter(|open| open.age + now.since(open.confirmed_at) >= interval)
-            .max_by_key(|open| open.age)?;
+        // Without the time since its last confirmation, a new difference could expire unchecked.
+        let age = |open: &Difference<S>| open.age + now.since(open.confirmed_at);
+        let due = self.open.iter_mut().filter(|open| age(open) >= interval);
+        let oldest = due.max_by_key(|open| age(open))?;
         self.next_recheck = now + interval;
         let peer = oldest.peers[0];
         oldest.peers.rotate_left(1);
-        Some(Recheck {
-            subject: oldest.subject,
-            peer,
-            age: oldest.age + now.since(oldest.confirmed_at),
-        })
+        Some(Recheck { subject: oldest.subject, peer, age: age(oldest) })
     }
 
     /// Returns the stalled differences, if there are any.
@@ -325,6 +320,15 @@ mod tests {
             input(&mut stalls, 7, PEER);
             assert_eq!(stalls.stall(at(45)), None);
         }
+    }
+
+    #[test]
+    fn an_unconfirmed_difference_is_rechecked_before_a_younger_one() {
+        let mut stalls = confirmed_at(&[0]);
+        stalls.observe(at(10), OTHER, &[8]);
+        stalls.observe(at(15), OTHER, &[8]);
+        let recheck = stalls.recheck(at(20), Duration::from_secs(5));
+        assert_eq!(recheck, Some(Recheck { subject: 7, peer: PEER, age: Duration::from_secs(20) }));
     }
 
     #[test]

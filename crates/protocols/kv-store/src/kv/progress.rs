@@ -10,6 +10,7 @@ use crate::table::Table;
 use bruit_antientropy::Flow;
 use bruit_data_structures::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
 use bruit_proto::{CloseReason, Duration, PeerId, StreamId, Time, mutant};
+use std::collections::BTreeSet;
 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A difference of this age has outlasted the timeout of a peer's stream. The replica then opens
@@ -42,8 +43,8 @@ pub(super) struct Progress {
     stalls: Stalls<Subject>,
     /// The recheck that waits for the reply to a probe.
     probed: Option<Recheck<Subject>>,
-    /// The last peer whose sketch has shown a surplus that may hide entries of its own.
-    behind: Option<PeerId>,
+    /// The readable replicas whose sketch has shown a surplus that may hide entries of their own.
+    behind: BTreeSet<PeerId>,
     /// The earliest time of the next search for such entries.
     next_search: Time,
     /// Whether the copy of a later generation was stalled at the last review.
@@ -82,7 +83,7 @@ impl Kv {
                 let surplus = mine().count.saturating_sub(checksum.count);
                 let is_behind = surplus / 2 > self.comparisons.lag();
                 if is_behind && surplus <= MAX_SEARCHED_SURPLUS {
-                    self.progress.behind = Some(peer);
+                    self.progress.behind.insert(peer);
                 }
                 *checksum != mine() && !is_behind
             }
@@ -137,7 +138,7 @@ impl Kv {
     /// can show whether it also has some that this replica lacks, so datagrams have to find them.
     pub(super) fn look_behind_surplus(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         let progress = &mut self.progress;
-        if cx.now >= progress.next_search && progress.behind.take_if(|it| *it == peer).is_some() {
+        if cx.now >= progress.next_search && progress.behind.remove(&peer) {
             progress.next_search = cx.now + SEARCH_INTERVAL;
             self.in_repair(cx, |repair, cx| repair.pull_by_datagram(cx, peer));
         }
@@ -160,6 +161,7 @@ impl Kv {
         let counterparts =
             if is_copying { Vec::from_iter(self.repair.donor()) } else { self.awaited_followers() };
         let table = self.repair.ledger();
+        self.progress.behind.retain(|peer| self.replicas.is_readable(*peer));
         let stalls = &mut self.progress.stalls;
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
         stalls.retain(|subject| match subject {

@@ -115,14 +115,14 @@ fn hosts_keep_reporting_a_stall_under_steady_large_writes() {
 #[test]
 fn hosts_with_a_surplus_report_a_stall_only_if_they_lack_a_value() {
     for seed in effort::sample(SEEDS) {
-        for (far, lacks_value) in [(1, true), (3, true), (1, false)] {
+        for (far, lacks_value) in [(1, true), (3, true), (6, true), (1, false)] {
             let mut sites = cluster(3, far, seed);
             sites.write_on(0, "missed", 2 * MISSED, 2_000);
             sites.world.run(2 * SECOND);
             if lacks_value {
                 sites.write_on(3, "large", 1, LARGE);
             }
-            sites.world.run(180 * SECOND);
+            sites.world.run(120 * SECOND);
             for _ in 0..30 {
                 let stalled = [0, 1, 2, 3].map(|i| is_stalled(&sites.world, i));
                 assert_eq!(
