@@ -332,7 +332,8 @@ pub struct WatchQuery {
     /// Truncate each value to this many bytes.
     pub cut: Option<usize>,
     /// Send a `replica` event at the start, as each keep-alive, and before the first change that
-    /// follows a change of the cluster's id or of the replica's readiness.
+    /// follows a change of the cluster's id or of the replica's readiness. The stream ends after a
+    /// `gap`, without a snapshot.
     pub replica: bool,
 }
 

@@ -37,7 +37,7 @@ fn resuming_transfers_only_the_changes() {
             sites.until_logged("compared the sides: copied 0 keys, and deleted 0", restarts);
         }
         let bytes = uplink.bytes() - before;
-        assert!(bytes < 100 * VALUE_BYTES * 3, "{bytes}");
+        assert!(bytes < 100 * VALUE_BYTES, "{bytes}");
     }
 }
 

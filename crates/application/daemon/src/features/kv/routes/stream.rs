@@ -44,6 +44,8 @@ struct Reader {
     names: Names,
     /// The last statement about the replica, if the client has asked for them.
     replica: Option<Replica>,
+    /// Such a client compares digests after a gap, so its stream ends instead of sending all keys.
+    has_ended: bool,
     _permit: StreamPermit,
 }
 
@@ -70,7 +72,8 @@ pub(super) async fn watch(
     let cut = cut.unwrap_or(MAX_VALUE);
     let replica = replica.then(Replica::default);
     let names = Names::default();
-    let mut reader = Reader { agent, prefix, watch, cut, names, replica, _permit: permit };
+    let mut reader =
+        Reader { agent, prefix, watch, cut, names, replica, has_ended: false, _permit: permit };
     // This lets a client resume even if its connection breaks before the first change.
     let start = reader.keep_alive().await?;
     let events =
@@ -104,6 +107,9 @@ impl Reader {
 
     /// Returns the next event, after a statement if the replica is not as last stated.
     async fn next(&mut self) -> Option<Bytes> {
+        if self.has_ended {
+            return None;
+        }
         let before = self.watch.cursor();
         // The events that were read together need one check.
         let is_checked = self.watch.size_hint().0 > 0;
@@ -123,6 +129,7 @@ impl Reader {
                 return self.keep_alive().await.ok();
             };
             let event = event?;
+            self.has_ended = self.replica.is_some() && matches!(event, WatchEvent::Gap);
             let cursor = self.watch.cursor();
             let put = match event {
                 WatchEvent::Put(entry) if entry.value.len() > SMALL_VALUE => LargePut {
