@@ -165,7 +165,7 @@ impl Side {
                 let event = event.map_err(|Failure { code, text, .. }| {
                     Failure::new(if code == exit::TIMEOUT { code } else { exit::UNREACHABLE }, text)
                 });
-                let is_last = !event.as_ref().is_ok_and(|one| one.event.kind != WatchKind::Gap);
+                let is_last = event.as_ref().map_or(true, |one| one.event.kind == WatchKind::Gap);
                 if sender.send(event).await.is_err() || is_last {
                     return;
                 }

@@ -44,7 +44,8 @@ struct Reader {
     names: Names,
     /// The last statement about the replica, if the client has asked for them.
     replica: Option<Replica>,
-    /// Such a client compares digests after a gap, so its stream ends instead of sending all keys.
+    /// Whether a gap has ended the stream. A client that asks for statements about the replica
+    /// compares digests after a gap, and does not need all keys.
     has_ended: bool,
     _permit: StreamPermit,
 }
