@@ -54,7 +54,7 @@ pub struct DigestQuery {
     pub prefix: String,
     /// Only include keys after this one.
     pub after: Option<String>,
-    /// Omit the keys if the page has this digest.
+    /// Omit the keys without a TTL if the page has this digest.
     pub unless: Option<String>,
 }
 
@@ -65,7 +65,7 @@ pub struct DigestQuery {
 pub struct Digests {
     /// The replica that has answered.
     pub replica: Replica,
-    /// The digest of `keys` and `next`. It does not depend on the cluster, or on versions.
+    /// The digest of `keys` and `next`. It ignores the cluster, versions and lengths of TTLs.
     pub digest: String,
     /// The keys, in byte order.
     #[cfg_attr(test, schemars(length(max = 1000)))]

@@ -1,8 +1,8 @@
 //! Mirrors through outages, restarts and losses of data.
 
-use super::{Direction, Sites};
+use super::{Direction, Sites, Uplink};
 use crate::effort::sample_or;
-use crate::machine::{assert_contains, assert_exit, assert_stderr, copy_dir};
+use crate::machine::{assert_contains, assert_exit, assert_stderr, copy_dir, text};
 use crate::wait;
 use serde_json::json;
 use std::fs;
@@ -16,6 +16,7 @@ fn resuming_transfers_only_the_changes() {
     for direction in [Direction::Pull, Direction::Push] {
         let mut sites = Sites::new();
         sites.fill("a", "p/", 3000, &"x".repeat(VALUE_BYTES));
+        sites.put("a", "p/01500?ttl=1h", "1");
         let mirror = sites.mirror(direction);
         sites.until_logged("compared the sides", 1);
         // The destination's stream has returned the writes once a later edit is reported.
@@ -31,13 +32,31 @@ fn resuming_transfers_only_the_changes() {
         sites.until_equal();
         assert_eq!(sites.machine.read("log").matches("compared the sides").count(), 1);
 
-        // After a restart, equal pages cost one digest each.
+        // After a restart, equal pages cost one digest each, and one for each key with a TTL.
         for (restarts, name) in [(1, "a"), (2, "b")] {
             sites.start(name, &[]);
             sites.until_logged("compared the sides: copied 0 keys, and deleted 0", restarts);
         }
         let bytes = uplink.bytes() - before;
         assert!(bytes < 100 * VALUE_BYTES, "{bytes}");
+    }
+}
+
+#[test]
+fn a_comparison_finds_keys_that_differ_only_in_their_ttl() {
+    for direction in [Direction::Pull, Direction::Push] {
+        let sites = Sites::new();
+        for (name, ttl) in [("a", "2h"), ("b", "1h")] {
+            sites.put(name, "p/lasting", "1");
+            sites.put(name, &format!("p/session?ttl={ttl}"), "1");
+        }
+        let force =
+            || text(&sites.machine.run(&(sites.line(direction, "cursor") + " --force")).stdout);
+        assert_eq!(force(), "copied 1 key, and deleted 0\n");
+        assert!(sites.entry("b", "p/session")["left_ms"].as_u64().unwrap() > 3_600_000);
+        sites.put("b", "p/lasting?ttl=1h", "1");
+        force();
+        assert_eq!(sites.keys("b"), sites.keys("a"));
     }
 }
 
@@ -109,6 +128,38 @@ fn another_agent_stands_in_but_only_a_ready_one() {
     sites.launch("a", &[]);
     sites.until_logged("the agent is not ready", 1);
     assert_eq!((&*sites.keys("a")["p/key"].0, &*sites.keys("b")["p/key"].0), ("old", "new"));
+}
+
+#[test]
+fn a_mirror_stays_with_the_agent_that_replaces_one_behind_a_broken_path() {
+    for (direction, name) in [(Direction::Pull, "a"), (Direction::Push, "b")] {
+        let mut sites = Sites::new();
+        let seed = sites.hosts[name].bind.clone();
+        sites.start("c", &["--join", &seed]);
+        let [broken, sound] = [name, "c"].map(|name| &sites.hosts[name].uplink);
+        let _mirror = sites.spawn(&format!("{},{}", sites.line(direction, "cursor"), sound.url));
+        sites.until_logged("compared the sides", 1);
+        broken.break_connections_after(50_000);
+        sites.put("a", "p/large", &"x".repeat(200_000));
+        let log = sites.until_logged("compared the sides", 2);
+        let (_, later) = log.split_once(&sound.url).unwrap();
+        assert!(!later.contains(&broken.url), "{log}");
+        sites.until_equal();
+    }
+}
+
+#[test]
+fn a_first_run_passes_several_agents_behind_broken_paths() {
+    let sites = Sites::new();
+    sites.fill("a", "p/", 1000, "1");
+    let uplinks = [0, 1, 2].map(|_| Uplink::to(&sites.hosts["a"].http));
+    for broken in &uplinks[..2] {
+        broken.break_connections_after(20_000);
+    }
+    let urls = uplinks.map(|uplink| uplink.url).join(",");
+    let line = sites.line(Direction::Pull, "cursor");
+    let _mirror = sites.spawn(&line.replace(&sites.uplink(Direction::Pull).url, &urls));
+    sites.until_equal();
 }
 
 #[test]

@@ -19,6 +19,8 @@ struct State {
     open: Vec<TcpStream>,
     /// The connections before this index of `open` drop all data, but stay open.
     silent: usize,
+    /// A connection breaks when it carries more than this many bytes in one direction.
+    max_connection_bytes: Option<usize>,
 }
 
 impl State {
@@ -65,6 +67,7 @@ impl Uplink {
 
     fn relay(&self, index: usize, mut from: TcpStream, mut to: TcpStream) {
         let mut buffer = [0; 4096];
+        let mut carried = 0;
         loop {
             let length = from.read(&mut buffer).unwrap_or(0);
             let mut state = self.state.lock().unwrap();
@@ -73,8 +76,10 @@ impl Uplink {
             }
             state.bytes += length;
             state.close_if_down();
+            carried += length;
+            let is_broken = state.max_connection_bytes.is_some_and(|max| carried > max);
             drop(state);
-            if length == 0 || to.write_all(&buffer[..length]).is_err() {
+            if length == 0 || is_broken || to.write_all(&buffer[..length]).is_err() {
                 _ = to.shutdown(Shutdown::Both);
                 return;
             }
@@ -84,6 +89,11 @@ impl Uplink {
     /// Returns the number of bytes that have passed in both directions.
     pub(super) fn bytes(&self) -> usize {
         self.state.lock().unwrap().bytes
+    }
+
+    /// Lets small exchanges pass, and breaks large ones.
+    pub(super) fn break_connections_after(&self, bytes: usize) {
+        self.state.lock().unwrap().max_connection_bytes = Some(bytes);
     }
 
     /// Takes the link down after this many more bytes, or with `None` brings it up.

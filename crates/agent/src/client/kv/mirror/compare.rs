@@ -33,7 +33,7 @@ pub(super) struct Page {
 }
 
 /// Compares the keys after `after`, as far as one page of each side reaches. If the pages are
-/// equal, only one digest crosses the network.
+/// equal, only one digest crosses the network, and the keys whose remaining TTLs may still differ.
 pub(super) async fn page(
     source: &mut Link,
     destination: &mut Link,
@@ -43,15 +43,9 @@ pub(super) async fn page(
     let (local, remote) =
         if is_source_local { (source, destination) } else { (destination, source) };
     let here = local.digests(after, None).await?;
-    let there = remote.digests(after, Some(&here.digest)).await?;
+    let mut there = remote.digests(after, Some(&here.digest)).await?;
     if here.digest == there.digest {
-        let keys = here.keys.len() as u64;
-        return Ok(Page {
-            next: here.next,
-            keys,
-            has_more_at_destination: true,
-            ..Page::default()
-        });
+        there.keys.extend(here.keys.iter().filter(|one| one.left_ms.is_none()).cloned());
     }
     Ok(if is_source_local { Page::of(here, there) } else { Page::of(there, here) })
 }

@@ -49,8 +49,16 @@ impl fmt::Display for Role {
 pub(super) struct Side {
     role: Role,
     agents: Vec<Agent>,
-    /// The number of links that have failed since one has stayed up.
-    failures: Arc<AtomicU32>,
+    /// The index of the agent of the last link.
+    current: Option<usize>,
+    failures: Arc<Failures>,
+}
+
+/// The numbers of links that have failed since one has stayed up.
+#[derive(Default)]
+struct Failures {
+    total: AtomicU32,
+    of_current_agent: AtomicU32,
 }
 
 enum Agent {
@@ -74,7 +82,7 @@ pub(super) struct Link {
     /// The events that have been taken from the channel while waiting.
     arrived: Vec<Result<Received, Failure>>,
     opened: Instant,
-    failures: Arc<AtomicU32>,
+    failures: Arc<Failures>,
     /// The task that reads the stream, which is aborted with the link.
     _reader: JoinSet<()>,
 }
@@ -93,26 +101,29 @@ struct Endpoint {
 
 impl Side {
     pub(super) fn local(role: Role, agent: Option<&str>) -> Side {
-        Side { role, agents: vec![Agent::Local(Followed::new(agent))], failures: Arc::default() }
+        let agents = vec![Agent::Local(Followed::new(agent))];
+        Side { role, agents, current: None, failures: Arc::default() }
     }
 
     pub(super) fn remote(role: Role, urls: &[String], credentials: &'static Credentials) -> Side {
         let agents = urls.iter().map(|url| Agent::Remote { url: url.clone(), credentials });
-        Side { role, agents: agents.collect(), failures: Arc::default() }
+        Side { role, agents: agents.collect(), current: None, failures: Arc::default() }
     }
 
     pub(super) fn failures(&self) -> u32 {
-        self.failures.load(Ordering::Relaxed)
+        self.failures.total.load(Ordering::Relaxed)
     }
 
     /// Connects to the first agent that can be used. The failure is permanent only if that of every
     /// agent is.
-    pub(super) async fn connect(&self, prefix: &str, from: &Position) -> Result<Link, Failure> {
+    pub(super) async fn connect(&mut self, prefix: &str, from: &Position) -> Result<Link, Failure> {
         // Only the last agent can resume its stream, but it may also be the one that keeps failing.
-        let last = self.agents.iter().position(|agent| agent.name() == from.agent);
-        let first = last.unwrap_or(0) + usize::from(self.failures() > 1);
+        let saved = || self.agents.iter().position(|agent| agent.name() == from.agent);
+        let keeps_failing = self.failures.of_current_agent.load(Ordering::Relaxed) > 1;
+        let first = self.current.or_else(saved).unwrap_or(0) + usize::from(keeps_failing);
         let mut failures = Vec::new();
-        for agent in self.agents.iter().cycle().skip(first).take(self.agents.len()) {
+        let agents = self.agents.iter().enumerate().cycle();
+        for (index, agent) in agents.skip(first).take(self.agents.len()) {
             let is_local = matches!(agent, Agent::Local(_));
             let end = Endpoint {
                 role: self.role,
@@ -122,7 +133,12 @@ impl Side {
                 must_be_ready: self.role == Role::Source || !is_local || from.cluster.is_none(),
             };
             match self.open(agent, end.clone(), prefix, from).await {
-                Ok(link) => return Ok(link),
+                Ok(link) => {
+                    if self.current.replace(index) != Some(index) {
+                        self.failures.of_current_agent.store(0, Ordering::Relaxed);
+                    }
+                    return Ok(link);
+                }
                 Err(failure) => failures.push(end.explain(failure)),
             }
         }
@@ -254,8 +270,9 @@ impl Link {
 
     fn fail(&self, failure: Failure) -> Failure {
         // A path that stalls, as behind a wrong MTU, is too slow to try twice.
-        self.failures
-            .fetch_add(if failure.code == exit::TIMEOUT { 2 } else { 1 }, Ordering::Relaxed);
+        let weight = if failure.code == exit::TIMEOUT { 2 } else { 1 };
+        self.failures.total.fetch_add(weight, Ordering::Relaxed);
+        self.failures.of_current_agent.fetch_add(weight, Ordering::Relaxed);
         self.end.explain(failure)
     }
 
@@ -291,7 +308,8 @@ impl Link {
         let Found { replica, .. } = self.call(&lookup(&[], None)).await?;
         self.verify(&replica)?;
         if self.opened.elapsed() >= PROBATION {
-            self.failures.store(0, Ordering::Relaxed);
+            self.failures.total.store(0, Ordering::Relaxed);
+            self.failures.of_current_agent.store(0, Ordering::Relaxed);
         }
         Ok(replica)
     }

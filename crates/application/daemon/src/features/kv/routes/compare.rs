@@ -96,9 +96,12 @@ async fn page(agent: &Agent, query: &DigestQuery) -> JsonResult<Digests> {
         left_ms: millis(stored.left),
     };
     let mut keys: Vec<_> = page.iter().map(describe).collect();
-    let digest = digest_of(&serde_json::to_vec(&(&keys, &next)).expect("a page is plain data"));
+    // Remaining TTLs differ between equal replicas, so the client compares them with a tolerance.
+    let stable: Vec<_> =
+        keys.iter().map(|one| (&one.key, &one.digest, one.left_ms.is_some())).collect();
+    let digest = digest_of(&serde_json::to_vec(&(stable, &next)).expect("a page is plain data"));
     if query.unless.as_ref() == Some(&digest) {
-        keys.clear();
+        keys.retain(|one| one.left_ms.is_some());
     }
     Ok(Json(Digests { replica, digest, keys, next }))
 }
