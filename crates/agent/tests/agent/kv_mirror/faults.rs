@@ -108,6 +108,9 @@ fn a_silent_connection_is_replaced() {
     sites.uplink(Direction::Pull).forget_connections();
     sites.put("a", "p/key", "1");
     sites.until_equal();
+    // That is the message of the longer timeout for transfers.
+    let log = sites.machine.read("log");
+    assert!(!log.contains("may or may not have been applied"), "{log}");
 }
 
 #[test]

@@ -7,7 +7,9 @@ use super::SKIPPED_PREFIX;
 use super::cursor::Position;
 use crate::client::credentials::{CA_OPTIONS, Credentials, TOKEN_OPTIONS};
 use crate::client::follow::Followed;
-use crate::client::http::{Connection, EventStream, Socket, decode, escape};
+use crate::client::http::{
+    Connection, EventStream, STREAM_READ_TIMEOUT, Socket, decode, escape, with_timeout,
+};
 use crate::client::{AGENT_STOPPED, AGENT_TOO_OLD, Failure, Request, error_response, find};
 use crate::exit;
 use bruit::kv::MAX_CHANGES;
@@ -305,7 +307,12 @@ impl Link {
 
     /// Keeps the connection for requests open, and records that the link has stayed up.
     pub(super) async fn ping(&mut self) -> Result<Replica, Failure> {
-        let Found { replica, .. } = self.call(&lookup(&[], None)).await?;
+        // A silent stream goes unnoticed meanwhile, so this must not wait as long as a transfer.
+        let request = lookup(&[], None);
+        let reply = call(&mut self.connection, &request);
+        let reply =
+            with_timeout(STREAM_READ_TIMEOUT, &self.end.name, "the connection is silent", reply);
+        let Found { replica, .. } = reply.await.map_err(|failure| self.fail(failure))?;
         self.verify(&replica)?;
         if self.opened.elapsed() >= PROBATION {
             self.failures.total.store(0, Ordering::Relaxed);
