@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A cluster of agents on the machines.
 
-machines=(m1 m2 m3) release=new
+machines=(m1 m2 m3)
 key=/etc/bruit/cluster.key settings=/etc/bruit/bruit.toml
 
 # each SCRIPT: runs a script on one machine after the other.
@@ -20,12 +20,12 @@ together() {
     for job in "${jobs[@]}"; do wait "$job"; done
 }
 
-# Sets `bind`, `join`, `metrics` and, if the release requires it, `bootstrap` in the shipped settings.
+# Sets `bind`, `join`, `metrics` and `bootstrap` in the shipped settings.
 configure() {
     local seeds
     seeds=$(printf '"192.0.2.%s:7946", ' "${machines[@]#m}")
     on "$1" "sed -i 's/127.0.0.1/192.0.2.${1#m}/; s/^# join = .*/join = [${seeds%, }]/' $settings"
-    [[ $release == old ]] || set_setting "$1" bootstrap '"manual"'
+    set_setting "$1" bootstrap '"manual"'
 }
 
 # set_setting MACHINE NAME VALUE: sets a top-level setting.
@@ -39,8 +39,7 @@ drop_in() {
 
 # install_cluster [old]: boots the machines, and gives them the package, the settings and a key.
 install_cluster() {
-    local machine
-    release=${1:-new}
+    local machine release=${1:-new}
     step "boot ${machines[*]}, and install the $release package"
     boot "${machines[@]}"
     together "apt-get install -y /packages/$release.deb"
@@ -53,7 +52,7 @@ install_cluster() {
 
 start_cluster() {
     together 'systemctl enable --now bruit'
-    [[ $release == old ]] || follow m1 docs/deploy.md 'sudo bruit init'
+    follow m1 docs/deploy.md 'sudo bruit init'
     assert_whole
 }
 

@@ -12,20 +12,21 @@ END
 start_cluster
 on m1 'for i in {1..20}; do bruit kv put data/$i value-$i; done; bruit kv del data/20; bruit keys rotate --out new.key'
 on m3 'bruit service add web --port 8080'
-data=$(on m1 'bruit kv export | grep data/') ids=$(key_ids m1)
+data=$(on m1 'bruit kv export | grep data/') ids=$(key_ids m1) id=$(on m1 'bruit info -o json | jq -er .cluster')
 add_handlers m1
 handlers=$(main_pid m1 bruit-handle@web)
 on m2 'bruit event deploy v1'
 await_deployed m1 v1
 
-step "the package leaves an agent running whose settings lack a choice"
+step "the package leaves an agent running whose settings it refuses"
 pid=$(main_pid m3)
+on m3 "sed -i '/^bootstrap = /d' $settings"
 prints m3 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
 assert_pid m3 "$pid"
+set_setting m3 bootstrap '"manual"'
 
 for machine in m1 m2 m3; do
     step "upgrade $machine"
-    set_setting $machine bootstrap '"auto"'
     pid=$(main_pid $machine) before=$(on $machine "cat $settings")
     on $machine 'dpkg-deb --extract /packages/new.deb unpacked'
     on $machine "$(manual docs/operations.md 'config validate' | sed 's|sudo bruit|unpacked/usr/bin/bruit|')"
@@ -33,6 +34,7 @@ for machine in m1 m2 m3; do
     on $machine "test ! -e /proc/$pid; cmp unpacked/usr/bin/bruit /proc/$(main_pid $machine)/exe; systemctl is-enabled bruit"
     [[ $(on $machine "cat $settings") == "$before" ]]
     assert_whole
+    prints $machine 'bruit info' "^cluster +$id\$"
     [[ $(on $machine 'bruit kv export | grep data/') == "$data" ]]
 done
 assert_keys "$ids"
@@ -57,12 +59,4 @@ on m2 'systemctl reload bruit'
 step "the upgraded cluster rotates its key"
 on m3 'bruit keys rotate --out new.key'
 assert_keys "$(key_ids m3 new.key)"
-assert_whole
-
-step "a rolling restart switches it to manual bootstrap"
-id=$(on m1 'bruit info -o json | jq -er .cluster')
-for machine in m1 m2 m3; do
-    set_setting $machine bootstrap '"manual"'
-    prints $machine 'systemctl restart bruit; bruit wait; bruit info' "^cluster +$id\$"
-done
 assert_whole
