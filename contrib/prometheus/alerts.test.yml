@@ -420,3 +420,34 @@ tests:
             exp_annotations:
               summary: "The agents of blue do not form one cluster"
               description: "Compare `bruit members` on several agents. Check `bind` and `join`, and that the key and `label` match."
+
+  # A mirror is not reported as an agent, nor an agent as a mirror.
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="bruit-mirrors", instance="a"}', values: 1 0x10 }
+      - { series: 'up{job="bruit-mirrors", instance="b"}', values: 1x10 }
+      - { series: 'up{job="bruit", instance="c"}', values: 1x4 0x6 }
+    alert_rule_test:
+      - { alertname: BruitMirrorDown, eval_time: 2m }
+      - { alertname: BruitAgentDown, eval_time: 4m }
+      - alertname: BruitMirrorDown
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { job: bruit-mirrors, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The mirror a cannot be scraped"
+              description: "Check that it is running and that its --metrics address is reachable. Its log gives the reason for an exit."
+
+  - interval: 1m
+    input_series:
+      - { series: 'bruit_mirror_lag_seconds{job="bruit-mirrors", instance="a"}', values: 0+60x10 }
+      - { series: 'bruit_mirror_lag_seconds{job="bruit-mirrors", instance="b"}', values: 0+60x4 10x6 }
+    alert_rule_test:
+      - { alertname: BruitMirrorLagging, eval_time: 5m }
+      - alertname: BruitMirrorLagging
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { job: bruit-mirrors, instance: a, severity: warning }
+            exp_annotations:
+              summary: "The mirror a is over five minutes behind"
+              description: "Its log names the agent that it cannot reach, or the keys that fail."

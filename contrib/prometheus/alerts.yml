@@ -1,12 +1,13 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
 # In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent, and a job may have one cluster per `namespace`.
+# Scrape mirrors in a separate job, with a name that starts with `bruit-mirror`.
 # In release 0.7.0, the check `responsive` is named `punctual`. The rules match both names, for a cluster that is being upgraded.
 # docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
     rules:
       - alert: BruitAgentDown
-        expr: up{job=~"bruit.*"} == 0 or up{app=~"bruit|bruit-node"} == 0
+        expr: up{job=~"bruit.*", job!~"bruit-mirror.*"} == 0 or up{app=~"bruit|bruit-node"} == 0
         for: 2m
         labels:
           severity: critical
@@ -216,3 +217,21 @@ groups:
         annotations:
           summary: "A key rotation in {{ or $labels.namespace $labels.job }} is unfinished"
           description: "The old key is still accepted. Run `bruit keys rotate` again, which names the members that hold it up."
+
+      - alert: BruitMirrorDown
+        expr: up{job=~"bruit-mirror.*"} == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.instance }} cannot be scraped"
+          description: "Check that it is running and that its --metrics address is reachable. Its log gives the reason for an exit."
+
+      # The metric is an age, so the rule adds no delay. A key that fails counts towards it.
+      - alert: BruitMirrorLagging
+        expr: bruit_mirror_lag_seconds > 300
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.instance }} is over five minutes behind"
+          description: "Its log names the agent that it cannot reach, or the keys that fail."

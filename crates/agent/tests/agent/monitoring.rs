@@ -14,6 +14,8 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 /// The labels that Prometheus adds to every sample, the last one only in Kubernetes.
 const TARGET_LABELS: [&str; 3] = ["job", "instance", "namespace"];
+/// The prefix of the metrics that `bruit kv mirror` serves, and no agent.
+const MIRROR_METRICS: &str = "bruit_mirror_";
 
 fn read(path: &str) -> String {
     std::fs::read_to_string(root().join(path)).expect(path)
@@ -127,7 +129,9 @@ fn agents_export_every_metric_of_the_rules_and_the_dashboard() {
     );
     let selectors: Vec<_> = queries.iter().flat_map(|query| selectors(query)).collect();
     assert!(selectors.len() > 30, "only {} metrics found", selectors.len());
-    let missing = selectors.iter().filter(|(name, labels)| !is_exported(&page, name, labels));
+    let missing = selectors.iter().filter(|(name, labels)| {
+        !name.starts_with(MIRROR_METRICS) && !is_exported(&page, name, labels)
+    });
     assert_none(
         "metrics that no agent exports",
         &missing.map(|selector| format!("{selector:?}")).collect::<Vec<_>>(),
