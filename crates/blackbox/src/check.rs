@@ -9,6 +9,7 @@ pub(crate) mod events;
 pub(crate) mod handlers;
 mod keys;
 pub(crate) mod kv;
+pub(crate) mod mirrors;
 mod purge;
 mod queries;
 pub(crate) mod reception;
@@ -73,6 +74,12 @@ pub(crate) enum Rule {
     ServiceOrder,
     ServiceSync,
     ServiceConvergence,
+    MirrorOrder,
+    MirrorLoop,
+    MirrorLift,
+    MirrorDelete,
+    MirrorConvergence,
+    MirrorExit,
     HealthyReceives,
     StalledRepair,
     FalseSuccess,
@@ -232,6 +239,22 @@ impl Rule {
                 "service-convergence",
                 "after the faults end, all nodes give the same current list",
             ),
+            Rule::MirrorOrder => {
+                ("mirror-order", "an exact copy is never replaced by an older one")
+            }
+            Rule::MirrorLoop => ("mirror-loop", "a site never loses its own write to an echo"),
+            Rule::MirrorLift => (
+                "mirror-lift",
+                "a copy is lifted only because of an edit, a purge or a wrong clock",
+            ),
+            Rule::MirrorDelete => {
+                ("mirror-delete", "a mirror deletes a key only if its source has a tombstone")
+            }
+            Rule::MirrorConvergence => (
+                "mirror-convergence",
+                "the sides end equal, apart from the keys that are reported as ahead or extra",
+            ),
+            Rule::MirrorExit => ("mirror-exit", "a mirror keeps running through all faults"),
             Rule::HealthyReceives => (
                 "healthy-receives",
                 "a node that reports itself healthy receives what its peers publish",
@@ -323,6 +346,7 @@ pub(crate) fn run(history: &History) -> Verdict {
         queries::check,
         keys::check,
         services::check,
+        mirrors::check,
         reception::check,
         availability::check,
     ] {

@@ -4,7 +4,7 @@
 //! its connection closes.
 
 use crate::binaries::Binaries;
-use crate::cluster::{control_socket, forward_address};
+use crate::cluster::{command_at, control_socket, forward_address};
 use crate::history::Outcome;
 use crate::node::Node;
 use crate::process::{command, poll};
@@ -12,10 +12,10 @@ use serde_json::Value;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -146,12 +146,13 @@ impl Client {
 
     /// Sends a complete HTTP request to a node's forwarding port.
     pub(crate) fn forward(&self, node: Node, request: &str) -> Result<Response, HttpError> {
-        let mut connection = TcpStream::connect_timeout(&forward_address(node), FORWARD_TIMEOUT)
-            .map_err(HttpError::NotSent)?;
-        connection.set_read_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
-        connection.set_write_timeout(Some(FORWARD_TIMEOUT)).map_err(HttpError::NotSent)?;
-        connection.write_all(request.as_bytes()).map_err(HttpError::NoResponse)?;
-        receive(connection)
+        exchange(forward_address(node), request, FORWARD_TIMEOUT)
+    }
+
+    /// Fetches the metrics of a process that is no agent.
+    pub(crate) fn scrape(&self, address: SocketAddr) -> Result<Response, HttpError> {
+        let request = format!("GET /metrics HTTP/1.0\r\nhost: {address}\r\n\r\n");
+        exchange(address, &request, OPERATION_TIMEOUT)
     }
 
     /// Opens a stream of server-sent events that resumes after `last_id`, or returns `None` if the
@@ -184,13 +185,18 @@ impl Client {
         args: &[&str],
         log: &Path,
     ) -> io::Result<Child> {
-        let log = File::options().create(true).append(true).open(log)?;
-        command(self.binaries.at(node))
-            .env("BRUIT_AGENT", socket)
-            .args(args)
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
+        spawn_logged(command(self.binaries.at(node)).env("BRUIT_AGENT", socket).args(args), log)
+    }
+
+    /// Like [`spawn`](Client::spawn), in the node's network, where its faults apply.
+    pub(crate) fn spawn_in_network(
+        &self,
+        node: Node,
+        args: &[String],
+        log: &Path,
+    ) -> io::Result<Child> {
+        let mut cli = command_at(node, self.binaries.at(node));
+        spawn_logged(cli.env("BRUIT_AGENT", control_socket(node)).args(args), log)
     }
 
     /// Runs a CLI command against a node, and returns whether it exited with 0.
@@ -214,6 +220,21 @@ impl Client {
         }
         Some(CliOutput { code: child.wait().ok()?.code()?, stdout: reader.join().ok()?.ok()? })
     }
+}
+
+fn spawn_logged(command: &mut Command, log: &Path) -> io::Result<Child> {
+    let log = File::options().create(true).append(true).open(log)?;
+    command.stdout(log.try_clone()?).stderr(log).spawn()
+}
+
+/// Sends a complete HTTP request over TCP.
+fn exchange(address: SocketAddr, request: &str, timeout: Duration) -> Result<Response, HttpError> {
+    let mut connection =
+        TcpStream::connect_timeout(&address, timeout).map_err(HttpError::NotSent)?;
+    connection.set_read_timeout(Some(timeout)).map_err(HttpError::NotSent)?;
+    connection.set_write_timeout(Some(timeout)).map_err(HttpError::NotSent)?;
+    connection.write_all(request.as_bytes()).map_err(HttpError::NoResponse)?;
+    receive(connection)
 }
 
 fn send(

@@ -3,14 +3,17 @@
 mod disk;
 mod ext4;
 mod network;
+pub(crate) mod office;
 
 pub(crate) use ext4::probe as probe_power_cut;
+pub(crate) use network::command_at;
 
 use crate::binaries::Binaries;
 use crate::node::{Node, NodeSet};
 use crate::plan::Layout;
 use crate::process::{self, command};
 use crate::sandbox::ROOT;
+use crate::sites::{Mirror, Site};
 use anyhow::{Context, Result};
 use disk::Disk;
 use network::Network;
@@ -26,6 +29,7 @@ use std::time::{Duration, UNIX_EPOCH};
 const PORT: u16 = 7946;
 const FORWARD_PORT: u16 = 8000;
 const FIRST_UPSTREAM_PORT: u16 = 9001;
+const FIRST_METRICS_PORT: u16 = 9101;
 
 pub(crate) struct Cluster {
     pub(crate) binaries: Arc<Binaries>,
@@ -53,6 +57,9 @@ impl Cluster {
         layout.fake_clocks.iter().try_for_each(|node| cluster.write_clock(node))?;
         let bruit = cluster.binaries.at(Node(0));
         process::run(command(bruit).args(["keys", "generate", "--out"]).arg(key_file()), "")?;
+        if layout.has_sites() {
+            office::create_credentials(bruit, Site::Office.among(layout.nodes))?;
+        }
         Ok(cluster)
     }
 
@@ -85,6 +92,9 @@ impl Cluster {
         // 0.7.0 needs neither choice, and takes `none` for a directory.
         if self.binaries.is_under_test(node) {
             agent.env("BRUIT_DATA_DIR", "none").env("BRUIT_BOOTSTRAP", "auto");
+        }
+        if self.layout.has_sites() && Site::of(node) == Site::Office {
+            agent.args(office::agent_arguments(node));
         }
         if let Some(policy) = self.layout.ring_crash {
             agent.args(["--ring", "ready", "--ring-crash", policy]);
@@ -207,6 +217,19 @@ pub(crate) fn deploy_output(node: Node) -> PathBuf {
     node_file(node, "deploy.output")
 }
 
+pub(crate) fn mirror_log(mirror: Mirror) -> PathBuf {
+    format!("{ROOT}/{mirror:?}.log").into()
+}
+
+/// A mirror's cursor. It is not on its host's disk, so a restore leaves it as it is.
+pub(crate) fn mirror_cursor(mirror: Mirror) -> PathBuf {
+    format!("{ROOT}/{mirror:?}.cursor").into()
+}
+
+pub(crate) fn metrics_address(mirror: Mirror) -> SocketAddr {
+    (network::address(mirror.host), FIRST_METRICS_PORT + mirror.route as u16).into()
+}
+
 pub(crate) fn key_file() -> PathBuf {
     Path::new(ROOT).join("cluster.key")
 }
@@ -244,7 +267,7 @@ pub(crate) fn probe() -> Result<()> {
     Disk::of(Node(0), false).create()
 }
 
-/// Copies the logs, the handlers' files and the data directories out of the sandbox.
+/// Copies the logs, the cursors, the output of handlers and the data out of the sandbox.
 pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
     let files = |node| {
         [
@@ -255,7 +278,10 @@ pub(crate) fn save_files(layout: &Layout, dir: &Path) -> Result<()> {
             deploy_output(node),
         ]
     };
-    for file in layout.nodes.iter().flat_map(files).filter(|file| file.exists()) {
+    let mirrors = Mirror::all(layout.mirror_hosts);
+    let mirror_files = mirrors.flat_map(|mirror| [mirror_log(mirror), mirror_cursor(mirror)]);
+    for file in layout.nodes.iter().flat_map(files).chain(mirror_files).filter(|file| file.exists())
+    {
         fs::copy(&file, dir.join(file.strip_prefix(ROOT)?))?;
     }
     let data_dir = |node| Disk::of(node, layout.on_ext4.contains(node)).data_dir();

@@ -6,6 +6,7 @@ use crate::history::{ClusterEvent, Event};
 use crate::node::{Node, NodeSet};
 use crate::plan::Step;
 use crate::process::{DEADLINE, poll};
+use crate::sites::Mirror;
 use crate::workload::{Context, Workload, availability, reception};
 use crate::{purge, rotation};
 use anyhow::anyhow;
@@ -57,7 +58,7 @@ pub(crate) enum Fault {
     Rename(Node),
     /// Replaces an earlier release with the binary under test, at a node whose agent is stopped.
     Upgrade(Node),
-    /// Starts a stopped agent. Unless its seeds were set, they are all other nodes.
+    /// Starts a stopped agent. Unless its seeds were set, they are all others of its cluster.
     Start(Node),
     Pause(Node),
     Resume(Node),
@@ -105,6 +106,11 @@ pub(crate) enum Fault {
     },
     /// Steps all wall clocks forward together.
     AdvanceClocks,
+    /// SIGKILL for a mirror.
+    KillMirror(Mirror),
+    /// Removes the cursor of a stopped mirror.
+    LoseCursor(Mirror),
+    StartMirror(Mirror),
 }
 
 impl Fault {
@@ -131,8 +137,11 @@ impl Fault {
             Fault::PowerCut(_) => "power cut",
             Fault::FillDisk(_) => "full disk",
             Fault::StepClock { .. } => "clock step",
+            Fault::KillMirror(_) => "kill of a mirror",
+            Fault::LoseCursor(_) => "lost cursor",
             Fault::SetSeeds { .. }
             | Fault::Start(_)
+            | Fault::StartMirror(_)
             | Fault::Resume(_)
             | Fault::Heal
             | Fault::AdvanceClocks
@@ -190,16 +199,17 @@ impl<'a> Nemesis<'a> {
         }
     }
 
-    /// Starts a new cluster: all nodes at once with each other as seeds, or the first one ahead
+    /// Starts each new cluster: all nodes at once with each other as seeds, or the first one ahead
     /// without seeds.
     pub(crate) fn form_cluster(&mut self, simultaneous: bool) -> Outcome {
         let nodes = self.cx.layout.nodes;
         for node in nodes.iter() {
-            if node == Node(0) && !simultaneous {
+            let members = self.cx.layout.cluster_of(node);
+            if members.iter().next() == Some(node) && !simultaneous {
                 self.cluster.start(node, &self.cx.name(node), NodeSet::EMPTY)?;
                 self.poll_ready(node)?;
             } else {
-                self.cluster.start(node, &self.cx.name(node), nodes.without(node))?;
+                self.cluster.start(node, &self.cx.name(node), members.without(node))?;
             }
         }
         nodes.iter().try_for_each(|node| self.poll_ready(node))
@@ -344,8 +354,8 @@ impl<'a> Nemesis<'a> {
             }
             Fault::SetSeeds { node, seeds } => _ = self.next_seeds.insert(node, seeds),
             Fault::Start(node) => {
-                let seeds =
-                    self.next_seeds.remove(&node).unwrap_or(self.cx.layout.nodes.without(node));
+                let peers = self.cx.layout.cluster_of(node).without(node);
+                let seeds = self.next_seeds.remove(&node).unwrap_or(peers);
                 cluster.start(node, &self.cx.name(node), seeds)?;
                 self.starting = self.starting.with(node);
                 self.handed_over = self.handed_over.without(node);
@@ -376,6 +386,8 @@ impl<'a> Nemesis<'a> {
             Fault::FreeDisk(node) => cluster.disk(node).free()?,
             Fault::StepClock { node, seconds } => cluster.set_clock(node, seconds)?,
             Fault::AdvanceClocks => cluster.advance_clocks(CLOCK_ADVANCE)?,
+            // The mirrors belong to their workload, which has applied the fault above.
+            Fault::KillMirror(_) | Fault::LoseCursor(_) | Fault::StartMirror(_) => {}
         }
         self.record_fault(start, fault);
         Ok(())

@@ -6,6 +6,7 @@ pub(crate) mod events;
 pub(crate) mod handlers;
 pub(crate) mod keys;
 pub(crate) mod kv;
+pub(crate) mod mirrors;
 pub(crate) mod purge;
 pub(crate) mod queries;
 pub(crate) mod reception;
@@ -55,6 +56,7 @@ pub(crate) enum Event {
     Availability(availability::Availability),
     Keys(keys::Event),
     Purge(purge::Event),
+    Mirrors(mirrors::Event),
 }
 
 /// The result of a request that changes something at one node.
@@ -134,6 +136,7 @@ impl History {
                 | Event::Availability(_) => continue,
                 Event::Kv(event) => (&mut operations, event.kind()),
                 Event::Purge(event) => (&mut operations, event.kind()),
+                Event::Mirrors(event) => (&mut operations, event.kind()),
                 Event::Events(event) => (&mut operations, event.kind()),
                 Event::Handlers(event) => (&mut operations, event.kind()),
                 Event::State(event) => (&mut operations, event.kind()),
@@ -167,6 +170,7 @@ impl fmt::Display for Entry {
             }
             Event::Queries(queries::Event::Run(run)) => write!(f, "query {run:?}"),
             Event::Keys(event) => event.fmt(f),
+            Event::Mirrors(event) => event.fmt(f),
             Event::Purge(event) => write!(f, "** purge {event:?}"),
             Event::Services(event) => write!(f, "services {event:?}"),
             Event::Reception(reception) => reception.fmt(f),

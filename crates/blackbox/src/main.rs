@@ -22,6 +22,7 @@ mod rotation;
 mod round;
 mod sandbox;
 mod selection;
+mod sites;
 mod workload;
 
 use options::{Mode, Options};

@@ -51,6 +51,12 @@ impl Options {
             None => Mode::Campaign,
         };
         let selection = selection(&matches);
+        if selection.has_mirrors()
+            && (selection.workloads.len() > 1 || selection.upgrade_from.is_some())
+        {
+            let message = "the workload `mirrors` runs alone; omit the others, and --upgrade-from";
+            command().error(ErrorKind::ArgumentConflict, message).exit();
+        }
         if !selection.episodes.is_empty() && plan::usable_episodes(&selection).is_empty() {
             let message = "none of the selected episodes applies to the selected workloads; add \
                            the workload that they test";
@@ -76,6 +82,9 @@ fn selection(matches: &ArgMatches) -> Selection {
         matches.get_many::<String>(option).is_none_or(|mut names| names.any(|n| n == name))
     };
     let mut selection = Selection::all();
+    if matches.contains_id("workloads") {
+        selection.workloads.push(Feature::Mirrors);
+    }
     selection.workloads.retain(|feature| is_selected("workloads", feature.name()));
     selection.episodes.retain(|name| is_selected("episodes", name));
     selection.upgrade_from = matches.get_one("upgrade-from").cloned();
@@ -103,7 +112,9 @@ fn command() -> Command {
                 .value_parser(seed),
             option("workloads", "NAME,...", "Run only these workloads")
                 .value_delimiter(',')
-                .value_parser(Feature::ALL.map(Feature::name)),
+                .value_parser(PossibleValuesParser::new(
+                    Feature::ALL.into_iter().chain([Feature::Mirrors]).map(Feature::name),
+                )),
             option("episodes", "NAME,...", "Run only these kinds of episode")
                 .value_delimiter(',')
                 .value_parser(PossibleValuesParser::new(
@@ -181,6 +192,9 @@ mod tests {
             }
         );
         assert_eq!(select(&some.arguments()), some);
+        let mirrors = select(&["--workloads=mirrors".into()]);
+        assert_eq!(mirrors.workloads, [Feature::Mirrors]);
+        assert_eq!(select(&mirrors.arguments()), mirrors);
     }
 
     #[test]

@@ -8,10 +8,11 @@ use crate::faults::Fault;
 use crate::history::reception::Obstacle;
 use crate::node::{Node, NodeSet};
 use crate::selection::{Feature, Selection};
+use crate::sites::Site;
 use fastrand::Rng;
 use scenarios::{
     CLOCK_STEP, EVENT_FLOOD, KEY_ROTATION, PARTIAL_RETURN, PurgeVariant, RESTORE, SCENARIOS, SEED,
-    Scenario, Script, TURNOVER, WRONG_MTU,
+    Scenario, Script, TURNOVER, WRONG_MTU, mirrors,
 };
 use std::fmt;
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(crate) struct Layout {
     pub(crate) has_zones: bool,
     /// The setting `ring_crash`, if the agents take part in the ring.
     pub(crate) ring_crash: Option<&'static str>,
+    /// The nodes beside which mirrors run. If there are any, each [`Site`] is a cluster.
+    pub(crate) mirror_hosts: NodeSet,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,7 +81,7 @@ pub(crate) enum Step {
         node: Node,
         provisions: bool,
     },
-    /// Writes new keys and deletes existing ones at a node.
+    /// Writes and deletes keys at a node. In a round with mirrors, these are edits of copies.
     Churn(Node),
     /// Adds tombstones on all nodes, which must be purged before the next [`Step::Settle`].
     PreparePurge(PurgeVariant),
@@ -120,11 +123,14 @@ pub(crate) struct Plan {
 }
 
 pub(crate) fn episode_names() -> impl Iterator<Item = &'static str> {
-    SCENARIOS.iter().map(|scenario| scenario.name)
+    SCENARIOS.iter().map(|scenario| scenario.name).chain(mirrors::names())
 }
 
 /// The selected kinds of episode that apply to the selected workloads.
 pub(crate) fn usable_episodes(selection: &Selection) -> Vec<&'static str> {
+    if selection.has_mirrors() {
+        return mirrors::names().filter(|name| selection.episodes.contains(name)).collect();
+    }
     usable_scenarios(selection).map(|scenario| scenario.name).collect()
 }
 
@@ -136,6 +142,15 @@ fn usable_scenarios(selection: &Selection) -> impl Iterator<Item = &'static Scen
 }
 
 impl Layout {
+    pub(crate) fn has_sites(&self) -> bool {
+        !self.mirror_hosts.is_empty()
+    }
+
+    /// The nodes of the cluster to which `node` belongs.
+    pub(crate) fn cluster_of(&self, node: Node) -> NodeSet {
+        if self.has_sites() { Site::of(node).among(self.nodes) } else { self.nodes }
+    }
+
     /// Returns the most acknowledgements that a write at `node` can have. A node with a disk counts
     /// only disks.
     pub(crate) fn max_ack(&self, node: Node) -> usize {
@@ -150,6 +165,9 @@ impl Layout {
 
 impl Plan {
     pub(crate) fn generate(rng: &mut Rng, selection: &Selection) -> Plan {
+        if selection.has_mirrors() {
+            return mirrors::plan(rng, &selection.episodes);
+        }
         let nodes = NodeSet::first([3, 3, 4, 5][rng.usize(..4)]);
         let disks = match rng.u8(..4) {
             0 => NodeSet::EMPTY,
@@ -214,8 +232,17 @@ impl Plan {
         let encrypted = rng.bool() || episodes.iter().any(|episode| episode.name == KEY_ROTATION);
         let simultaneous_start = rng.bool();
         let has_zones = rng.u8(..3) == 0;
-        let layout =
-            Layout { nodes, disks, skewed, fake_clocks, on_ext4, encrypted, has_zones, ring_crash };
+        let layout = Layout {
+            nodes,
+            disks,
+            skewed,
+            fake_clocks,
+            on_ext4,
+            encrypted,
+            has_zones,
+            ring_crash,
+            mirror_hosts: NodeSet::EMPTY,
+        };
         // The upgrade is drawn last, so that a seed has the same other episodes with and without
         // it.
         if selection.upgrade_from.is_some() {
@@ -315,7 +342,8 @@ mod tests {
 
     #[test]
     fn a_selected_episode_runs_with_every_seed() {
-        for (name, seed) in episode_names().flat_map(|name| (0..20).map(move |seed| (name, seed))) {
+        let names = usable_episodes(&Selection::all()).into_iter();
+        for (name, seed) in names.flat_map(|name| (0..20).map(move |seed| (name, seed))) {
             let plan = Plan::generate(
                 &mut Rng::with_seed(seed),
                 &Selection { episodes: vec![name], ..Selection::all() },
@@ -486,6 +514,9 @@ mod tests {
                     Step::ObserveJoins(members) => {
                         require(stopped.is_empty() && members.intersection(empty).is_empty())
                     }
+                    Step::Inject(
+                        Fault::KillMirror(_) | Fault::LoseCursor(_) | Fault::StartMirror(_),
+                    ) => require(false),
                     Step::Wait(_) => {}
                     Step::AwaitReady(node) | Step::RunWait(node) => {
                         require(!is_cut && stopped.union(paused).union(full).is_empty());

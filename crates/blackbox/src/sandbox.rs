@@ -80,6 +80,9 @@ pub(crate) fn enter() -> Result<()> {
 /// Lists what this machine lacks to run rounds.
 pub(crate) fn missing_requirements(options: &Options) -> Result<Vec<String>> {
     let mut missing = missing_tools(&TOOLS);
+    if options.selection.has_mirrors() {
+        missing.extend(missing_tools(&[("openssl", "openssl")]));
+    }
     if faketime_library().is_none() {
         missing.push("libfaketime (Debian package libfaketime)".into());
     }

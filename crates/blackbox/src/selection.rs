@@ -13,9 +13,12 @@ pub(crate) enum Feature {
     Queries,
     Services,
     Handlers,
+    /// It needs two clusters, so it runs alone, and only if it is selected.
+    Mirrors,
 }
 
 impl Feature {
+    /// The workloads of a single cluster.
     pub(crate) const ALL: [Feature; 8] = [
         Feature::Kv,
         Feature::Events,
@@ -37,6 +40,7 @@ impl Feature {
             Feature::Queries => "queries",
             Feature::Services => "services",
             Feature::Handlers => "handlers",
+            Feature::Mirrors => "mirrors",
         }
     }
 }
@@ -59,6 +63,10 @@ impl Selection {
             episodes: plan::episode_names().collect(),
             upgrade_from: None,
         }
+    }
+
+    pub(crate) fn has_mirrors(&self) -> bool {
+        self.workloads.contains(&Feature::Mirrors)
     }
 
     /// The command-line arguments that make this selection.

@@ -5,6 +5,7 @@ pub(crate) mod availability;
 mod events;
 mod handlers;
 mod kv;
+mod mirrors;
 mod queries;
 pub(crate) mod reception;
 mod ring;
@@ -77,7 +78,7 @@ pub(crate) trait Workload: Sync {
     /// Publishes more at a node than its peers retain for a member that is away.
     fn flood(&self, _cx: &Context, _node: Node) {}
 
-    /// Writes new keys and deletes existing ones at a node.
+    /// Writes and deletes keys at a node, in addition to its clients.
     fn churn(&self, _cx: &Context, _node: Node, _rng: &mut Rng) {}
 
     /// Waits, up to the deadline, for the nodes to converge, and records their state. The faults
@@ -97,6 +98,7 @@ pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dy
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
             Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
             Feature::Services => Box::new(services::ServicesWorkload::default()),
+            Feature::Mirrors => Box::new(mirrors::MirrorsWorkload::new(layout)),
             Feature::Handlers => {
                 Box::new(handlers::HandlersWorkload::new(layout, Arc::clone(&sender))?)
             }

@@ -4,6 +4,7 @@ use super::PORT;
 use crate::node::{Node, NodeSet};
 use crate::process::{command, run};
 use anyhow::Result;
+use std::ffi::OsStr;
 use std::net::Ipv4Addr;
 use std::process::Command;
 
@@ -24,7 +25,7 @@ pub(super) fn address(node: Node) -> Ipv4Addr {
 pub(super) const HARNESS_ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 254);
 
 /// A command that runs in a node's network namespace.
-pub(super) fn command_at(node: Node, program: &str) -> Command {
+pub(crate) fn command_at(node: Node, program: impl AsRef<OsStr>) -> Command {
     let mut nsenter = command("nsenter");
     nsenter.arg(format!("--net=/run/netns/{node}")).arg(program);
     nsenter

@@ -3,6 +3,7 @@
 //! Every scenario leaves at least one replica intact, so that replicated data must survive.
 
 mod lifecycle;
+pub(super) mod mirrors;
 mod purge;
 
 pub(super) use lifecycle::SEED;

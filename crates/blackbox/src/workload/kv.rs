@@ -10,10 +10,11 @@
 //! | `brief/`, `lease/` | written once, with a TTL of seconds or of a day |
 
 mod api;
-mod value;
+pub(super) mod value;
 mod watch;
 
 pub(crate) use api::parse_entry;
+pub(super) use api::write_outcome;
 
 use super::{Context, Load, RETRY_INTERVAL, Workload};
 use crate::check::kv::{disagreements, watch_mismatch};

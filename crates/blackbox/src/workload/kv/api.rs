@@ -216,7 +216,7 @@ fn acknowledgement(body: &Value, ack: usize) -> WriteOutcome {
     }
 }
 
-fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcome {
+pub(crate) fn write_outcome(result: Result<Response, HttpError>, ack: usize) -> WriteOutcome {
     match result {
         Ok(response) if response.status == 200 => acknowledgement(&response.json(), ack),
         Ok(response) => {

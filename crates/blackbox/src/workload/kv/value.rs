@@ -7,13 +7,13 @@ use crate::history::kv::ValueId;
 pub(super) const PREVIEW_BYTES: usize = 32;
 
 #[derive(Clone, Copy)]
-pub(super) enum Size {
+pub(crate) enum Size {
     Small = 0,
     Large = 1,
 }
 
 /// The lowest bit of an id selects the size of its value.
-pub(super) fn id(serial: u64, size: Size) -> ValueId {
+pub(crate) fn id(serial: u64, size: Size) -> ValueId {
     serial << 1 | size as u64
 }
 
@@ -21,7 +21,7 @@ fn size(id: ValueId) -> usize {
     if id & 1 == Size::Large as u64 { 8192 } else { 48 }
 }
 
-pub(super) fn text(id: ValueId) -> String {
+pub(crate) fn text(id: ValueId) -> String {
     let pattern = format!("{id}.");
     let mut text = pattern.repeat(size(id).div_ceil(pattern.len()));
     text.truncate(size(id));
