@@ -89,10 +89,7 @@ impl Cluster {
         if self.layout.disks.contains(node) {
             agent.arg("--data-dir").arg(self.disk(node).data_dir());
         }
-        // 0.7.0 needs neither choice, and takes `none` for a directory.
-        if self.binaries.is_under_test(node) {
-            agent.env("BRUIT_DATA_DIR", "none").env("BRUIT_BOOTSTRAP", "auto");
-        }
+        agent.env("BRUIT_DATA_DIR", "none").env("BRUIT_BOOTSTRAP", "auto");
         if self.layout.has_sites() && Site::of(node) == Site::Office {
             agent.args(office::agent_arguments(node));
         }
