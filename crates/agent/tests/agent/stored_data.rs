@@ -349,6 +349,19 @@ fn verbatim_instances_and_separate_checks() {
     });
 }
 
+#[test]
+fn listed_checks_with_their_options() {
+    for_each_archive("c1", |machine| {
+        let c1 = open(machine, "c1", "");
+        let name = "Service 'web' check";
+        let checks = json!([
+            { "id": "service:web:1", "name": name, "ttl_ms": 3_600_000 },
+            { "id": "service:web:2", "name": name, "target": "http://127.0.0.1:24496/ready" },
+        ]);
+        assert_includes(&c1.get("/v1/checks")["checks"], checks);
+    });
+}
+
 /// A command without its cursor would miss the event, which is sent before it starts.
 #[test]
 fn cursors_and_the_write_ahead_file() {
