@@ -4,6 +4,7 @@
 //! supersedes the version that it replaces, however far ahead that is, without moving the clock. A
 //! wrong clock therefore affects only the keys written with it.
 
+use crate::mirror::CopyOrigin;
 use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Wall, mutant};
 
@@ -91,9 +92,15 @@ impl Clock {
     /// exhaust the timestamp range.
     pub(crate) fn observe(&mut self, timestamp: Hlc, writer: PeerId) -> bool {
         let known = self.latest.wall().0.max(self.wall.0);
-        if self.latest.witness(timestamp, self.wall).is_err() {
+        let mut latest = self.latest;
+        if latest.witness(timestamp, self.wall).is_err() {
             return false;
         }
+        // A copy from another cluster says nothing about the clocks of this one.
+        if CopyOrigin::of_writer(writer).is_some() {
+            return true;
+        }
+        self.latest = latest;
         // Nodes that overwrite such a key use equally high timestamps, and must not be reported.
         if timestamp.wall().0 > known + REPORTED_SKEW_MS {
             self.fast = Some((writer, timestamp.wall().0 - self.wall.0));
@@ -112,9 +119,17 @@ impl Clock {
         }
         self.hlc =
             Hlc(self.hlc.0.saturating_add(1).max(Hlc::at(self.wall).0 + self.salt % (1 << 15)));
-        if self.hlc > replaced {
-            return self.hlc;
-        }
+        if self.hlc > replaced { self.hlc } else { self.salted_above(replaced) }
+    }
+
+    /// Returns a timestamp shortly after `replaced`, whatever the time. Two nodes are unlikely to
+    /// choose the same one.
+    pub(crate) fn just_above(&mut self, replaced: Hlc) -> Hlc {
+        self.salt = self.salt.wrapping_add(1);
+        self.salted_above(replaced)
+    }
+
+    fn salted_above(&self, replaced: Hlc) -> Hlc {
         let first = replaced.0.saturating_add(1);
         Hlc(first.saturating_add(self.salt.wrapping_sub(first) % SUPERSEDE_RANGE))
     }
@@ -141,6 +156,14 @@ mod tests {
         assert!(clock.observe(Hlc::at(Wall(NOW + YEAR)), PeerId(3)));
         assert_eq!(clock.next(Hlc(0)).wall(), Wall(NOW + 300));
         assert_eq!(clock.fast_writer(), Some((PeerId(3), YEAR)));
+    }
+
+    #[test]
+    fn a_copy_from_the_future_casts_no_doubt_on_the_clock() {
+        let mut clock = clock();
+        let future = crate::Version { at: Hlc::at(Wall(NOW + YEAR)), by: PeerId(3) };
+        assert!(clock.observe(future.at, CopyOrigin::of_cluster(1).offered(future).by));
+        assert_eq!((clock.fast_writer(), clock.is_behind()), (None, false));
     }
 
     #[test]

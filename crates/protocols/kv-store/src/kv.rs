@@ -22,6 +22,7 @@ mod handover;
 mod identity;
 mod invariants;
 mod merge;
+mod mirror;
 mod notices;
 mod progress;
 mod purge;
@@ -37,6 +38,7 @@ mod write;
 pub use acks::Durability;
 pub use discovery::MergeEffect;
 pub use handover::HandoverState;
+pub use mirror::Copied;
 pub use write::{Accepted, Ack, Expected, Mutation};
 
 pub(crate) use self::replicate::wins_over;
@@ -49,6 +51,7 @@ use self::downtime::Downtime;
 use self::expiry::Expiry;
 use self::follower::Follower;
 use self::handover::Handover;
+use self::mirror::SurveyedHorizon;
 use self::progress::Progress;
 use self::purge::Scan;
 use self::purger::Purger;
@@ -152,6 +155,7 @@ pub struct Kv {
     generations: PeerGenerations,
     follower: Follower,
     checked: CheckedGenerations,
+    surveyed: SurveyedHorizon,
     protection: Protection,
     sides: Sides,
     /// The last purge that this process has started.
@@ -233,6 +237,7 @@ impl Kv {
             handover: None,
             generations: PeerGenerations::new(),
             checked: CheckedGenerations::default(),
+            surveyed: SurveyedHorizon::default(),
             purger: None,
             protection: Protection::default(),
             sides: Sides::default(),

@@ -22,6 +22,7 @@
 //!    cluster is not ready (`admission`, driven by `identity`).
 //! 8. **A peer whose UDP is blocked** receives the same messages on a stream (`tunnels`, driven by
 //!    `fallback`).
+//! 9. **A copy from another cluster** keeps its timestamp, and names its origin (`mirror`).
 //!
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks,
 //! elections or unique names.
@@ -44,6 +45,7 @@ mod keys;
 mod kv;
 mod meeting;
 mod message;
+mod mirror;
 mod origin;
 mod outbox;
 mod peer_generations;
@@ -75,9 +77,11 @@ pub use item::{Gone, Item};
 pub use key_hash::KeyHash;
 pub use keys::KeyIndex;
 pub use kv::{
-    Accepted, Ack, Durability, Event, Expected, HandoverState, Kv, MergeEffect, Mutation, Timer,
+    Accepted, Ack, Copied, Durability, Event, Expected, HandoverState, Kv, MergeEffect, Mutation,
+    Timer,
 };
 pub use message::Message;
+pub use mirror::{CopyOrigin, CopyOutcome, KeyState, is_same_ttl};
 pub use origin::Origin;
 pub use purge::{PurgeError, PurgeOptions, PurgeStage, PurgeStatus};
 pub use refused::{MAX_CHANGES, MAX_WRITE, Refused};

@@ -6,6 +6,7 @@ mod downtime;
 mod entry;
 mod horizon;
 mod invariants;
+mod mirror;
 mod undated;
 
 pub(crate) use displaced::RowId;
@@ -14,7 +15,7 @@ pub(crate) use horizon::SCAN_STEP;
 
 use self::displaced::Displaced;
 use self::downtime::Inherited;
-use self::entry::{Entry, ROW_OVERHEAD, TOMBSTONE_SIZE, tombstone};
+use self::entry::{Entry, TOMBSTONE_SIZE, tombstone};
 use self::horizon::Horizon;
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
@@ -22,6 +23,7 @@ use crate::item::{Gone, Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
 use crate::keys::KeyIndex;
 use crate::kv::wins_over;
+use crate::mirror::CopyOrigin;
 use crate::row::{Lifetime, NEVER, Row};
 use crate::shared::{LastWrite, SHARED_PREFIX};
 use crate::unconfirmed::Unconfirmed;
@@ -274,10 +276,10 @@ impl Table {
         self.journal.end()
     }
 
-    /// Returns the change in accounted size if `key` were set to a value of `value_len` bytes.
-    pub(crate) fn size_change(&self, key: &str, value_len: usize) -> i64 {
-        let old_size = self.entry(KeyHash::of(key)).map_or(0, Entry::cost);
-        (ROW_OVERHEAD + key.len() as u64 + value_len as u64) as i64 - old_size as i64
+    /// Returns by how many bytes the data would grow if `key` had this value, or a tombstone.
+    pub(crate) fn growth(&self, key: &str, value: Option<&[u8]>) -> u64 {
+        let old = self.entry(KeyHash::of(key)).map_or(0, Entry::cost);
+        Entry::cost_of(value.map(|value| (key.as_bytes(), value))).saturating_sub(old)
     }
 
     /// Applies a local put with a TTL in milliseconds. Returns the new version and its log
@@ -433,7 +435,9 @@ impl Table {
     /// after the last one.
     pub(crate) fn restore(&mut self, item: Item) {
         let id = item.version();
-        self.clock.on_restored(id.at);
+        if CopyOrigin::of_writer(id.by).is_none() {
+            self.clock.on_restored(id.at);
+        }
         self.set_unindexed(id.key, Some(Entry::from_disk(item)), false);
         self.inherit(id.key);
     }

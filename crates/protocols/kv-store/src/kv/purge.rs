@@ -129,6 +129,7 @@ impl Kv {
     }
 
     pub(super) fn on_survey(&mut self, cx: Cx<'_, '_>, peer: PeerId, id: u64, horizon: Hlc) {
+        self.surveyed.on_survey(horizon, cx.now);
         let can_follow = self.check_can_purge().is_ok();
         let subject = (self.source(), horizon);
         self.schedule.last_scan.take_if(|scan| cx.now >= scan.at + ROUND_INTERVAL / 2);
@@ -169,6 +170,7 @@ impl Kv {
         match action {
             Some(Action::Survey) => {
                 let horizon = generation.horizon();
+                self.surveyed.on_survey(horizon, cx.now);
                 for peer in choose(cx.rng, awaited, PEERS_PER_ROUND, |_| false) {
                     // A handshake reveals another database, and opens a tunnel if one is needed.
                     self.send_handshake(cx, peer);

@@ -30,9 +30,9 @@ impl Kv {
         // The hybrid logical clock returns a later time than that of every version replaced.
         let replaced = self.latest_replaced(mutations);
         let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
-        let mut write = self.begin_write(cx, version, mutations);
+        let mut write = self.begin_write(cx, mutations.iter().map(Mutation::size).sum());
         for mutation in mutations {
-            let stored = self.store_value_or_tombstone(&mut write, mutation);
+            let stored = self.store_value_or_tombstone(&mut write, version, mutation);
             // The writer's subtree has all replicas.
             self.publish(cx, write.root, Segment::ALL, stored);
         }

@@ -19,7 +19,7 @@ const MAX_SMALL_WRITE: usize = 8 << 10;
 /// How long a write that needs no other node waits for the local disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum TTL: 100 years.
-const MAX_TTL: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
+pub(super) const MAX_TTL: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// A put or delete of one key, as part of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,6 @@ pub struct Accepted {
 
 /// A write whose mutations are being applied.
 pub(super) struct LocalWrite {
-    version: Version,
     /// The root of the tree that carries the write.
     pub(super) root: Root,
     /// Whether the timestamp may be wrong, because the wall clock may not have been set.
@@ -72,6 +71,23 @@ pub(super) struct LocalWrite {
     /// The versions that have been stored, and the log position that covers them all.
     stored: Vec<KeyVersion>,
     position: u64,
+}
+
+impl LocalWrite {
+    pub(super) fn add(&mut self, stored: KeyVersion, position: u64) {
+        self.position = self.position.max(position);
+        self.stored.push(stored);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.stored.is_empty()
+    }
+}
+
+impl Mutation {
+    pub(super) fn size(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Vec::len)
+    }
 }
 
 impl Kv {
@@ -99,8 +115,9 @@ impl Kv {
     /// # Errors
     /// Returns the reason for which the write would be refused.
     pub fn check_write(&self, mutations: &[Mutation]) -> Result<(), Refused> {
+        self.check_writable()?;
         self.check(mutations)?;
-        if self.acks.is_full() { Err(Refused::Busy) } else { Ok(()) }
+        self.check_backlog()
     }
 
     /// Requests an [`Event::Written`](crate::Event::Written) for an [adopted](Kv::adopt) write of
@@ -132,37 +149,31 @@ impl Kv {
         replaced.map(|version| version.at).fold(self.version_floor(), Ord::max)
     }
 
-    pub(super) fn begin_write(
-        &mut self,
-        cx: Cx<'_, '_>,
-        version: Version,
-        mutations: &[Mutation],
-    ) -> LocalWrite {
+    /// Begins a write whose keys and values have `size` bytes.
+    pub(super) fn begin_write(&mut self, cx: Cx<'_, '_>, size: usize) -> LocalWrite {
         self.table_mut().set_sender(None);
         let is_undated = self.may_lack_clock();
-        let size: usize =
-            mutations.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, Vec::len)).sum();
         let tree = self.tree(cx.peers, Root::Writer(self.me));
         let root = if size > MAX_SMALL_WRITE { tree.root_for_bulk() } else { tree.root };
-        LocalWrite { version, root, is_undated, stored: Vec::new(), position: 0 }
+        LocalWrite { root, is_undated, stored: Vec::new(), position: 0 }
     }
 
     /// Applies one mutation of a write to the table.
     pub(super) fn store_value_or_tombstone(
         &mut self,
         write: &mut LocalWrite,
+        version: Version,
         mutation: &Mutation,
     ) -> KeyVersion {
         let ttl = mutation.ttl.map(|ttl| ttl.as_millis() as u64);
         let (stored, position) = match &mutation.value {
-            Some(value) => self.table_mut().put(write.version, &mutation.key, value, ttl),
-            None => self.table_mut().delete(write.version, &mutation.key),
+            Some(value) => self.table_mut().put(version, &mutation.key, value, ttl),
+            None => self.table_mut().delete(version, &mutation.key),
         };
         if write.is_undated && mutation.value.is_some() {
             self.table_mut().mark_undated(stored.key);
         }
-        write.position = write.position.max(position);
-        write.stored.push(stored);
+        write.add(stored, position);
         stored
     }
 
@@ -190,11 +201,27 @@ impl Kv {
             && (!self.discovery.has_met_replica() || self.table().clock.is_behind())
     }
 
-    fn check(&self, mutations: &[Mutation]) -> Result<(), Refused> {
+    pub(super) fn check_writable(&self) -> Result<(), Refused> {
         self.check_readable()?;
-        if self.is_leaving() {
-            return Err(Refused::ReplicaUnavailable);
+        if self.is_leaving() { Err(Refused::ReplicaUnavailable) } else { Ok(()) }
+    }
+
+    pub(super) fn check_backlog(&self) -> Result<(), Refused> {
+        let is_busy = self.table().unsaved.len() >= MAX_UNSAVED || self.acks.is_full();
+        if is_busy { Err(Refused::Busy) } else { Ok(()) }
+    }
+
+    /// Checks that the data may grow by `growth` bytes. Deletes are accepted while the disk is
+    /// failing, since they may free space. They are not durable until it recovers.
+    pub(super) fn check_room(&self, growth: u64, adds_data: bool) -> Result<(), Refused> {
+        let table = self.table();
+        if growth > 0 && table.bytes() + growth > table.write_limit() {
+            return Err(Refused::Full(table.bytes()));
         }
+        if self.saver.is_failing() && adds_data { Err(Refused::Disk) } else { Ok(()) }
+    }
+
+    fn check(&self, mutations: &[Mutation]) -> Result<(), Refused> {
         if !(1..=MAX_CHANGES).contains(&mutations.len()) {
             return Err(Refused::TooMany(mutations.len()));
         }
@@ -210,13 +237,7 @@ impl Kv {
             if !keys.insert(&mutation.key) {
                 return Err(Refused::Twice(mutation.key.clone()));
             }
-            if !is_valid_key(&mutation.key) {
-                return Err(Refused::Key(mutation.key.clone()));
-            }
-            if mutation.ttl.is_some_and(|ttl| !(Duration::from_millis(1)..=MAX_TTL).contains(&ttl))
-            {
-                return Err(Refused::Life);
-            }
+            check_entry(&mutation.key, mutation.ttl)?;
             let version = || table.row(&mutation.key).map(Row::version);
             let is_satisfied = match mutation.only_if {
                 None => true,
@@ -226,22 +247,19 @@ impl Kv {
             if !is_satisfied {
                 return Err(Refused::Changed(mutation.key.clone(), version()));
             }
-            match &mutation.value {
-                Some(value) => {
-                    growth += table.size_change(&mutation.key, value.len()).max(0) as u64
-                }
-                None if version().is_none() => return Err(Refused::Unknown(mutation.key.clone())),
-                None => {}
+            if mutation.value.is_none() && version().is_none() {
+                return Err(Refused::Unknown(mutation.key.clone()));
             }
+            growth += table.growth(&mutation.key, mutation.value.as_deref());
         }
-        if growth > 0 && table.bytes() + growth > table.write_limit() {
-            return Err(Refused::Full(table.bytes()));
-        }
-        // Deletes are accepted while the disk is failing, since they may free space. They are not
-        // durable until it recovers.
-        if self.saver.is_failing() && mutations.iter().any(|mutation| mutation.value.is_some()) {
-            return Err(Refused::Disk);
-        }
-        if table.unsaved.len() >= MAX_UNSAVED { Err(Refused::Busy) } else { Ok(()) }
+        self.check_room(growth, mutations.iter().any(|mutation| mutation.value.is_some()))
     }
+}
+
+pub(super) fn check_entry(key: &str, ttl: Option<Duration>) -> Result<(), Refused> {
+    if !is_valid_key(key) {
+        return Err(Refused::Key(key.into()));
+    }
+    let is_valid = ttl.is_none_or(|ttl| (Duration::from_millis(1)..=MAX_TTL).contains(&ttl));
+    if is_valid { Ok(()) } else { Err(Refused::Life) }
 }

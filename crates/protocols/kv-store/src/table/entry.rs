@@ -7,7 +7,7 @@ use crate::version::Version;
 
 /// The bytes accounted for a row besides its key and value: a 36-byte header and its entries in two
 /// indexes.
-pub(super) const ROW_OVERHEAD: u64 = 160;
+const ROW_OVERHEAD: u64 = 160;
 /// The bytes accounted for a tombstone.
 pub(super) const TOMBSTONE_SIZE: u64 = 64;
 /// How long the tombstone of an expired value is kept, in milliseconds. Without it, a node with a
@@ -80,12 +80,12 @@ impl Entry {
     }
 
     pub(super) fn cost(&self) -> u64 {
-        match self {
-            Entry::Value(row) => {
-                ROW_OVERHEAD + row.key_bytes().len() as u64 + row.value().len() as u64
-            }
-            _ => TOMBSTONE_SIZE,
-        }
+        Entry::cost_of(self.row().map(|row| (row.key_bytes(), row.value())))
+    }
+
+    /// Returns the accounted size of a key and its value, or of a tombstone.
+    pub(super) fn cost_of(row: Option<(&[u8], &[u8])>) -> u64 {
+        row.map_or(TOMBSTONE_SIZE, |(key, value)| ROW_OVERHEAD + (key.len() + value.len()) as u64)
     }
 }
 

@@ -11,6 +11,7 @@ mod effort;
 mod handover;
 mod handshakes;
 mod merge;
+mod mirror;
 mod purge;
 mod sync;
 mod tombstones;
