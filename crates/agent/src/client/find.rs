@@ -229,7 +229,7 @@ async fn open_tcp(address: &str, limit: Duration) -> Result<TcpStream, Failure> 
     let stream =
         async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
     let stream = with_timeout(limit, address, "the request was not sent", stream).await?;
-    let _ = bruit_http::keep_alive(&stream);
+    let _ = bruit_http::tune(&stream);
     Ok(stream)
 }
 

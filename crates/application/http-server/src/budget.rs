@@ -32,7 +32,7 @@ use transfers::Transfers;
 use usage::Usage;
 
 /// A body of up to this size needs no budget, because the socket's buffer takes it at once.
-pub const SMALL_BODY: usize = crate::server::SEND_BUFFER_SIZE;
+pub const SMALL_BODY: usize = crate::tcp::SEND_BUFFER_SIZE;
 /// The smallest budget: a few pages of keys.
 const MIN_LIMIT: usize = 4 << 20;
 /// How long a request may queue. It exceeds the ten seconds for which a client can hold memory that

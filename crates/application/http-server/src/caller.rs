@@ -73,7 +73,7 @@ impl Caller {
     }
 
     /// Returns the caller that the server has attached to a request.
-    pub(super) fn of(head: &Parts) -> Caller {
+    pub fn of(head: &Parts) -> Caller {
         head.extensions.get().cloned().expect("the server identifies the client of each request")
     }
 

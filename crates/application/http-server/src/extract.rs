@@ -53,14 +53,16 @@ pub fn body_json<'a, T: Deserialize<'a>>(body: &'a Body) -> Result<T, Problem> {
 /// Returns the raw bytes of a request body.
 pub fn body_bytes(body: &Body) -> Result<&Bytes, Problem> {
     body.as_ref().map_err(|e| match e.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            let detail = format!(
-                "the request body is too large: the limit is {} KiB, unless the route takes \
-                 values or payloads",
-                crate::MAX_BODY >> 10
-            );
-            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail)
-        }
+        StatusCode::PAYLOAD_TOO_LARGE => too_large(),
         _ => Problem::bad_request(e.body_text()),
     })
+}
+
+pub(super) fn too_large() -> Problem {
+    let detail = format!(
+        "the request body is too large: the limit is {} KiB, unless the route takes values or \
+         payloads",
+        crate::MAX_BODY >> 10
+    );
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ProblemCode::TooLarge, detail)
 }

@@ -1,26 +1,29 @@
 //! Router construction, and the middleware that applies to every route.
 
 use super::access::{AccessControl, Declarations};
+use super::activity::Activity;
 use super::audit::Entry;
 use super::caller::Caller;
 use super::problem::Problem;
 use axum::Router;
+use axum::body::{Body, HttpBody};
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use bruit_api::problem::ProblemCode;
+use http_body_util::BodyExt;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
 
 /// The default request body limit in bytes. It easily fits 512 bytes of tags, a 900-byte event or a
 /// few hundred addresses.
 pub const MAX_BODY: usize = 64 << 10;
 
-/// The time limit for starting a response. A reachability check takes three probe periods per
-/// hundred unresponsive members, and a graceful leave takes ten seconds.
+/// The time limit for starting a response, from the last byte of the request that has arrived. A
+/// reachability check takes three probe periods per hundred unresponsive members, and a graceful
+/// leave takes ten seconds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A route table: the method, path and handler of each route.
@@ -105,9 +108,13 @@ async fn guard(State(guard): State<Guard>, mut request: Request, next: Next) -> 
     let is_counted = matches!(caller, Caller::Anonymous { .. } | Caller::Token { .. });
     let entry = Entry::new(&mut head, caller);
     let respond = async {
-        let limit = if may_block { Duration::MAX } else { RESPONSE_TIMEOUT };
-        let response = timeout(limit, next.run(Request::from_parts(head, body))).await;
-        response.unwrap_or_else(|_| timeout_problem().into_response())
+        let activity = Activity::default();
+        let response = next.run(Request::from_parts(head, recorded(body, &activity)));
+        if may_block {
+            return response.await;
+        }
+        let response = activity.timeout(RESPONSE_TIMEOUT, response).await;
+        response.unwrap_or_else(|| timeout_problem().into_response())
     };
     let mut response = match admitted {
         Ok(Some(admission)) => admission.until_revoked(respond).await,
@@ -125,6 +132,15 @@ async fn guard(State(guard): State<Guard>, mut request: Request, next: Next) -> 
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
     response
+}
+
+/// Makes a body record its progress in `activity`.
+fn recorded(body: Body, activity: &Activity) -> Body {
+    if body.is_end_stream() {
+        return body;
+    }
+    let activity = activity.clone();
+    Body::new(body.inspect_frame(move |_| activity.record()))
 }
 
 pub(super) fn is_event_stream(response: &Response) -> bool {

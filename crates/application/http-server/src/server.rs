@@ -4,9 +4,9 @@
 use super::caller::Caller;
 use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
 use super::descriptors::connections;
-use super::keepalive::keep_alive;
 use super::overload::Refusals;
 use super::router::guarded;
+use super::tcp::{SEND_BUFFER_SIZE, tune};
 use super::throttle::{Place, Throttle};
 use super::tls::{Accepted, Certificate, plaintext_refusal};
 use crate::Budget;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -51,9 +51,6 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of hyper's read and write buffers for one connection, in bytes.
 const BUFFER_SIZE: usize = 16 << 10;
-/// The limit on unsent bytes in a socket. The kernel holds up to twice as many, so 1,000 slow
-/// readers cost 64 MiB.
-pub(super) const SEND_BUFFER_SIZE: usize = 32 << 10;
 /// The delay after a failed `accept`, which usually means that the process is out of file
 /// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -152,8 +149,7 @@ impl Listener {
             Listener::Tcp(listener) | Listener::Tls(listener, _) => {
                 let (stream, at) = listener.accept().await?;
                 if purpose == Purpose::Api {
-                    let _ = limit_unsent(&stream);
-                    let _ = keep_alive(&stream);
+                    let _ = tune(&stream);
                 }
                 stream.set_nodelay(true)?;
                 let loopback = listener.local_addr()?.ip().to_canonical().is_loopback();
@@ -165,16 +161,6 @@ impl Listener {
     fn certificate(&self) -> Option<Certificate> {
         if let Listener::Tls(_, certificate) = self { certificate.borrow().clone() } else { None }
     }
-}
-
-/// Limits the data that waits in the kernel for a slow reader.
-fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
-    // A small send buffer would also limit the data in flight, and a large response would wait for
-    // each delayed ACK.
-    #[cfg(target_os = "linux")]
-    return SockRef::from(stream).set_tcp_notsent_lowat(SEND_BUFFER_SIZE as u32);
-    #[cfg(not(target_os = "linux"))]
-    SockRef::from(stream).set_send_buffer_size(SEND_BUFFER_SIZE)
 }
 
 /// A running HTTP server, which serves until it is stopped or dropped.
@@ -526,6 +512,21 @@ mod tests {
                 sleep(Duration::from_secs(1)).await;
             }
             assert_eq!(timeout(Duration::from_secs(5), limit.acquire()).await.is_ok(), is_evicted);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_times_out_only_when_its_body_stops_arriving() {
+        let router = guarded(Router::new().route("/", axum::routing::put(async |_: Bytes| ())));
+        for (pause, status) in [(50, "200"), (70, "504")] {
+            let mut client = connect(&ConnectionLimit::new(1), router.clone()).await;
+            for part in ["PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\n", "a", "b", "c"] {
+                _ = client.write_all(part.as_bytes()).await;
+                sleep(Duration::from_secs(pause)).await;
+            }
+            let mut response = [0; 12];
+            client.read_exact(&mut response).await.unwrap();
+            assert_eq!(&response[9..], status.as_bytes());
         }
     }
 

@@ -4,21 +4,14 @@ use super::check::Probe;
 use super::endpoint::Endpoint;
 use super::target::Resolver;
 use super::tls;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use bruit_http::connect_any;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::sleep;
 
 pub(super) const USER_AGENT: &str = concat!("bruit/", env!("CARGO_PKG_VERSION"));
 /// The number of a host's addresses that are tried. `localhost` has two, of which a server may use
 /// only one.
 const MAX_ADDRESSES: usize = 4;
-/// How long an address may be silent before the next one is tried as well.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const CLOSED: &str = "connection closed without a response";
 pub(super) const CLOSED_FOR_CERTIFICATE: &str =
     "connection closed after a request for a client certificate";
@@ -69,33 +62,12 @@ pub(super) async fn open(
 ) -> Result<Connection, Failure> {
     let mut addresses = resolver.resolve(endpoint).await.map_err(|error| error.reason())?;
     addresses.truncate(MAX_ADDRESSES);
-    let delay = ATTEMPT_DELAY.min(probe.timeout / MAX_ADDRESSES as u32);
-    let stream = connect(&addresses, delay).await.map_err(|error| io_reason(&error))?;
+    let stream = connect_any(&addresses, probe.timeout).await.map_err(|error| io_reason(&error))?;
     _ = stream.set_nodelay(true);
     if endpoint.is_tls {
         tls::connect(stream, &endpoint.host, &probe.tls).await
     } else {
         Ok(Connection { stream: Box::new(stream), wants_certificate: false })
-    }
-}
-
-/// Tries the addresses in turn, so that a server which listens on several sees one connection.
-async fn connect(mut addresses: &[SocketAddr], delay: Duration) -> io::Result<TcpStream> {
-    let mut attempts = FuturesUnordered::new();
-    let mut failure = io::Error::from(ErrorKind::AddrNotAvailable);
-    loop {
-        attempts.extend(addresses.split_off_first().copied().map(TcpStream::connect));
-        tokio::select! {
-            biased;
-            attempt = attempts.next() => match attempt {
-                Some(Ok(stream)) => return Ok(stream),
-                // A refusal says more than the error of an address family that the host lacks.
-                Some(Err(_)) if failure.kind() == ErrorKind::ConnectionRefused => {}
-                Some(Err(error)) => failure = error,
-                None => return Err(failure),
-            },
-            () = sleep(delay), if !addresses.is_empty() => {}
-        }
     }
 }
 
@@ -114,25 +86,5 @@ pub(super) fn io_reason(error: &io::Error) -> String {
         None if is_closed(error) => CLOSED.into(),
         None if error.kind() == ErrorKind::ConnectionRefused => "connection refused".into(),
         None => error.to_string().to_lowercase(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::net::TcpListener;
-    use tokio::net::TcpSocket;
-
-    #[tokio::test]
-    async fn only_the_first_address_that_accepts_gets_a_connection() {
-        let closed = TcpSocket::new_v4().unwrap();
-        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let [first, second] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let addresses =
-            [closed.local_addr(), first.local_addr(), second.local_addr()].map(Result::unwrap);
-        let stream = connect(&addresses, Duration::from_secs(600)).await.unwrap();
-        assert_eq!(stream.peer_addr().unwrap(), addresses[1]);
-        second.set_nonblocking(true).unwrap();
-        assert_eq!(second.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
     }
 }

@@ -1,28 +1,25 @@
 //! Request bodies that carry values, and the limits that keep parsing them cheap.
 
-use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, FromRequest, Request};
+use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::{StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::MethodRouter;
 use bruit::kv::{MAX_CHANGES, MAX_VALUE};
-use bruit_http::{Body, Problem, ProblemCode, body_bytes, body_json};
+use bruit_http::{Body, Caller, Problem, ProblemCode, Uploads, body_bytes, body_json};
 use serde::de::{self, DeserializeOwned, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use std::convert::Infallible;
 use std::fmt;
-use tokio::sync::Semaphore;
 
 /// The largest body: 1 MiB of values and a thousand keys of 1 KiB, as JSON, which escapes some
 /// bytes as six.
 const MAX_BODY: usize = 8 << 20;
 /// The longest string in a batch: the largest value as base64.
 const MAX_STRING: usize = MAX_VALUE.div_ceil(3) * 4;
-/// The maximum number of bodies above the default size limit that are received concurrently, 64 MiB
-/// in total. Others wait.
-const MAX_LARGE_BODIES: usize = 8;
+/// The memory for the bodies above the default size limit that are being received.
+const MAX_UPLOAD_BYTES: usize = 64 << 20;
 
-static LARGE_BODIES: Semaphore = Semaphore::const_new(MAX_LARGE_BODIES);
+static UPLOADS: Uploads = Uploads::new(MAX_UPLOAD_BYTES, MAX_BODY);
 
 /// Raises the body limit of a route that takes values.
 pub(crate) fn large<S: Clone + Send + Sync + 'static>(route: MethodRouter<S>) -> MethodRouter<S> {
@@ -40,13 +37,8 @@ async fn receive(mut request: Request, next: Next) -> Response {
     if length.is_some_and(|length| length <= bruit_http::MAX_BODY) {
         return next.run(request).await;
     }
-    let permit = LARGE_BODIES.acquire().await.ok();
     let (parts, body) = request.into_parts();
-    let body: Body = Bytes::from_request(Request::from_parts(parts.clone(), body), &()).await;
-    drop(permit);
-    let bytes = body_bytes(&body).cloned();
-    drop(body);
-    match bytes {
+    match UPLOADS.receive(&Caller::of(&parts), body).await {
         Ok(bytes) => next.run(Request::from_parts(parts, bytes.into())).await,
         Err(problem) => problem.into_response(),
     }
