@@ -5,7 +5,7 @@ install_cluster
 
 step "without a key, the agent refuses to start until encryption is turned off"
 each "rm $key"
-for machine in m1 m2 m3; do manual docs/reference/installation.md LoadCredential= | drop_in $machine; done
+for machine in m1 m2 m3; do manual docs/reference/installation.md ExecStart= | drop_in $machine; done
 exits 1 m1 'systemctl start bruit'
 prints m1 'systemctl show --value --property ExecMainStatus bruit' '^78$'
 

@@ -127,8 +127,8 @@ fn reloading_the_unit_applies_a_new_key() {
         "{preparations:?}"
     );
     assert_eq!(values(&unit, "RestartPreventExitStatus"), ["78"]);
-    // Existing drop-ins name this copy in their command.
-    assert_eq!(values(&unit, "LoadCredential"), [format!("cluster.key:{key}")]);
+    // systemd 247 cannot run the privileged preparations beside a credential.
+    assert!(values(&unit, "LoadCredential").is_empty());
 }
 
 #[test]
