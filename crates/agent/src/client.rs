@@ -17,6 +17,7 @@ mod members;
 mod monitor;
 mod print;
 mod process;
+mod proxy;
 mod query;
 mod reset;
 mod ring;
@@ -79,11 +80,13 @@ pub(crate) struct Failure {
     text: String,
     /// Whether the failure ends every retry loop, because only an operator can fix it.
     is_permanent: bool,
+    /// The status of the HTTP response that it stands for, if there was one.
+    status: Option<u16>,
 }
 
 impl Failure {
     fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure { code, text: text.into(), is_permanent: false }
+        Failure { code, text: text.into(), is_permanent: false, status: None }
     }
 
     fn permanent(code: u8, text: impl Into<String>) -> Failure {
@@ -508,6 +511,7 @@ fn error_response(reply: &Reply) -> Failure {
         code,
         text: detail + &hint,
         is_permanent: code == exit::DENIED || cause == ProblemCode::TlsRequired,
+        status: Some(status),
     }
 }
 

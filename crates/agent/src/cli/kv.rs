@@ -104,8 +104,10 @@ pub(crate) enum KvCommand {
     /// Keep the keys under a prefix equal to those of another cluster.
     ///
     /// Copies values, deletes and remaining TTLs in one direction until it is stopped, and undoes
-    /// edits at the destination. It resumes by itself after any outage. It deletes a key only if the
-    /// source has its tombstone, and reports other extra keys. Keys under state/ are skipped.
+    /// edits at the destination. A copy keeps the time of its write, so an older one does not replace
+    /// it. The mirror resumes by itself after any outage, and names a key that it cannot copy. It
+    /// deletes a key only if the source has its tombstone, and reports other extra keys. Keys under
+    /// state/ are skipped. HTTPS_PROXY and NO_PROXY apply to the other cluster.
     ///
     /// A token needs the scope read:kv:PREFIX, and at the destination also write:kv:PREFIX.
     ///
@@ -159,6 +161,9 @@ pub(crate) struct MirrorOptions {
     /// Like --from, but copy from the local agent to that cluster.
     #[arg(long, value_name = "URL", group = "direction", value_delimiter = ',')]
     pub(crate) to: Vec<String>,
+    /// Leave out the keys that start with this, such as `shops/north/`. It can be repeated.
+    #[arg(long, value_name = "PREFIX")]
+    pub(crate) except: Vec<String>,
     /// The file in which the mirror saves its progress and the ids of both clusters.
     #[arg(long, value_name = "FILE")]
     pub(crate) cursor: PathBuf,
@@ -168,8 +173,12 @@ pub(crate) struct MirrorOptions {
     /// A PEM file with certificates to trust for the other cluster, besides the system's.
     #[arg(long, value_name = "FILE")]
     pub(crate) remote_ca_file: Option<PathBuf>,
-    /// Make one pass that overwrites keys and deletes all that the source lacks, and exit. This also
-    /// accepts a new cluster id.
+    /// Serve Prometheus metrics at /metrics on this address, such as 127.0.0.1:7990.
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) metrics: Option<String>,
+    /// Make one pass that overwrites keys, even newer ones, and deletes all that the source lacks,
+    /// and exit. Their values are first saved as an export beside the cursor. This also accepts a
+    /// new cluster id.
     #[arg(long)]
     pub(crate) force: bool,
 }

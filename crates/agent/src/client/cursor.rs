@@ -4,7 +4,7 @@
 mod file;
 mod seen;
 
-pub(super) use file::{CursorFile, Durability};
+pub(super) use file::{CursorFile, Durability, IfDamaged, sync_folder, with_suffix};
 
 use super::Failure;
 use super::follow::Followed;
@@ -56,7 +56,8 @@ impl<S: Default + Serialize + DeserializeOwned> Cursor<S> {
     /// in memory.
     pub(super) async fn open(path: Option<&Path>) -> Result<Cursor<S>, Failure> {
         let Some(path) = path else { return Ok(Cursor::default()) };
-        let (file, cursor) = CursorFile::open(path, "start with the next event").await?;
+        let (file, cursor) =
+            CursorFile::open(path, "start with the next event", IfDamaged::Refuse).await?;
         Ok(Cursor { file: Some(file), ..cursor.unwrap_or_default() })
     }
 

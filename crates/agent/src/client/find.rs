@@ -5,13 +5,13 @@
 
 use super::credentials::Credentials;
 use super::http::{Authorization, LIVENESS_TIMEOUT, Socket, with_timeout};
-use super::{Failure, tls};
+use super::{Failure, proxy};
 use crate::exit;
 use bruit_daemon::socket_path;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
 
 /// The remedy that is appended to permission errors.
 const PERMISSION_REMEDY: &str =
@@ -32,7 +32,8 @@ pub(super) async fn agent(which: Option<&str>) -> Result<Socket, Failure> {
             {
                 Target::Tcp(address) => connect_tcp(&address).await,
                 Target::Tls(address) => {
-                    connect_tls(&address, Credentials::own(), LIVENESS_TIMEOUT).await
+                    let stream = open_tcp(&address, LIVENESS_TIMEOUT);
+                    connect_tls(&address, stream, Credentials::own(), LIVENESS_TIMEOUT).await
                 }
                 Target::Unix(path) => connect(path).await,
             }
@@ -58,7 +59,15 @@ pub(super) async fn other_cluster(
     credentials: &'static Credentials,
 ) -> Result<Socket, Failure> {
     match parse_url(url).map_err(|why| Failure::new(exit::USAGE, why))? {
-        Target::Tls(address) => connect_tls(&address, credentials, OTHER_CLUSTER_TIMEOUT).await,
+        Target::Tls(address) => {
+            let stream = async {
+                match proxy::tunnel(&address, OTHER_CLUSTER_TIMEOUT).await {
+                    Some(tunnel) => tunnel.inspect(|stream| _ = bruit_http::tune(stream)),
+                    None => open_tcp(&address, OTHER_CLUSTER_TIMEOUT).await,
+                }
+            };
+            connect_tls(&address, stream, credentials, OTHER_CLUSTER_TIMEOUT).await
+        }
         Target::Unix(path) => connect(path).await,
         Target::Tcp(address) => {
             let stream = open_tcp(&address, OTHER_CLUSTER_TIMEOUT).await?;
@@ -70,6 +79,11 @@ pub(super) async fn other_cluster(
             Ok(Socket::new(&address, &address, stream).with_authorization(authorization))
         }
     }
+}
+
+/// Checks the form of a URL for [`other_cluster`].
+pub(super) fn check_url(url: &str) -> Result<(), Failure> {
+    parse_url(url).map(drop).map_err(|why| Failure::new(exit::USAGE, format!("{url}: {why}")))
 }
 
 /// The endpoint that a URL refers to.
@@ -207,27 +221,26 @@ fn is_loopback(address: &str, stream: &TcpStream) -> Result<bool, Failure> {
 
 async fn connect_tls(
     address: &str,
+    stream: impl Future<Output = Result<TcpStream, Failure>>,
     credentials: &'static Credentials,
     limit: Duration,
 ) -> Result<Socket, Failure> {
     let authorization = Authorization::of(credentials)?;
     let endpoint = format!("https://{address}");
-    let stream = open_tcp(address, limit).await?;
+    let stream = stream.await?;
     // Otherwise the first request would wait for the delayed ACK of the handshake.
     stream.set_nodelay(true).map_err(|e| connect_failure(address, &e))?;
-    let stream = with_timeout(
-        limit,
-        &endpoint,
-        "the request was not sent",
-        tls::connect(address, stream, credentials),
-    )
-    .await?;
-    Ok(Socket::new(&endpoint, address, stream).with_authorization(authorization))
+    let socket = Socket::new(&endpoint, address, stream).with_authorization(authorization);
+    with_timeout(limit, &endpoint, "the request was not sent", socket.into_tls(credentials)).await
 }
 
+/// Connects to the first address of a name that answers.
 async fn open_tcp(address: &str, limit: Duration) -> Result<TcpStream, Failure> {
-    let stream =
-        async { TcpStream::connect(address).await.map_err(|e| connect_failure(address, &e)) };
+    let stream = async {
+        let failure = |error| connect_failure(address, &error);
+        let addresses = Vec::from_iter(lookup_host(address).await.map_err(failure)?);
+        bruit_http::connect_any(&addresses, limit).await.map_err(failure)
+    };
     let stream = with_timeout(limit, address, "the request was not sent", stream).await?;
     let _ = bruit_http::tune(&stream);
     Ok(stream)

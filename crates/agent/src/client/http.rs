@@ -1,18 +1,25 @@
 //! A minimal HTTP client.
 
+mod events;
+mod foreign;
+mod recorded;
+
+pub(super) use events::EventStream;
+
 use super::credentials::Credentials;
-use super::{Failure, HEALTH_PATH, Request, searching};
-use crate::client::AGENT_STOPPED;
+use super::{Failure, HEALTH_PATH, Request, searching, tls};
 use crate::exit;
-use bruit_api::access::STREAM_DENIED;
 use bruit_api::problem::{ProblemCode, ProblemDetails};
+use bruit_http::Activity;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::HeaderValue;
+use hyper::http::response::Parts;
 use hyper::{Response, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use recorded::Recorded;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -24,8 +31,11 @@ use tokio::time::{Instant, sleep, timeout};
 /// The timeout of the liveness check that precedes each request. It keeps `bruit health` under
 /// three seconds if the agent hangs.
 pub(super) const LIVENESS_TIMEOUT: Duration = Duration::from_millis(2500);
-/// The timeout of a request. It exceeds all of the agent's own timeouts.
+/// A request fails if no byte moves for this long. It exceeds all of the agent's own timeouts.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
+/// What the error then says about the request.
+pub(super) const OUTCOME_UNKNOWN: &str = "the request may or may not have been applied";
+const USER_AGENT: &str = concat!("bruit/", env!("CARGO_PKG_VERSION"));
 /// How long a read is repeated while the agent is too busy for it.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(45);
 /// The pause between those attempts, which the agent asks for with `Retry-After`.
@@ -46,6 +56,7 @@ pub(super) struct Socket {
     host: String,
     authorization: Option<Authorization>,
     stream: Box<dyn Io>,
+    activity: Activity,
 }
 
 /// The `Authorization` header of a connection, and where it came from.
@@ -127,12 +138,20 @@ fn undecodable(error: &serde_json::Error) -> Failure {
 
 impl Socket {
     pub(super) fn new(endpoint: &str, host: &str, stream: impl Io + 'static) -> Socket {
+        let activity = Activity::default();
         Socket {
             endpoint: endpoint.into(),
             host: host.into(),
             authorization: None,
-            stream: Box::new(stream),
+            stream: Box::new(Recorded::new(stream, activity.clone())),
+            activity,
         }
+    }
+
+    /// Performs a TLS handshake with the host.
+    pub(super) async fn into_tls(self, credentials: &Credentials) -> Result<Socket, Failure> {
+        let stream = Box::new(tls::connect(&self.host, self.stream, credentials).await?);
+        Ok(Socket { stream, ..self })
     }
 
     /// Sets the `Authorization` header of all requests.
@@ -169,11 +188,11 @@ impl Socket {
 
     /// Returns a connection for requests that do no harm if a stalled agent applies them late.
     pub(super) async fn into_connection(self) -> Result<Connection, Failure> {
-        let Socket { endpoint, host, authorization, stream } = self;
+        let Socket { endpoint, host, authorization, stream, activity } = self;
         let (sender, connection) =
             http1::handshake(TokioIo::new(stream)).await.map_err(|e| broken(&endpoint, &e))?;
         tokio::spawn(connection);
-        Ok(Connection { endpoint, host, authorization, sender })
+        Ok(Connection { endpoint, host, authorization, sender, activity, timeout: REQUEST_TIMEOUT })
     }
 
     /// Checks liveness first: a stalled agent would otherwise apply a request later, after the
@@ -199,44 +218,36 @@ pub(super) struct Connection {
     host: String,
     authorization: Option<Authorization>,
     sender: SendRequest<Full<Bytes>>,
+    activity: Activity,
+    timeout: Duration,
 }
 
 impl Connection {
+    /// Sets the time without a byte after which a request fails.
+    pub(super) fn with_timeout(self, timeout: Duration) -> Connection {
+        Connection { timeout, ..self }
+    }
+
+    /// Returns whether the other end is known to have closed the connection.
+    pub(super) fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+
     /// Sends a request whose response is a stream of server-sent events.
     pub(super) async fn into_stream(
         mut self,
         request: &Request,
         after: Option<&str>,
     ) -> Result<EventStream, Failure> {
-        let endpoint = self.endpoint.clone();
-        let response = self.send(request, after);
-        let response = with_timeout(
-            REQUEST_TIMEOUT,
-            &endpoint,
-            "the request may or may not have been applied",
-            response,
-        )
-        .await?;
-        let status = response.status();
-        if !status.is_success() {
-            let body = Limited::new(response.into_body(), MAX_EVENT_BYTES)
-                .collect()
-                .await
-                .map(|body| body.to_bytes());
-            let value = body.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-            let value = value.ok_or_else(|| foreign_response(&endpoint, status.as_u16()))?;
-            let reply = self.unless_token_replaced(Reply { status: status.as_u16(), value })?;
-            return Err(super::error_response(&reply));
-        }
-        let authorization = self.authorization;
-        Ok(EventStream {
-            endpoint,
-            authorization,
-            body: response.into_body(),
-            buffer: Vec::new(),
-            scanned: 0,
-            last_id: None,
-        })
+        let open = async |connection: &mut Connection| {
+            let (head, body) = connection.send(request, after).await?.into_parts();
+            if head.status.is_success() {
+                return Ok(body);
+            }
+            Err(super::error_response(&connection.read_error(&head, body).await?))
+        };
+        let body = self.until_silent(self.timeout, open).await?;
+        Ok(EventStream::new(self, body))
     }
 
     /// Sends a request, and repeats a read that the agent is too busy for.
@@ -267,30 +278,51 @@ impl Connection {
         &mut self,
         request: &Request,
     ) -> Result<Typed<T>, Failure> {
-        let endpoint = self.endpoint.clone();
-        let exchange = async {
-            let response = self.send(request, None).await?;
-            let is_success = response.status().is_success();
-            let status = response.status().as_u16();
-            let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-            let bytes = body.map_err(|e| broken(&endpoint, &e))?.to_bytes();
-            let invalid = |e: serde_json::Error| {
-                if e.is_data() { undecodable(&e) } else { foreign_response(&endpoint, status) }
-            };
-            // One pass over the body is faster than the parser's check of each string.
-            let text = str::from_utf8(&bytes).map_err(|_| foreign_response(&endpoint, status))?;
-            if is_success {
-                return Ok(Ok(Reply {
-                    status,
-                    value: serde_json::from_str(text).map_err(invalid)?,
-                }));
+        let exchange = async |connection: &mut Connection| {
+            let (head, body) = connection.send(request, None).await?.into_parts();
+            if !head.status.is_success() {
+                return connection.read_error(&head, body).await.map(Err);
             }
-            let value = serde_json::from_str(text).map_err(invalid)?;
-            self.unless_token_replaced(Reply { status, value }).map(Err)
+            Ok(Ok(connection.read(&head, body).await?))
         };
-        let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { REQUEST_TIMEOUT };
-        with_timeout(limit, &endpoint, "the request may or may not have been applied", exchange)
-            .await
+        let limit = if request.path == HEALTH_PATH { LIVENESS_TIMEOUT } else { self.timeout };
+        self.until_silent(limit, exchange).await
+    }
+
+    /// Runs `exchange`, unless no byte moves for `limit`.
+    async fn until_silent<T>(
+        &mut self,
+        limit: Duration,
+        exchange: impl AsyncFnOnce(&mut Connection) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let activity = self.activity.clone();
+        let outcome = activity.timeout(limit, exchange(self)).await;
+        outcome.ok_or_else(|| not_responding(&self.endpoint, OUTCOME_UNKNOWN))?
+    }
+
+    async fn read<T: DeserializeOwned>(
+        &self,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<Reply<T>, Failure> {
+        let foreign = || foreign::failure(&self.endpoint, head);
+        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
+        let bytes = body.map_err(|e| broken(&self.endpoint, &e))?.to_bytes();
+        // One pass over the body is faster than the parser's check of each string.
+        let text = str::from_utf8(&bytes).map_err(|_| foreign())?;
+        let value = serde_json::from_str(text)
+            .map_err(|e| if e.is_data() { undecodable(&e) } else { foreign() })?;
+        Ok(Reply { status: head.status.as_u16(), value })
+    }
+
+    /// Reads an error response. The agent refuses a request only with a problem, so other JSON
+    /// comes from a gateway.
+    async fn read_error(&self, head: &Parts, body: Incoming) -> Result<Reply, Failure> {
+        let reply = self.read(head, body).await?;
+        if !head.status.is_server_error() && !reply.problem().uri.starts_with("urn:bruit:") {
+            return Err(foreign::failure(&self.endpoint, head));
+        }
+        self.unless_token_replaced(reply)
     }
 
     /// Turns the refusal of a token that its file no longer holds into a failure that retry loops
@@ -347,6 +379,7 @@ impl Connection {
             .method(request.method)
             .uri(&request.path)
             .header(header::HOST, &self.host)
+            .header(header::USER_AGENT, USER_AGENT)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| Failure::new(exit::USAGE, e.to_string()))?;
@@ -366,114 +399,15 @@ pub(super) async fn with_timeout<T>(
     consequence: &str,
     response: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let timed_out = |_| {
-        Failure::new(
-            exit::TIMEOUT,
-            format!("the agent at {endpoint} is not responding; {consequence}"),
-        )
-    };
-    timeout(limit, response).await.map_err(timed_out)?
+    timeout(limit, response).await.map_err(|_| not_responding(endpoint, consequence))?
 }
 
-/// Returns the failure for a response that is not JSON.
-fn foreign_response(endpoint: &str, status: u16) -> Failure {
-    broken(
-        endpoint,
-        &format!(
-            "the response (HTTP {status}) is not an agent's; if this is a proxy, check that the \
-             agent runs"
-        ),
-    )
+fn not_responding(endpoint: &str, consequence: &str) -> Failure {
+    Failure::new(exit::TIMEOUT, format!("the agent at {endpoint} is not responding; {consequence}"))
 }
 
 fn broken(endpoint: &str, error: &dyn std::fmt::Display) -> Failure {
     Failure::new(exit::UNREACHABLE, format!("{endpoint}: {error}"))
-}
-
-/// A stream of server-sent events.
-pub(super) struct EventStream {
-    endpoint: String,
-    /// The header with which the stream was opened.
-    authorization: Option<Authorization>,
-    body: Incoming,
-    buffer: Vec<u8>,
-    /// The length of the prefix of `buffer` that is known to contain no event terminator.
-    scanned: usize,
-    /// The id of the last complete event, after which a new stream can resume.
-    pub(super) last_id: Option<String>,
-}
-
-impl EventStream {
-    /// Returns the next event's data, or `None` when the agent has closed the stream.
-    pub(super) async fn next(&mut self) -> Result<Option<Value>, Failure> {
-        while let Some(message) = self.next_message().await? {
-            if message.is_some() {
-                return Ok(message);
-            }
-        }
-        Ok(None)
-    }
-
-    /// Like [`next`](EventStream::next), but also returns the messages without data: keep-alives
-    /// and bare ids. Cancel safe.
-    pub(super) async fn next_message(&mut self) -> Result<Option<Option<Value>>, Failure> {
-        loop {
-            // Scanned bytes are skipped, except for the last one, which may be the first half of a
-            // terminator.
-            if let Some(end) = self.buffer[self.scanned..].windows(2).position(|w| w == b"\n\n") {
-                let event: Vec<u8> = self.buffer.drain(..self.scanned + end + 2).collect();
-                self.scanned = 0;
-                if let Some(reason) = field(&event, STREAM_DENIED) {
-                    let text = format!(
-                        "the agent has ended the stream: {}",
-                        super::print::sanitize(reason)
-                    );
-                    let is_permanent =
-                        !self.authorization.as_ref().is_some_and(Authorization::is_replaced);
-                    return Err(Failure { code: exit::DENIED, text, is_permanent });
-                }
-                if let Some(id) = field(&event, "id:") {
-                    self.last_id = Some(id.to_owned());
-                }
-                return Ok(Some(data(&event)));
-            }
-            self.scanned = self.buffer.len().saturating_sub(1);
-            if self.buffer.len() > MAX_EVENT_BYTES {
-                return Err(Failure::new(
-                    exit::FAILED,
-                    "the agent sent an event that exceeds the limit of 7 MiB",
-                ));
-            }
-            let frame = async { Ok(self.body.frame().await) };
-            match with_timeout(
-                STREAM_READ_TIMEOUT,
-                &self.endpoint,
-                "events may have been missed",
-                frame,
-            )
-            .await?
-            {
-                Some(Ok(frame)) => self.buffer.extend(frame.into_data().unwrap_or_default()),
-                Some(Err(e)) => {
-                    return Err(Failure::new(exit::UNREACHABLE, format!("{AGENT_STOPPED}: {e}")));
-                }
-                None => return Ok(None),
-            }
-        }
-    }
-}
-
-/// Returns an event's data, or `None` for a keep-alive comment.
-fn data(event: &[u8]) -> Option<Value> {
-    serde_json::from_str(field(event, "data:")?).ok()
-}
-
-fn field<'a>(event: &'a [u8], prefix: &str) -> Option<&'a str> {
-    std::str::from_utf8(event)
-        .ok()?
-        .lines()
-        .find_map(|line| line.strip_prefix(prefix))
-        .map(str::trim_start)
 }
 
 /// Percent-encodes a path segment or query value.
@@ -488,27 +422,65 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-    /// Returns the status or exit code of a request to an agent that is busy for some attempts.
-    async fn outcome(method: &'static str, refusals: usize) -> Result<u16, u8> {
+    /// Sends a request to a server that answers with these status lines, headers and bodies.
+    async fn outcome(method: &'static str, responses: &[(&str, &str)]) -> Result<u16, Failure> {
         let (client, mut server) = tokio::io::duplex(1024);
+        let responses = Vec::from_iter(responses.iter().map(|(head, body)| {
+            format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+        }));
         tokio::spawn(async move {
-            for status in std::iter::repeat_n(429, refusals).chain([200]) {
-                _ = server.read(&mut [0; 1024]).await;
-                let response = format!("HTTP/1.1 {status} X\r\nContent-Length: 2\r\n\r\n{{}}");
+            for response in responses {
+                let mut request = [0; 1024];
+                _ = server.read(&mut request).await;
+                assert!(String::from_utf8_lossy(&request).contains("user-agent: bruit/"));
                 _ = server.write_all(response.as_bytes()).await;
             }
         });
         let request = Request { method, ..Request::get("/v1/kv") };
-        let reply = async {
-            Socket::new("a", "a", client).into_connection().await?.request(&request).await
-        };
-        reply.await.map(|reply| reply.status).map_err(|failure| failure.code)
+        Ok(Socket::new("a", "a", client).into_connection().await?.request(&request).await?.status)
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_read_is_repeated_while_the_agent_is_busy() {
-        assert_eq!(outcome("GET", 3).await, Ok(200));
-        assert_eq!(outcome("GET", 100).await, Err(exit::TIMEOUT));
-        assert_eq!(outcome("POST", 1).await, Ok(429));
+        let busy = ("429 X", r#"{"type":"urn:bruit:problem:busy"}"#);
+        assert_eq!(outcome("GET", &[busy, busy, ("200 X", "{}")]).await.unwrap(), 200);
+        assert_eq!(outcome("GET", &[busy; 100]).await.unwrap_err().code, exit::TIMEOUT);
+        assert_eq!(outcome("POST", &[busy]).await.unwrap(), 429);
+    }
+
+    #[tokio::test]
+    async fn the_answer_of_a_proxy_is_explained() {
+        for (head, body, code, part) in [
+            ("413 X", "<html>", exit::CONFLICT, "raise its limit"),
+            ("429 X\r\nRetry-After: 60", "{}", exit::UNREACHABLE, "(Retry-After: 60)"),
+            ("301 X\r\nLocation: https://b/", "", exit::UNREACHABLE, "to https://b/"),
+            ("403 X", r#"{"detail":"no"}"#, exit::UNREACHABLE, "403 Forbidden"),
+            ("502 X", "<html>", exit::UNREACHABLE, "check that the agent runs"),
+        ] {
+            let failure = outcome("POST", &[(head, body)]).await.unwrap_err();
+            assert!(failure.code == code && failure.text.contains(part), "{failure:?}");
+            assert!(!failure.is_permanent);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_fails_only_when_no_byte_moves() {
+        for (pause, expected) in [(60, Ok(200)), (70, Err(exit::TIMEOUT))] {
+            let (client, mut server) = tokio::io::duplex(1);
+            tokio::spawn(async move {
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    sleep(Duration::from_secs(pause)).await;
+                    request.extend(server.read_u8().await);
+                }
+                for byte in b"HTTP/1.1 200 X\r\nContent-Length: 2\r\n\r\n{}" {
+                    _ = server.write_u8(*byte).await;
+                    sleep(Duration::from_secs(pause)).await;
+                }
+            });
+            let mut connection = Socket::new("a", "a", client).into_connection().await.unwrap();
+            let reply = connection.request(&Request::get("/")).await;
+            assert_eq!(reply.map(|reply| reply.status).map_err(|it| it.code), expected);
+        }
     }
 }

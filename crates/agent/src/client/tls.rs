@@ -2,21 +2,21 @@
 
 use super::Failure;
 use super::credentials::{CA_OPTIONS, Credentials};
+use super::http::Io;
 use crate::exit;
 use bruit_tls::{Refusal, Verifier};
 use rustls::pki_types::ServerName;
 use std::io;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 /// Performs the handshake with the agent at `address`, which is `host:port`.
-pub(super) async fn connect(
+pub(super) async fn connect<S: Io>(
     address: &str,
-    stream: TcpStream,
+    stream: S,
     credentials: &Credentials,
-) -> Result<TlsStream<TcpStream>, Failure> {
+) -> Result<TlsStream<S>, Failure> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     // An IPv6 address may have a zone.
     let name =

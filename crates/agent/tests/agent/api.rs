@@ -149,6 +149,12 @@ fn every_response_matches_openapi() {
         validate_response(&document, "GET", path, get(&machine, path));
         covered.insert(("get", path));
     }
+    let offer =
+        |key| serde_json::json!({ "key": key, "version": "1-8000000000000000", "value": "" });
+    machine.wait_until_ready(&["a"]);
+    let cluster = machine.json(&["kv", "status"])["id"].take();
+    let copies = serde_json::json!({ "cluster": cluster, "keys": [offer("copy"), offer("")] });
+    let copies = copies.to_string();
     let requests = [
         ("GET", "/v1/members/{name}", "/v1/members/b", ""),
         ("GET", "/v1/members/{name}", "/v1/members/nobody", ""),
@@ -281,6 +287,9 @@ fn every_response_matches_openapi() {
         ("PUT", "/v1/kv/{key}", "/v1/kv/d?ttl=1h", "1"),
         ("GET", "/v1/database/digests", "/v1/database/digests?prefix=d", ""),
         ("POST", "/v1/database/lookup", "/v1/database/lookup", r#"{"keys":["c","d","e"]}"#),
+        ("GET", "/v1/database/digests", "/v1/database/digests?origins=true&except=c&limit=1", ""),
+        ("POST", "/v1/database/copy", "/v1/database/copy", r#"{"cluster":"","keys":[]}"#),
+        ("POST", "/v1/database/copy", "/v1/database/copy", &copies),
         ("POST", "/v1/init", "/v1/init", ""),
         ("GET", "/v1/members", "/v1/members?missing=true", ""),
         ("GET", "/v1/database/merge", "/v1/database/merge", ""),

@@ -1,15 +1,18 @@
 //! `bruit kv mirror` between two clusters. Its tokens and TLS are tested in `access::mirror`.
 
 mod faults;
+mod stuck_keys;
 mod uplink;
+mod versions;
 
-use crate::http::{connect, http, request};
+use crate::http::{connect, http, read_response, request};
 use crate::machine::{Agent, Machine, assert_contains_all, assert_exit, assert_stderr, text};
 use crate::{share, wait};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use uplink::Uplink;
 
 /// The clusters of the agents `a` and `b`. The prefix `p/` is mirrored from `a` to `b`.
@@ -30,6 +33,26 @@ struct Host {
 enum Direction {
     Pull,
     Push,
+}
+
+/// The address of a mirror's `--metrics`.
+struct Metrics(String);
+
+impl Metrics {
+    /// Waits until there are these numbers of keys in these states, and returns the page.
+    #[track_caller]
+    fn until(&self, keys: &[(&str, u64)]) -> String {
+        let scrape = || {
+            let mut stream = TcpStream::connect(&self.0)?;
+            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+            read_response(stream).map(|(_, page)| page)
+        };
+        let line = |(state, count): &(&str, u64)| {
+            format!("bruit_mirror_keys{{state=\"{state}\"}} {count}\n")
+        };
+        let has_all = |page: &String| keys.iter().all(|one| page.contains(&line(one)));
+        wait::poll("the mirror's metrics", || scrape().unwrap_or_default(), has_all)
+    }
 }
 
 impl Sites {
@@ -83,6 +106,12 @@ impl Sites {
 
     fn mirror(&self, direction: Direction) -> Agent {
         self.spawn(&self.line(direction, "cursor"))
+    }
+
+    fn mirror_with_metrics(&self, direction: Direction) -> (Agent, Metrics) {
+        let address = share::address();
+        let line = format!("{} --metrics {address}", self.line(direction, "cursor"));
+        (self.spawn(&line), Metrics(address))
     }
 
     /// Waits until the mirrors have logged `part` this often, and returns their log.
@@ -159,13 +188,14 @@ fn values_deletes_and_ttls_arrive_and_edits_are_undone() {
         assert!((3_400_000..=3_600_000).contains(&left), "{left}");
         assert_exit(&sites.machine.run("kv get other --agent b"), 6);
 
-        let unchanged = sites.entry("b", "p/00001")["version"].take();
         sites.put("a", "p/00001", "1");
         sites.put("a", "p/00002", &"é".repeat(600));
         sites.put("a", "p/session", "1");
         sites.delete("a", "p/00003");
         sites.until_equal();
-        assert_eq!(sites.entry("b", "p/00001")["version"], unchanged);
+        // An equal value is copied too, or an older one could overtake it.
+        let times = || ["a", "b"].map(|name| sites.entry(name, "p/00001")["at_ms"].take());
+        wait::poll("the time of the rewrite", times, |[a, b]| a == b);
 
         sites.put("b", "p/00003", "deleted at the source");
         sites.put("b", "p/00004", "edited");
@@ -178,6 +208,7 @@ fn values_deletes_and_ttls_arrive_and_edits_are_undone() {
         );
         sites.delete("b", "p/extra");
         sites.until_equal();
+        sites.until_logged("that had been written at the destination", 1);
     }
 }
 
@@ -194,6 +225,7 @@ fn shared_keys_are_skipped() {
         (2, "{\"key\":\"stock\",\"value\":\"1\"}\n")
     );
     assert_stderr(&sites.machine.run(&line.replace(" p/ ", " state/app/ ")), 2, &["shared keys"]);
+    assert_stderr(&sites.machine.run(&format!("{line} --except q/")), 2, &["is not under"]);
     assert_stderr(&sites.machine.run(&line), 78, &["belongs to the prefix \"st\""]);
 }
 
@@ -208,7 +240,7 @@ fn a_second_mirror_writes_nothing_more() {
     sites.put("a", "p/session?ttl=1h", "1");
     sites.fill("a", "p/", 10, "2");
     sites.until_equal();
-    // Both mirrors report an extra key when they check the edits, which include each other's.
+    // Both mirrors report an extra key when they check the edits.
     let versions = [1, 2].map(|round| {
         sites.put("b", &format!("p/extra{round}"), "1");
         sites.until_logged(&format!("p/extra{round}"), 2);
@@ -241,7 +273,8 @@ fn a_first_run_overwrites_nothing_until_it_is_forced() {
 
     let forced = sites.machine.run(&format!("{line} --force"));
     assert_exit(&forced, 0);
-    assert_eq!(text(&forced.stdout), "copied 1498 keys, and deleted 2\n");
+    // The equal value is copied as well, for its origin.
+    assert_eq!(text(&forced.stdout), "copied 1499 keys, and deleted 2\n");
     assert_eq!(sites.keys("b"), sites.keys("a"));
 
     // The cursor of that pass spares the next run its check.

@@ -362,6 +362,18 @@ fn listed_checks_with_their_options() {
     });
 }
 
+/// The copies of 0.8.0 look like edits, which a mirror without its cursor would not overwrite.
+#[test]
+fn the_cursor_of_a_mirror() {
+    for_each_archive("n1", |machine| {
+        let [office, shop] = ["o1", "n1"].map(|name| open(machine, name, ""));
+        office.run("kv put prices/tea 4.00");
+        let line = "kv mirror prices/ --from unix://bruit/o1.sock --cursor mirror.cursor";
+        let _mirror = Agent::spawn_until(&mut shop.command(line), "compared the sides: copied 2");
+        assert_eq!(shop.values(), office.values());
+    });
+}
+
 /// A command without its cursor would miss the event, which is sent before it starts.
 #[test]
 fn cursors_and_the_write_ahead_file() {

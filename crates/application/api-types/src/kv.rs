@@ -335,6 +335,10 @@ pub struct WatchQuery {
     /// follows a change of the cluster's id or of the replica's readiness. The stream ends after a
     /// `gap`, without a snapshot.
     pub replica: bool,
+    /// Leave out the keys that start with one of these prefixes, one on each line.
+    pub except: String,
+    /// Leave out the copies that mirrors have brought from other clusters.
+    pub own: bool,
 }
 
 keywords! {

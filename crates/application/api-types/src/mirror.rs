@@ -1,26 +1,11 @@
-//! The reads with which a client compares the key-value stores of two clusters.
+//! The requests with which a mirror compares the key-value stores of two clusters, and copies keys.
 
 #[cfg(test)]
 use crate::openapi::Operation;
 use serde::{Deserialize, Serialize};
-use std::time::Duration;
 
-/// The size of the values at which the response to a [`Lookup`] ends. It crosses a link of
-/// 64 kbit/s within a request's time limit.
+/// The size of the values at which the response to a [`Lookup`] ends.
 pub const LOOKUP_BYTES: usize = 256 << 10;
-/// Remaining TTLs that differ by no more than this count as equal.
-const TTL_TOLERANCE: Duration = Duration::from_secs(5);
-
-/// Returns whether a key with the remaining TTL `actual` needs no write to have the TTL `wanted`.
-///
-/// The tolerance is at most half of `wanted`, so a key that is renewed regularly does not expire
-/// because a renewal was skipped.
-pub fn is_same_ttl(wanted: Option<Duration>, actual: Option<Duration>) -> bool {
-    match (wanted, actual) {
-        (Some(wanted), Some(actual)) => wanted.abs_diff(actual) <= TTL_TOLERANCE.min(wanted / 2),
-        _ => wanted == actual,
-    }
-}
 
 /// The replica that has answered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +18,8 @@ pub struct Replica {
     pub ready: bool,
     /// Whether it knows of dead members, which may be running behind a partition.
     pub has_dead_members: bool,
+    /// Whether it accepts copies, and reports versions and origins. An agent of 0.8.0 does not.
+    pub copies: bool,
 }
 
 /// The query that makes a batch write only differences.
@@ -46,7 +33,7 @@ pub struct DifferenceQuery {
 }
 
 /// The query of a page of digests.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DigestQuery {
@@ -54,8 +41,15 @@ pub struct DigestQuery {
     pub prefix: String,
     /// Only include keys after this one.
     pub after: Option<String>,
+    /// The maximum number of keys in the page.
+    #[cfg_attr(test, schemars(range(min = 1, max = 1000), extend("default" = 1000)))]
+    pub limit: Option<usize>,
     /// Omit the keys without a TTL if the page has this digest.
     pub unless: Option<String>,
+    /// Leave out the keys that start with one of these prefixes, one on each line.
+    pub except: String,
+    /// Include the origin of each key, also in the page's digest.
+    pub origins: bool,
 }
 
 /// One page of keys, with digests in place of their values.
@@ -86,6 +80,9 @@ pub struct KeyDigest {
     /// The remaining TTL in milliseconds. Absent if the value does not expire.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub left_ms: Option<u64>,
+    /// With `origins`: a hash of the id of the cluster that first wrote the value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
 }
 
 /// The keys to look up.
@@ -130,6 +127,16 @@ pub struct KeyState {
     /// Whether the key has a tombstone, because it was deleted or has expired.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
+    /// The version of the value or tombstone.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// The size of the untruncated value, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<usize>,
+    /// For how many milliseconds an older value may still exist, which a tombstone must hide.
+    /// Absent if that lasts until a purge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_ms: Option<u64>,
 }
 
 impl KeyState {
@@ -137,6 +144,84 @@ impl KeyState {
     pub fn has_value(&self) -> bool {
         self.value.is_some() || self.value_base64.is_some()
     }
+}
+
+/// The keys that a mirror offers to its destination.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Copies {
+    /// The id of the destination's cluster. Any other refuses the request.
+    pub cluster: String,
+    /// Also replace newer entries.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+    /// The offers, each for a different key, with at most 1 MiB of values in total.
+    #[cfg_attr(test, schemars(length(min = 1, max = 1000)))]
+    pub keys: Vec<Offer>,
+}
+
+/// The state of a key at the source. Exactly one of `value`, `value_base64` and `deleted` must be
+/// set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct Offer {
+    /// The key.
+    pub key: String,
+    /// The version, whose writer must be that of a copy: the bits 10, 29 bits of the origin, 32 of
+    /// the first writer's id, and one that is set if the timestamp is not the original one.
+    pub version: String,
+    /// The value, as text.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+    /// The value in base64, instead of `value`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub value_base64: Option<String>,
+    /// Whether this is a tombstone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deleted: bool,
+    /// The remaining TTL in milliseconds, if the value expires.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub left_ms: Option<u64>,
+    /// As in the result of a lookup.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_ms: Option<u64>,
+}
+
+keywords! {
+    /// What became of an offer. `overwritten`: it was stored in place of another value that was
+    /// written in this cluster. `ahead`: this cluster keeps a newer value. The rest are the codes
+    /// of problems.
+    pub enum Outcome {
+        Stored = "stored",
+        Overwritten = "overwritten",
+        Skipped = "skipped",
+        Ahead = "ahead",
+        Full = "full",
+        DiskFailing = "disk-failing",
+        OutOfBounds = "out-of-bounds",
+    }
+}
+
+impl Outcome {
+    /// Returns whether the key has changed.
+    pub fn is_stored(&self) -> bool {
+        matches!(self, Outcome::Stored | Outcome::Overwritten)
+    }
+}
+
+/// The result of a request to store copies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Copied {
+    /// The outcome of each offer, in the order of the request.
+    #[cfg_attr(test, schemars(length(max = 1000)))]
+    pub keys: Vec<Outcome>,
+    /// The description of the first problem, for humans.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
 }
 
 #[cfg(test)]
@@ -152,21 +237,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .summary("Get the values or tombstones of several keys. This changes nothing.")
             .body::<Lookup>()
             .json::<Found>("The state of each key."),
+        Operation::new("post", "/v1/database/copy")
+            .scope_per_key()
+            .summary(
+                "Offer the values and tombstones of another cluster, with their versions. Each key \
+                 is stored, skipped or refused by itself. This also needs the scope to read them.",
+            )
+            .body::<Copies>()
+            .json::<Copied>("The outcome for each key."),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ttls_are_equal_within_five_seconds_or_half_of_a_short_one() {
-        let is_same = |wanted: Option<u64>, actual: Option<u64>| {
-            is_same_ttl(wanted.map(Duration::from_secs), actual.map(Duration::from_secs))
-        };
-        assert!(is_same(None, None) && is_same(Some(60), Some(55)) && is_same(Some(60), Some(65)));
-        assert!(!is_same(Some(60), Some(54)) && !is_same(Some(60), Some(66)));
-        assert!(!is_same(None, Some(1)) && !is_same(Some(1), None));
-        assert!(is_same(Some(4), Some(2)) && !is_same(Some(4), Some(1)));
-    }
 }

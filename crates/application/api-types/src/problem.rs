@@ -75,6 +75,7 @@ keywords! {
         UnknownService = "unknown-service",
         UnresolvedSeed = "unresolved-seed",
         WrittenElsewhere = "written-elsewhere",
+        WrongCluster = "wrong-cluster",
         WrongMethod = "wrong-method",
     }
 }

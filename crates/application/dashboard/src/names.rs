@@ -1,4 +1,5 @@
 use bruit::stacks::Stack;
+use bruit::stacks::kv::CopyOrigin;
 use bruit::{Node, PeerId};
 use bruit_http::Problem;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,8 +23,13 @@ impl Names {
 
     /// Returns the name of `id`, or the formatted id if the name is unknown.
     pub fn name(&self, id: PeerId) -> String {
-        self.0.get(&id).cloned().unwrap_or_else(|| format!("{id:?}"))
+        self.0.get(&id).cloned().unwrap_or_else(|| unnamed(id))
     }
+}
+
+/// Describes an id that belongs to no known member. That of a copy names the cluster it came from.
+fn unnamed(id: PeerId) -> String {
+    CopyOrigin::of_writer(id).map_or_else(|| format!("{id:?}"), |origin| format!("mirror:{origin}"))
 }
 
 /// Finds the names of one node's current and former members.
@@ -46,7 +52,7 @@ impl NameIndex {
             let mut history = history.lock().unwrap_or_else(PoisonError::into_inner);
             let mut name = |id| match stack.swim().member(id) {
                 Some(member) => member.record.name().to_owned(),
-                None => history.get(stack, id).map_or_else(|| format!("{id:?}"), str::to_owned),
+                None => history.get(stack, id).map_or_else(|| unnamed(id), str::to_owned),
             };
             Names(ids.into_iter().map(|id| (id, name(id))).collect())
         };

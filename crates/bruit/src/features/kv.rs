@@ -35,6 +35,7 @@ mod idle;
 mod lost;
 mod memory;
 pub(super) mod metrics;
+mod mirror;
 pub(crate) mod purge;
 pub(super) mod setup;
 pub(crate) mod watch;

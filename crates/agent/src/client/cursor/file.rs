@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use std::fmt::Display;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,12 +36,21 @@ pub(in crate::client) enum Durability {
     PowerLoss,
 }
 
+/// What happens to a file whose checksum is wrong.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::client) enum IfDamaged {
+    Refuse,
+    /// It is renamed, and the command starts without it.
+    SetAside,
+}
+
 impl CursorFile {
     /// Locks the file at `given`, and returns its contents, if any. `fresh_start` says what the
     /// command does without them.
     pub(in crate::client) async fn open<T: DeserializeOwned>(
         given: &Path,
         fresh_start: &str,
+        if_damaged: IfDamaged,
     ) -> Result<(CursorFile, Option<T>), Failure> {
         // Renaming would replace a symbolic link or a device.
         let path = fs::canonicalize(given).unwrap_or_else(|_| given.into());
@@ -48,7 +58,7 @@ impl CursorFile {
             return Err(unusable(given, "it is not a regular file"));
         }
         let lock = lock(&path).await?;
-        let written = match fs::read(&path) {
+        let mut written = match fs::read(&path) {
             Ok(bytes) if bytes.is_empty() => {
                 eprintln!(
                     "bruit: the cursor {} is empty, so this will {fresh_start}",
@@ -60,7 +70,17 @@ impl CursorFile {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             Err(error) => return Err(unusable(&path, error)),
         };
-        let contents = decode(&written);
+        if if_damaged == IfDamaged::SetAside && !written.is_empty() && intact(&written).is_none() {
+            let aside = with_suffix(&path, ".damaged");
+            fs::rename(&path, &aside).map_err(|error| unusable(&path, error))?;
+            eprintln!(
+                "bruit: warning: the cursor is damaged, so this will {fresh_start}; it was moved \
+                 to {}",
+                aside.display()
+            );
+            written.clear();
+        }
+        let contents = intact(&written).and_then(|json| serde_json::from_str(json).ok());
         if contents.is_none() && !written.is_empty() {
             let why = format!(
                 "it is damaged or not a cursor of this command; delete it to {fresh_start}"
@@ -115,30 +135,31 @@ pub(super) fn encode(contents: &impl Serialize) -> String {
     with_checksum(&serde_json::to_string(contents).expect("a cursor is plain data"))
 }
 
-fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
+/// Returns the JSON of a file, if its checksum is right.
+fn intact(text: &str) -> Option<&str> {
     let (json, _) = text.split_once('\n')?;
-    if text != with_checksum(json) {
-        return None;
-    }
-    serde_json::from_str(json).ok()
+    (text == with_checksum(json)).then_some(json)
 }
 
 fn with_checksum(json: &str) -> String {
     format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes()))
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+pub(in crate::client) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
 }
 
 async fn lock(path: &Path) -> Result<File, Failure> {
-    let file = File::options()
-        .create(true)
-        .append(true)
-        .open(with_suffix(path, ".lock"))
-        .map_err(|e| unusable(path, e))?;
+    let lock = with_suffix(path, ".lock");
+    let file = match create(&lock) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => {
+            File::options().append(true).open(&lock)
+        }
+        file => file,
+    };
+    let file = file.map_err(|error| unusable(path, error))?;
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Ok(()) => return Ok(file),
@@ -157,17 +178,33 @@ fn replace(path: &Path, text: &str, durability: Durability) -> io::Result<()> {
     // The lock makes a fixed name safe, and a crash then leaves at most one such file.
     let temporary = with_suffix(path, ".tmp");
     _ = fs::remove_file(&temporary);
-    let mut file = File::create_new(&temporary)?;
+    let mut file = create(&temporary)?;
     file.write_all(text.as_bytes())?;
     if durability == Durability::ProcessCrash {
         return fs::rename(&temporary, path);
     }
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    File::open(
-        path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")),
-    )?
-    .sync_all()
+    sync_folder(path)
+}
+
+/// Creates a file. If root runs a service's command by hand, the file goes to the owner of its
+/// folder, who could otherwise no longer use it.
+fn create(path: &Path) -> io::Result<File> {
+    let file = File::create_new(path)?;
+    if rustix::process::geteuid().is_root() {
+        _ = fchown(&file, Some(fs::metadata(folder_of(path))?.uid()), None);
+    }
+    Ok(file)
+}
+
+/// Makes the name of a file survive a power cut.
+pub(in crate::client) fn sync_folder(path: &Path) -> io::Result<()> {
+    File::open(folder_of(path))?.sync_all()
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn unusable(path: &Path, why: impl Display) -> Failure {

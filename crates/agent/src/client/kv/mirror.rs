@@ -1,50 +1,69 @@
 //! `bruit kv mirror`: keeps the keys under a prefix in one cluster equal to those in another.
 //!
-//! The mirror holds no copy of the data. It learns which keys may differ from three places: the
-//! source's stream of changes, the destination's stream, and after a gap in either a comparison of
-//! digests. It then writes the source's state of those keys to the destination, which skips what it
-//! has already. Every step can thus be repeated.
+//! The mirror holds no data, only a set of keys that are [due]. It looks them up at the source, and
+//! offers what it finds to the destination, whose agent decides by the versions. Every step can
+//! thus be repeated, in any order. Independent loops share that [state]:
 //!
-//! A [session] has a [link] to one agent of each cluster. Any fault ends it, and the next one
-//! resumes from the [cursor].
+//! ```text
+//! the source's stream ------.                  .--> a lane for batches
+//! the destination's stream --+--> due keys ---+---> a lane for large values
+//! passes, which compare ----'                  '--> a lane for keys that have failed
+//! ```
+//!
+//! Each [side] follows the stream of one agent. The [lanes](lane) and the [passes] send their
+//! requests to that agent, each on a [channel] of its own, so that none waits for another.
 
+mod backup;
+mod batch_size;
+mod channel;
 mod compare;
 mod cursor;
-mod edits;
-mod link;
-mod session;
+mod due;
+mod failover;
+mod fault;
+mod lane;
+mod legacy;
+mod metrics;
+mod passes;
+mod report;
+mod selection;
+mod side;
+mod state;
 
-use super::counted;
 use crate::cli::{MirrorOptions, Output};
 use crate::client::Failure;
 use crate::client::credentials::Credentials;
-use crate::client::print::sanitize;
 use crate::client::process::stop_signal;
 use crate::exit;
 use crate::output;
-use compare::Conflicts;
-use cursor::{Cursor, Tally};
-use link::{Role, Side};
-use session::{End, Session};
+use backup::Backup;
+use compare::Comparer;
+use cursor::Cursor;
+use due::LaneKind;
+use futures_util::future::try_join_all;
+use lane::Lane;
+use report::{Tally, log};
+use selection::Selection;
+use side::{Agent, Role, Side};
+use state::{Shared, State};
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-/// The pause between two attempts to connect.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause grows up to this while sessions fail at once, because each may transfer a batch.
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The prefix of shared keys. They belong to the endpoint state of one cluster.
-const SKIPPED_PREFIX: &str = "state/";
+/// The time between two saves of the cursor.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What outlasts a session.
+/// The result of a loop that ends only if an operator must help.
+type Endless = Result<Infallible, Failure>;
+
 struct Mirror<'a> {
-    options: &'a MirrorOptions,
-    source: Side,
-    destination: Side,
-    cursor: Cursor,
-    /// The last line that was logged about the connections.
-    status: String,
+    source: Side<'a>,
+    destination: Side<'a>,
+    selection: &'a Selection,
+    shared: &'a Shared,
+    /// Only with `--force`.
+    backup: Option<Backup>,
 }
 
 pub(super) async fn run(
@@ -52,33 +71,31 @@ pub(super) async fn run(
     agent: Option<&str>,
     format: Output,
 ) -> Result<ExitCode, Failure> {
-    if options.prefix.starts_with(SKIPPED_PREFIX) {
-        let text = format!("the keys under {SKIPPED_PREFIX} are shared keys, and are not mirrored");
-        return Err(Failure::new(exit::USAGE, text));
-    }
+    let selection = &Selection::new(&options.prefix, &options.except)?;
     let credentials = Credentials::of_other_cluster(
         options.remote_token_file.clone(),
         options.remote_ca_file.clone(),
     )?;
-    let (source, destination) = if options.to.is_empty() {
-        (
-            Side::remote(Role::Source, &options.from, credentials),
-            Side::local(Role::Destination, agent),
-        )
-    } else {
-        (
-            Side::local(Role::Source, agent),
-            Side::remote(Role::Destination, &options.to, credentials),
-        )
+    let agents = |urls: &[String]| Agent::all(urls, credentials, agent);
+    let (sources, destinations) = (agents(&options.from)?, agents(&options.to)?);
+    let (mut cursor, positions) = Cursor::open(&options.cursor, selection, options.force).await?;
+    let shared = &Shared::new(State::new(positions, options.force, Instant::now()));
+    let _metrics = metrics::serve(options.metrics.as_deref(), shared).await?;
+    let mirror = Mirror {
+        source: Side::new(Role::Source, sources, selection, shared),
+        destination: Side::new(Role::Destination, destinations, selection, shared),
+        selection,
+        shared,
+        backup: options.force.then(|| Backup::beside(&options.cursor)),
     };
-    let cursor = Cursor::open(options).await?;
-    let mut mirror = Mirror { options, source, destination, cursor, status: String::new() };
     let signal = stop_signal()?;
     let outcome = tokio::select! {
-        outcome = mirror.run() => outcome.map(Some),
+        Err(failure) = mirror.source.follow() => Err(failure),
+        Err(failure) = mirror.destination.follow() => Err(failure),
+        tally = mirror.run(&mut cursor) => tally.map(Some),
         () = signal => Ok(None),
     };
-    let saved = mirror.cursor.save().await;
+    let saved = mirror.save(&mut cursor).await;
     let tally = outcome?;
     saved?;
     match tally {
@@ -91,90 +108,80 @@ pub(super) async fn run(
         }
         None => {}
     }
-    Ok(ExitCode::SUCCESS)
+    match shared.read(State::failed_keys) {
+        failed if options.force && failed.count() > 0 => {
+            Err(Failure::new(exit::FAILED, format!("the destination has refused {failed}")))
+        }
+        _ => Ok(ExitCode::SUCCESS),
+    }
 }
 
 impl Mirror<'_> {
-    /// Runs sessions until a pass of `--force` is complete, or only an operator can help.
-    async fn run(&mut self) -> Result<Tally, Failure> {
-        loop {
-            match self.run_session().await {
-                Ok(End::Forced(tally)) => return Ok(tally),
-                Ok(End::Gap(role)) => {
-                    log(&format!("the {role} no longer has all changes: comparing the sides"));
-                }
-                Err(failure) if failure.is_permanent => return Err(failure),
-                Err(failure) => {
-                    // The next session reports it if the cursor cannot be saved.
-                    _ = self.cursor.save().await;
-                    self.report(format!("{}; retrying", failure.text));
-                    let failures = self.source.failures().max(self.destination.failures());
-                    sleep((RETRY_INTERVAL * failures.max(1)).min(MAX_RETRY_INTERVAL)).await;
-                }
+    /// Copies keys until a pass of `--force` is complete, or only an operator can help.
+    async fn run(&self, cursor: &mut Cursor) -> Result<Tally, Failure> {
+        let mut comparer = Comparer::new(self);
+        self.accept_clusters(&mut comparer, cursor).await?;
+        let lanes = LaneKind::ALL.map(|kind| Lane::new(self, kind).run());
+        tokio::select! {
+            Err(failure) = try_join_all(lanes) => Err(failure),
+            Err(failure) = comparer.run_passes() => Err(failure),
+            never = self.keep_saving(cursor) => match never {},
+            tally = self.report_passes() => Ok(tally),
+        }
+    }
+
+    /// Checks what must hold before the first write, and records a new pair of clusters.
+    async fn accept_clusters(
+        &self,
+        comparer: &mut Comparer<'_>,
+        cursor: &mut Cursor,
+    ) -> Result<(), Failure> {
+        let source = self.source.link().await;
+        let destination = self.destination.link().await;
+        let (from, to) = (self.source.name(&source), self.destination.name(&destination));
+        if source.origin() == destination.origin() {
+            let why = "belong to the same cluster, which replicates its keys by itself";
+            return Err(Failure::new(exit::CONFLICT, format!("{from} and {to} {why}")));
+        }
+        if !self.shared.read(State::has_cursor) {
+            if self.backup.is_none() {
+                comparer.refuse_overwrites().await?;
             }
+            self.shared.update(|state, _| state.accept_clusters());
+            self.save(cursor).await?;
+        }
+        log(&format!("mirroring {:?} from {from} to {to}", self.selection.prefix()));
+        Ok(())
+    }
+
+    async fn save(&self, cursor: &mut Cursor) -> Result<(), Failure> {
+        match self.shared.read(State::resume_at) {
+            Some(positions) => cursor.save(positions).await,
+            None => Ok(()),
         }
     }
 
-    async fn run_session(&mut self) -> Result<End, Failure> {
-        let prefix = &self.options.prefix;
-        let saved = &self.cursor.saved;
-        let source = self.source.connect(prefix, &saved.source);
-        let destination = self.destination.connect(prefix, &saved.destination);
-        // The local agent comes first, so that its outage causes no traffic between the sites.
-        let (mut source, mut destination) = if self.options.to.is_empty() {
-            let destination = destination.await?;
-            (source.await?, destination)
-        } else {
-            (source.await?, destination.await?)
-        };
-        if source.start.cluster == destination.start.cluster {
-            let text = format!(
-                "{} and {} belong to the same cluster, which replicates its keys by itself",
-                source.start.agent, destination.start.agent
-            );
-            return Err(Failure::permanent(exit::CONFLICT, text));
-        }
-        if self.cursor.is_new() && !self.options.force {
-            refuse_overwrites(&mut source, &mut destination).await?;
-        }
-        self.cursor.saved.resume(&source.start, &destination.start);
-        self.cursor.save().await?;
-        let from = &source.start.agent;
-        self.report(format!("mirroring {prefix:?} from {from} to {}", destination.start.agent));
-        Session::new(source, destination, &mut self.cursor, self.options.force).run().await
-    }
-
-    /// Logs the state of the connections, if it has changed.
-    fn report(&mut self, status: String) {
-        if status != self.status {
-            log(&status);
-            self.status = status;
+    /// An outdated cursor only causes more work later, so a failure to save it stops nothing.
+    async fn keep_saving(&self, cursor: &mut Cursor) -> Infallible {
+        let mut was_failing = false;
+        loop {
+            sleep(SAVE_INTERVAL).await;
+            let failure = self.save(cursor).await.err();
+            if let (Some(failure), false) = (&failure, was_failing) {
+                log(&format!("{}; retrying", failure.text));
+            }
+            was_failing = failure.is_some();
         }
     }
-}
 
-/// Fails if the mirror would overwrite or delete values that it has not written.
-async fn refuse_overwrites(
-    source: &mut link::Link,
-    destination: &mut link::Link,
-) -> Result<(), Failure> {
-    let Conflicts { overwritten, extra } = compare::conflicts(source, destination).await?;
-    if overwritten.count == 0 {
-        return Ok(());
+    /// Logs the result of each pass, or returns that of `--force`.
+    async fn report_passes(&self) -> Tally {
+        loop {
+            let tally = self.shared.until(State::take_tally).await;
+            if self.backup.is_some() {
+                return tally;
+            }
+            tally.log();
+        }
     }
-    let mut text = format!(
-        "a first run would overwrite or delete {} at the destination: {}. Nothing was written. \
-         Check the prefix and the direction. One run with --force replaces them",
-        counted(overwritten.count, "key"),
-        overwritten.names(),
-    );
-    if extra.count > 0 {
-        let count = counted(extra.count, "key");
-        text += &format!(", and also deletes {count} that the source lacks: {}", extra.names());
-    }
-    Err(Failure::permanent(exit::CONFLICT, sanitize(&text)))
-}
-
-fn log(line: &str) {
-    eprintln!("bruit: {}", sanitize(line));
 }

@@ -19,17 +19,14 @@ fn resuming_transfers_only_the_changes() {
         sites.put("a", "p/01500?ttl=1h", "1");
         let mirror = sites.mirror(direction);
         sites.until_logged("compared the sides", 1);
-        // The destination's stream has returned the writes once a later edit is reported.
-        sites.put("b", "p/extra", "1");
-        sites.until_logged("p/extra", 1);
-        sites.delete("b", "p/extra");
         mirror.terminate();
         let uplink = sites.uplink(direction).clone();
         let before = uplink.bytes();
         sites.put("a", "p/00001", "new");
         sites.delete("a", "p/00002");
-        let _mirror = sites.mirror(direction);
+        let (_mirror, metrics) = sites.mirror_with_metrics(direction);
         sites.until_equal();
+        metrics.until(&[("due", 0)]);
         assert_eq!(sites.machine.read("log").matches("compared the sides").count(), 1);
 
         // After a restart, equal pages cost one digest each, and one for each key with a TTL.
@@ -52,8 +49,10 @@ fn a_comparison_finds_keys_that_differ_only_in_their_ttl() {
         }
         let force =
             || text(&sites.machine.run(&(sites.line(direction, "cursor") + " --force")).stdout);
-        assert_eq!(force(), "copied 1 key, and deleted 0\n");
+        assert_eq!(force(), "copied 2 keys, and deleted 0\n");
         assert!(sites.entry("b", "p/session")["left_ms"].as_u64().unwrap() > 3_600_000);
+        sites.put("a", "p/session?ttl=3h", "1");
+        assert_eq!(force(), "copied 1 key, and deleted 0\n");
         sites.put("b", "p/lasting?ttl=1h", "1");
         force();
         assert_eq!(sites.keys("b"), sites.keys("a"));
@@ -62,23 +61,22 @@ fn a_comparison_finds_keys_that_differ_only_in_their_ttl() {
 
 #[test]
 fn an_interrupted_comparison_continues_after_a_kill() {
-    let sites = Sites::new();
+    let mut sites = Sites::new();
     sites.fill("a", "p/", 6000, &"x".repeat(VALUE_BYTES));
-    let uplink = sites.uplink(Direction::Pull);
+    let uplink = sites.uplink(Direction::Pull).clone();
     uplink.fail_after(Some(4000 * VALUE_BYTES));
     let mirror = sites.mirror(Direction::Pull);
     wait::until("the link is down", || uplink.is_down());
     sites.until_logged("retrying", 1);
     drop(mirror);
+    // The restart ends any write that the mirror had begun.
+    sites.start("b", &[]);
     let copied = sites.keys("b").len();
-    assert!((1000..6000).contains(&copied), "{copied}");
-    let cursor = sites.machine.read("cursor");
-    assert_contains(&cursor, r#""comparison":{"after":"p/0"#);
-    // This key has been compared already, so only the stream can bring its change.
+    assert!((500..6000).contains(&copied), "{copied}");
     sites.put("a", "p/00000", "new");
     uplink.fail_after(None);
     let _mirror = sites.mirror(Direction::Pull);
-    sites.until_logged("compared the sides: copied 6000 keys", 1);
+    sites.until_logged(&format!("compared the sides: copied {} keys", 6001 - copied), 1);
     sites.until_equal();
 }
 
@@ -103,14 +101,15 @@ fn a_backlog_shrinks_although_the_link_never_lasts_for_all_of_it() {
 #[test]
 fn a_silent_connection_is_replaced() {
     let sites = Sites::new();
-    let _mirror = sites.mirror(Direction::Pull);
+    let _mirror = sites.mirror(Direction::Push);
     sites.until_logged("compared the sides", 1);
-    sites.uplink(Direction::Pull).forget_connections();
     sites.put("a", "p/key", "1");
     sites.until_equal();
-    // That is the message of the longer timeout for transfers.
-    let log = sites.machine.read("log");
-    assert!(!log.contains("may or may not have been applied"), "{log}");
+    sites.uplink(Direction::Push).forget_connections();
+    // This write starts in the silence, and ends with the stream instead of by its own timeout.
+    sites.put("a", "p/key", "2");
+    sites.until_equal();
+    assert_contains(&sites.machine.read("log"), "the connection was lost");
 }
 
 #[test]
@@ -184,25 +183,6 @@ fn a_remote_destination_must_be_ready_but_a_local_one_need_not() {
     sites.until_logged("the agent is not ready", 1);
     assert!(sites.keys("b").is_empty());
     let _pull = sites.spawn(&sites.line(Direction::Pull, "pull"));
-    sites.until_equal();
-}
-
-#[test]
-fn a_source_with_dead_members_yields_a_key_that_returns() {
-    let mut sites = Sites::new();
-    let seed = sites.hosts["a"].bind.clone();
-    sites.start("c", &["--join", &seed]);
-    sites.put("a", "p/key", "old");
-    sites.kill("c");
-    sites.machine.wait_for_status("a", "c", "dead");
-    let _mirror = sites.mirror(Direction::Pull);
-    sites.until_equal();
-    sites.put("b", "p/key", "new");
-    sites.until_equal();
-    sites.put("b", "p/key", "new");
-    sites.until_logged("leaving 1 key to another writer", 1);
-    assert_eq!(sites.keys("b")["p/key"].0, "new");
-    sites.put("a", "p/key", "newer");
     sites.until_equal();
 }
 

@@ -107,6 +107,12 @@ impl Uplink {
         self.state.lock().unwrap().is_down()
     }
 
+    pub(super) fn close_connections(&self) {
+        for stream in &self.state.lock().unwrap().open {
+            _ = stream.shutdown(Shutdown::Both);
+        }
+    }
+
     /// Lets the open connections drop all data, as a NAT gateway does that has forgotten them.
     pub(super) fn forget_connections(&self) {
         let mut state = self.state.lock().unwrap();

@@ -288,7 +288,7 @@ impl PendingWrite {
         if done { Ok(written) } else { Err(CallError::TooFewAcks { written, wanted: self.wanted }) }
     }
 
-    async fn wait(mut self) -> Result<Written, CallError> {
+    pub(super) async fn wait(mut self) -> Result<Written, CallError> {
         let outcome = (&mut self.outcome).await.map_err(|_| Stopped)?;
         self.result(outcome)
     }
@@ -302,7 +302,7 @@ impl Written {
 }
 
 impl Waiters {
-    fn register(&self, accepted: Accepted, wanted: u32) -> PendingWrite {
+    pub(super) fn register(&self, accepted: Accepted, wanted: u32) -> PendingWrite {
         let (report, outcome) = oneshot::channel();
         self.writes.lock().unwrap_or_else(PoisonError::into_inner).insert(accepted.id, report);
         PendingWrite { accepted, wanted, outcome }
@@ -337,7 +337,7 @@ impl Waiters {
 impl Database<'_> {
     /// Refuses writes while any log is deleted or replaced. The replica itself notices only failed
     /// writes to its own log.
-    fn check_storage(&self) -> Result<(), Refused> {
+    pub(super) fn check_storage(&self) -> Result<(), Refused> {
         if self.handle.is_storage_displaced() { Err(Refused::Disk) } else { Ok(()) }
     }
 

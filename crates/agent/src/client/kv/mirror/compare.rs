@@ -1,17 +1,22 @@
 //! Finds the keys that differ, page by page, from the digests of their values.
 
 use super::super::progress::Progress;
-use super::cursor::KeySample;
-use super::link::Link;
+use super::batch_size::BatchSize;
+use super::channel::Channel;
+use super::fault::{Cause, Fault};
+use super::report::KeySample;
+use super::state::State;
+use super::{Endless, Mirror, legacy};
 use crate::client::Failure;
-use bruit_api::mirror::{Digests, KeyDigest, is_same_ttl};
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{BuildHasher, RandomState};
+use crate::client::http::escape;
+use crate::client::print::sanitize;
+use crate::exit;
+use bruit::kv::{PAGE, Version};
+use bruit::stacks::kv::is_same_ttl;
+use bruit_api::mirror::{Digests, KeyDigest};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::sleep;
-
-/// How long another mirror of the same prefix may take to deliver a change.
-const DELIVERY_TIME: Duration = Duration::from_secs(2);
+use tokio::time::Instant;
 
 /// The digests of one key on the two sides.
 #[derive(Default)]
@@ -27,27 +32,9 @@ pub(super) struct Page {
     /// The last key of the range, or `None` if it reaches to the end.
     pub(super) next: Option<String>,
     /// The number of keys in the range.
-    pub(super) keys: u64,
+    keys: u64,
     /// Whether the destination may have keys after the range.
     has_more_at_destination: bool,
-}
-
-/// Compares the keys after `after`, as far as one page of each side reaches. If the pages are
-/// equal, only one digest crosses the network, and the keys whose remaining TTLs may still differ.
-pub(super) async fn page(
-    source: &mut Link,
-    destination: &mut Link,
-    after: Option<&str>,
-) -> Result<Page, Failure> {
-    let is_source_local = source.is_local();
-    let (local, remote) =
-        if is_source_local { (source, destination) } else { (destination, source) };
-    let here = local.digests(after, None).await?;
-    let mut there = remote.digests(after, Some(&here.digest)).await?;
-    if here.digest == there.digest {
-        there.keys.extend(here.keys.iter().filter(|one| one.left_ms.is_none()).cloned());
-    }
-    Ok(if is_source_local { Page::of(here, there) } else { Page::of(there, here) })
 }
 
 impl Page {
@@ -72,80 +59,168 @@ impl Page {
 }
 
 impl Pair {
+    pub(super) fn is_at_source(&self) -> bool {
+        self.source.is_some()
+    }
+
     fn is_equal(&self) -> bool {
         let ttl = |one: &KeyDigest| one.left_ms.map(Duration::from_millis);
         self.source.as_ref().zip(self.destination.as_ref()).is_some_and(|(source, destination)| {
-            source.digest == destination.digest && is_same_ttl(ttl(source), ttl(destination))
+            (&source.digest, &source.origin) == (&destination.digest, &destination.origin)
+                && is_same_ttl(ttl(source), ttl(destination))
         })
     }
 }
 
 /// The keys of the destination that a first run must not touch.
-pub(super) struct Conflicts {
+#[derive(Default)]
+struct Conflicts {
     /// Those that the mirror would replace or delete.
-    pub(super) overwritten: KeySample,
+    overwritten: Vec<String>,
     /// Those that only `--force` would delete.
-    pub(super) extra: KeySample,
+    extra: Vec<String>,
 }
 
-/// Another mirror of the prefix may be about to deliver a change. A value therefore counts as
-/// overwritten only if it differs in two passes.
-pub(super) async fn conflicts(
-    source: &mut Link,
-    destination: &mut Link,
-) -> Result<Conflicts, Failure> {
-    let hasher = RandomState::new();
-    let mut first = BTreeSet::new();
-    let record = |key: &str, digest: &str| _ = first.insert(hasher.hash_one((key, digest)));
-    let extra = for_each_overwritten(source, destination, record).await?;
-    let mut overwritten = KeySample::default();
-    if !first.is_empty() {
-        sleep(DELIVERY_TIME).await;
-        let confirm = |key: &str, digest: &str| {
-            if first.contains(&hasher.hash_one((key, digest))) {
-                overwritten.add(key);
-            }
-        };
-        for_each_overwritten(source, destination, confirm).await?;
+pub(super) struct Comparer<'a> {
+    mirror: &'a Mirror<'a>,
+    source: Channel<'a>,
+    destination: Channel<'a>,
+    size: BatchSize,
+}
+
+impl<'a> Comparer<'a> {
+    pub(super) fn new(mirror: &'a Mirror<'a>) -> Comparer<'a> {
+        let [source, destination] = [&mirror.source, &mirror.destination].map(Channel::new);
+        Comparer { mirror, source, destination, size: BatchSize::new(PAGE) }
     }
-    Ok(Conflicts { overwritten, extra })
-}
 
-/// Passes each such key to `found`, with the digest of its value at the destination. Returns the
-/// extra keys.
-async fn for_each_overwritten(
-    source: &mut Link,
-    destination: &mut Link,
-    mut found: impl FnMut(&str, &str),
-) -> Result<KeySample, Failure> {
-    let mut extra = KeySample::default();
-    let progress = Progress::new("keys checked", None);
-    let mut checked = 0;
-    let mut after = None;
-    loop {
-        let page = page(source, destination, after.as_deref()).await?;
-        let mut missing = Vec::new();
-        for (key, pair) in &page.differences {
-            match (&pair.source, &pair.destination) {
-                (Some(new), Some(old)) if new.digest != old.digest => found(key, &old.digest),
-                (None, Some(old)) => missing.push(old),
-                _ => {}
+    /// Makes the keys that differ due, whenever it is time for a pass.
+    pub(super) async fn run_passes(&mut self) -> Endless {
+        let shared = self.mirror.shared;
+        let mut progress = None;
+        loop {
+            let after = shared.until(State::next_page).await;
+            let (line, compared) =
+                progress.get_or_insert_with(|| (Progress::new("keys compared", None), 0));
+            match self.page(after.as_deref()).await {
+                Ok((page, took)) => {
+                    *compared += page.keys;
+                    line.set(*compared);
+                    progress.take_if(|_| page.next.is_none());
+                    shared.update(|state, now| state.on_page(page, took, now));
+                }
+                Err(fault) => self.recover(fault).await?,
             }
         }
-        let keys: Vec<_> = missing.iter().map(|old| old.key.clone()).collect();
-        for (old, state) in missing.iter().zip(source.states(&keys).await?) {
-            if state.deleted {
-                found(&old.key, &old.digest);
-            } else if !state.has_value() {
-                extra.add(&old.key);
+    }
+
+    /// Fails if the mirror would overwrite or delete values that are not copies of the source's.
+    pub(super) async fn refuse_overwrites(&mut self) -> Result<(), Failure> {
+        let progress = Progress::new("keys checked", None);
+        let mut overwritten = KeySample::default();
+        let mut extra = KeySample::default();
+        let mut checked = 0;
+        let mut after = None;
+        loop {
+            let (page, conflicts) = match self.conflicts(after.as_deref()).await {
+                Ok(found) => found,
+                Err(fault) => {
+                    self.recover(fault).await?;
+                    continue;
+                }
+            };
+            overwritten.extend(conflicts.overwritten);
+            extra.extend(conflicts.extra);
+            checked += page.keys;
+            progress.set(checked);
+            after = page.next;
+            if after.is_none() || !page.has_more_at_destination {
+                break;
             }
         }
-        if page.next.is_none() || !page.has_more_at_destination {
-            return Ok(extra);
+        if overwritten.count() == 0 {
+            return Ok(());
         }
-        checked += page.keys;
-        progress.set(checked);
-        after = page.next;
+        let mut text = format!(
+            "a first run would overwrite or delete {}. Nothing was written. Check the prefix and \
+             the direction. One run with --force replaces them",
+            overwritten.describe(" at the destination"),
+        );
+        if extra.count() > 0 {
+            text += &format!(", and also deletes {}", extra.describe(" that the source lacks"));
+        }
+        Err(Failure::new(exit::CONFLICT, sanitize(&text)))
+    }
+
+    /// Returns the conflicts in the page after `after`. An earlier copy is none, and neither is a
+    /// value of which the source has only an echo. So a lost cursor needs no operator.
+    async fn conflicts(&mut self, after: Option<&str>) -> Result<(Page, Conflicts), Fault> {
+        let (page, _) = self.page(after).await?;
+        let there = self.source.ready().await.origin();
+        let here = self.destination.ready().await.origin().to_string();
+        let stored = page.differences.iter().filter_map(|(key, pair)| {
+            let old = pair.destination.as_ref()?;
+            pair.source.as_ref().is_none_or(|new| new.digest != old.digest).then_some((key, old))
+        });
+        let (keys, stored): (Vec<_>, Vec<_>) = stored.unzip();
+        let mut conflicts = Conflicts::default();
+        for (old, new) in stored.into_iter().zip(self.source.lookup_all(&keys, Some(0)).await?) {
+            let version = new.version.as_ref().and_then(|text| text.parse::<Version>().ok());
+            let origin = version.map(|version| there.of_entry(version).to_string());
+            let is_harmless =
+                old.origin.is_some() && (origin == old.origin || origin.as_ref() == Some(&here));
+            if !new.has_value() && !new.deleted {
+                conflicts.extra.push(old.key.clone());
+            } else if !is_harmless {
+                conflicts.overwritten.push(old.key.clone());
+            }
+        }
+        Ok((page, conflicts))
+    }
+
+    /// Compares the keys after `after`, as far as one page of each side reaches, and returns the
+    /// time that this took. If the pages are equal, only one digest crosses the network, and the
+    /// keys whose remaining TTLs may still differ.
+    async fn page(&mut self, after: Option<&str>) -> Result<(Page, Duration), Fault> {
+        let selection = self.mirror.selection;
+        let links = [self.source.ready().await, self.destination.ready().await];
+        let mut query = if links.iter().all(|link| link.has_copies) {
+            format!("{}&origins=true&limit={}", selection.query(), self.size.get())
+        } else {
+            legacy::query(selection)
+        };
+        query.extend(after.map(|after| format!("&after={}", escape(after))));
+        let mut sides = [&mut self.source, &mut self.destination];
+        let is_source_local = self.mirror.source.is_local();
+        if !is_source_local {
+            sides.reverse();
+        }
+        let start = Instant::now();
+        let here = sides[0].digests(&query).await?;
+        let mut there =
+            sides[1].digests(&format!("{query}&unless={}", escape(&here.digest))).await?;
+        if here.digest == there.digest {
+            there.keys.extend(here.keys.iter().filter(|one| one.left_ms.is_none()).cloned());
+        }
+        self.size.on_success(self.size.get(), start.elapsed());
+        let mut page = if is_source_local { Page::of(here, there) } else { Page::of(there, here) };
+        page.differences.retain(|key, _| selection.covers(key));
+        Ok((page, start.elapsed()))
+    }
+
+    /// Prepares the next attempt, unless the fault is fatal.
+    async fn recover(&mut self, fault: Fault) -> Result<(), Failure> {
+        if fault.is_fatal(self.mirror.shared.read(State::has_cursor)) {
+            return Err(fault.failure);
+        }
+        if fault.cause != Cause::Unavailable {
+            self.size.on_failure(self.size.get());
+        }
+        for channel in [&mut self.source, &mut self.destination] {
+            channel.log_fault(&fault);
+            channel.recover().await;
+        }
+        Ok(())
     }
 }
 
@@ -157,7 +232,7 @@ mod tests {
     fn digests(entries: &str, next: Option<&str>) -> Digests {
         let entry = |entry: &str| {
             let (key, digest) = entry.split_once('=').unwrap();
-            KeyDigest { key: key.into(), digest: digest.into(), left_ms: None }
+            KeyDigest { key: key.into(), digest: digest.into(), ..KeyDigest::default() }
         };
         let keys = entries.split_whitespace().map(entry).collect();
         Digests { keys, next: next.map(str::to_owned), ..Digests::default() }

@@ -43,6 +43,7 @@ impl Feature for KvFeature {
             ("/v1/database/stream", &[WaitsForCluster]),
             ("/v1/database/digests", &[WaitsForCluster]),
             ("/v1/database/lookup", &[WaitsForCluster]),
+            ("/v1/database/copy", &[WaitsForCluster]),
             ("/v1/database/merge", &[WaitsForCluster]),
             ("/v1/database/purge", &[WaitsForCluster]),
         ]

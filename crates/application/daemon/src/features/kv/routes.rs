@@ -4,6 +4,7 @@
 mod body;
 mod compare;
 mod conditions;
+mod copy;
 mod list;
 mod merge;
 mod purge;
@@ -36,6 +37,7 @@ pub(super) fn routes() -> Routes<Arc<Agent>> {
         ("GET", "/v1/database/stream", routing::get(stream::watch)),
         ("GET", "/v1/database/digests", routing::get(compare::digests)),
         ("POST", "/v1/database/lookup", routing::post(compare::lookup)),
+        ("POST", "/v1/database/copy", body::large(routing::post(copy::copy))),
         ("POST", "/v1/database/merge", routing::post(merge::merge)),
         ("GET", "/v1/database/merge", routing::get(merge::preview)),
         ("POST", "/v1/database/purge", routing::post(purge::start)),

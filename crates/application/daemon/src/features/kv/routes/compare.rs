@@ -1,6 +1,7 @@
 //! What a mirror needs to compare two stores: digests of values, lookups that tell a deleted key
 //! from an unknown one, and writes of only the differences.
 
+use super::list::page_size;
 use super::read::Stored;
 use crate::agent::Agent;
 use axum::extract::State;
@@ -9,12 +10,12 @@ use axum::{Extension, Json};
 use bruit::kv::{MAX_CHANGES, MAX_VALUE, PAGE};
 use bruit::proto::Time;
 use bruit::stacks::Stack;
-use bruit::stacks::kv::Kv;
+use bruit::stacks::kv::{self, CopyOrigin, Kv, Row, Table, is_same_ttl};
 use bruit::{CallError, Stopped};
 use bruit_api::bytes;
 use bruit_api::kv::Change;
 use bruit_api::mirror::{
-    DigestQuery, Digests, Found, KeyDigest, KeyState, LOOKUP_BYTES, Lookup, Replica, is_same_ttl,
+    DigestQuery, Digests, Found, KeyDigest, KeyState, LOOKUP_BYTES, Lookup, Replica,
 };
 use bruit_http::{Audit, Body, Caller, JsonResult, Problem, Query, body_json};
 use ring::digest::{SHA256, digest};
@@ -27,7 +28,7 @@ const PAGE_BYTES: usize = 4 * MAX_VALUE;
 const DIGEST_BYTES: usize = 12;
 
 /// Reads from a complete replica, and describes it as it was at that moment.
-async fn read<T: Send + 'static>(
+pub(super) async fn read<T: Send + 'static>(
     agent: &Agent,
     read: impl FnOnce(&Kv) -> T + Send + 'static,
 ) -> Result<(Replica, T), CallError> {
@@ -51,6 +52,7 @@ fn describe(stack: &Stack, now: Time) -> Replica {
         cluster: format!("{:016x}", stack.kv().map_or(0, Kv::id)),
         ready: stack.readiness(now).is_ok(),
         has_dead_members: stack.swim().missing_members().next().is_some(),
+        copies: true,
     }
 }
 
@@ -72,14 +74,29 @@ pub(super) async fn digests(
     agent.http.budget.respond(&format!("kv-digests {query:?}"), || page(&agent, &query)).await
 }
 
+/// Returns the rows of a query, in byte order. It jumps over the prefixes that are left out.
+fn scan<'a>(table: &'a Table, query: &'a DigestQuery) -> impl Iterator<Item = &'a Row> {
+    let mut rows = table.scan(&query.prefix, query.after.as_deref());
+    std::iter::from_fn(move || {
+        loop {
+            let row = rows.next()?;
+            let Some(left_out) = query.except.lines().find(|it| row.key().starts_with(it)) else {
+                return Some(row);
+            };
+            let end = format!("{left_out}{}", char::MAX);
+            rows = table.scan(&query.prefix, Some(end.as_str().max(row.key())));
+        }
+    })
+}
+
 async fn page(agent: &Agent, query: &DigestQuery) -> JsonResult<Digests> {
-    let prefix = query.prefix.clone();
-    let after = query.after.clone();
-    let scan = move |kv: &Kv| {
-        let mut rows = kv.table().scan(&prefix, after.as_deref());
+    let limit = query.limit.map_or(Ok(PAGE), page_size)?;
+    let range = query.clone();
+    let collect = move |kv: &Kv| {
+        let mut rows = scan(kv.table(), &range);
         let mut page = Vec::new();
         let mut bytes = 0;
-        while page.len() < PAGE
+        while page.len() < limit
             && bytes < PAGE_BYTES
             && let Some(row) = rows.next()
         {
@@ -87,19 +104,22 @@ async fn page(agent: &Agent, query: &DigestQuery) -> JsonResult<Digests> {
             page.push(Stored::of(kv, row));
         }
         let next = rows.next().and(page.last()).map(|last| last.row.key().to_owned());
-        (page, next)
+        (page, next, CopyOrigin::of_cluster(kv.id()))
     };
-    let (replica, (page, next)) = read(agent, scan).await?;
+    let (replica, (page, next, here)) = read(agent, collect).await?;
     let describe = |stored: &Stored| KeyDigest {
         key: stored.row.key().into(),
         digest: digest_of(stored.row.value()),
         left_ms: millis(stored.left),
+        origin: query.origins.then(|| here.of_entry(stored.row.version()).to_string()),
     };
     let mut keys: Vec<_> = page.iter().map(describe).collect();
     // Remaining TTLs differ between equal replicas, so the client compares them with a tolerance.
     let stable: Vec<_> =
         keys.iter().map(|one| (&one.key, &one.digest, one.left_ms.is_some())).collect();
-    let digest = digest_of(&serde_json::to_vec(&(stable, &next)).expect("a page is plain data"));
+    let mut page = serde_json::to_vec(&(stable, &next)).expect("a page is plain data");
+    page.extend(keys.iter().flat_map(|one| &one.origin).flat_map(|origin| origin.bytes()));
+    let digest = digest_of(&page);
     if query.unless.as_ref() == Some(&digest) {
         keys.retain(|one| one.left_ms.is_some());
     }
@@ -126,23 +146,30 @@ async fn find(agent: &Agent, lookup: &Arc<Lookup>) -> JsonResult<Found> {
         let mut found = Vec::new();
         let mut bytes = 0;
         for key in lookup.keys.iter().take(MAX_CHANGES) {
-            let row = kv.table().row(key);
-            bytes += row.map_or(0, |row| row.value().len().min(cut));
+            let state = kv.table().key_state(key);
+            bytes += state.and_then(|state| state.value).map_or(0, |value| value.len().min(cut));
             if bytes > LOOKUP_BYTES && !found.is_empty() {
                 break;
             }
-            found.push(if let Some(row) = row {
-                let (value, value_base64) = bytes::encode(row.value(), cut);
-                let left_ms = kv.table().remaining_ttl(row);
-                KeyState { value, value_base64, left_ms, deleted: false }
-            } else {
-                KeyState { deleted: kv.table().last_write(key).is_some(), ..KeyState::default() }
-            });
+            found.push(state.map(|state| describe_key(state, cut)).unwrap_or_default());
         }
         found
     };
     let (replica, keys) = read(agent, find).await?;
     Ok(Json(Found { replica, keys }))
+}
+
+fn describe_key(state: kv::KeyState, cut: usize) -> KeyState {
+    let (value, value_base64) = state.value.map(|it| bytes::encode(it, cut)).unwrap_or_default();
+    KeyState {
+        value,
+        value_base64,
+        left_ms: millis(state.ttl),
+        deleted: state.value.is_none(),
+        version: Some(state.version.to_string()),
+        size: state.value.map(<[u8]>::len),
+        keep_ms: millis(state.keep),
+    }
 }
 
 /// Removes the unconditional puts that would change neither a value nor its TTL.

@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use bruit::PeerId;
 use bruit::kv::{Cursor, MAX_VALUE, PURGE_WRITER, Version, Watch, WatchEvent};
 use bruit::stacks::Stack;
-use bruit::stacks::kv::{Change, Kv};
+use bruit::stacks::kv::{Change, CopyOrigin, Kv};
 use bruit_api::kv::{self as api, WatchKind, WatchQuery};
 use bruit_api::mirror::Replica;
 use bruit_dashboard::{Names, StreamPermit};
@@ -25,7 +25,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// An idle stream sends its cursor this often, which advances with the changes of other keys.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -38,22 +38,45 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 struct Reader {
     agent: Arc<Agent>,
     prefix: String,
+    omitted: Omitted,
     watch: Watch,
     cut: usize,
     /// The names in the last event, which the next one usually has too.
     names: Names,
     /// The last statement about the replica, if the client has asked for them.
     replica: Option<Replica>,
+    /// Whether events were read since it was checked. Those that are read together need one check.
+    is_unchecked: bool,
     /// Whether a gap has ended the stream. A client that asks for statements about the replica
     /// compares digests after a gap, and does not need all keys.
     has_ended: bool,
     _permit: StreamPermit,
 }
 
+/// The changes under its prefix that a stream leaves out.
+#[derive(Clone, Debug, Default)]
+struct Omitted {
+    /// One on each line.
+    prefixes: String,
+    copies: bool,
+}
+
+impl Omitted {
+    fn contains(&self, event: &WatchEvent) -> bool {
+        let (key, version) = match event {
+            WatchEvent::Put(entry) => (&entry.key, entry.version),
+            WatchEvent::Gone { key, version } => (key, *version),
+            WatchEvent::Gap | WatchEvent::Caught => return false,
+        };
+        (self.copies && CopyOrigin::of_writer(version.by).is_some())
+            || self.prefixes.lines().any(|prefix| key.starts_with(prefix))
+    }
+}
+
 pub(super) async fn watch(
     State(agent): State<Arc<Agent>>,
     Extension(caller): Extension<Caller>,
-    Query(WatchQuery { prefix, from, cut, replica }): Query<WatchQuery>,
+    Query(WatchQuery { prefix, from, cut, replica, except, own }): Query<WatchQuery>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     caller.require_readable(&prefix)?;
@@ -73,8 +96,19 @@ pub(super) async fn watch(
     let cut = cut.unwrap_or(MAX_VALUE);
     let replica = replica.then(Replica::default);
     let names = Names::default();
-    let mut reader =
-        Reader { agent, prefix, watch, cut, names, replica, has_ended: false, _permit: permit };
+    let omitted = Omitted { prefixes: except, copies: own };
+    let mut reader = Reader {
+        agent,
+        prefix,
+        omitted,
+        watch,
+        cut,
+        names,
+        replica,
+        is_unchecked: false,
+        has_ended: false,
+        _permit: permit,
+    };
     // This lets a client resume even if its connection breaks before the first change.
     let start = reader.keep_alive().await?;
     let events =
@@ -112,10 +146,9 @@ impl Reader {
             return None;
         }
         let before = self.watch.cursor();
-        // The events that were read together need one check.
-        let is_checked = self.watch.size_hint().0 > 0;
         let frame = self.next_frame().await?;
-        let (Some(stated), false) = (&mut self.replica, is_checked) else { return Some(frame) };
+        let is_unchecked = std::mem::take(&mut self.is_unchecked);
+        let (Some(stated), true) = (&mut self.replica, is_unchecked) else { return Some(frame) };
         let current = compare::replica(&self.agent).await.ok()?;
         if current == *stated {
             return Some(frame);
@@ -125,16 +158,22 @@ impl Reader {
     }
 
     async fn next_frame(&mut self) -> Option<Bytes> {
+        let keep_alive_at = Instant::now() + KEEP_ALIVE_INTERVAL;
         loop {
-            let Ok(event) = timeout(KEEP_ALIVE_INTERVAL, self.watch.next()).await else {
+            self.is_unchecked |= self.watch.size_hint().0 == 0;
+            let Ok(event) = timeout_at(keep_alive_at, self.watch.next()).await else {
                 return self.keep_alive().await.ok();
             };
             let event = event?;
+            if self.omitted.contains(&event) {
+                continue;
+            }
             self.has_ended = self.replica.is_some() && matches!(event, WatchEvent::Gap);
             let cursor = self.watch.cursor();
             let put = match event {
                 WatchEvent::Put(entry) if entry.value.len() > SMALL_VALUE => LargePut {
                     prefix: self.prefix.clone(),
+                    omitted: self.omitted.clone(),
                     key: entry.key,
                     version: entry.version,
                     cursor,
@@ -164,6 +203,7 @@ impl Reader {
 #[derive(Clone, Debug)]
 struct LargePut {
     prefix: String,
+    omitted: Omitted,
     key: String,
     version: Version,
     cursor: Cursor,
@@ -208,7 +248,7 @@ impl LargePut {
             Change::Put(row) => WatchEvent::Put(Stored::of(kv, &row).copy(MAX_VALUE)),
             Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
         };
-        Some((event, found.next))
+        (!self.omitted.contains(&event)).then_some((event, found.next))
     }
 }
 
@@ -274,7 +314,15 @@ mod tests {
         let Some(WatchEvent::Put(entry)) = watch.next().await else { panic!("expected a put") };
         let read = async |cursor| {
             let version = entry.version;
-            let put = LargePut { prefix: String::new(), key: "a".into(), version, cursor, cut: 9 };
+            let omitted = Omitted::default();
+            let put = LargePut {
+                prefix: String::new(),
+                omitted,
+                key: "a".into(),
+                version,
+                cursor,
+                cut: 9,
+            };
             let found = node.handle().inspect(move |stack| put.read(stack.kv()?)).await.unwrap();
             let frame = found.map(|(event, cursor)| encode(event, cursor, 9, &Names::default()));
             String::from_utf8(frame.unwrap_or_default()).unwrap()
