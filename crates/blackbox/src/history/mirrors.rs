@@ -61,6 +61,8 @@ pub(crate) struct Change {
     pub(crate) node: Node,
     pub(crate) key: String,
     pub(crate) state: State,
+    /// Whether it is part of the snapshot that follows a gap.
+    pub(crate) is_listed: bool,
 }
 
 /// The numbers of keys that a mirror reports as `ahead` and as `extra`.
@@ -141,8 +143,9 @@ impl fmt::Display for Event {
                     other => write!(f, "{other:?}"),
                 }
             }
-            Event::Change(Change { node, key, state }) => {
-                write!(f, "{node} stream: {key} = {state}")
+            Event::Change(Change { node, key, state, is_listed }) => {
+                let part = if *is_listed { "snapshot" } else { "stream" };
+                write!(f, "{node} {part}: {key} = {state}")
             }
             Event::Gap(node) => write!(f, "{node} stream: gap"),
             Event::Sides(Sides { route, reports: None, .. }) => write!(f, "sides of {route:?}"),

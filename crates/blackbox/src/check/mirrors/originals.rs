@@ -64,7 +64,7 @@ impl<'a> Originals<'a> {
     }
 
     pub(super) fn trace(&self, change: &Change, time: Duration) -> Provenance<'a> {
-        let Change { node, key, state } = change;
+        let Change { node, key, state, .. } = change;
         let writes = self.writes.get(key.as_str()).and_then(|of_key| of_key.get(&state.value));
         let writes = writes.into_iter().flatten().filter(|(entry, _)| entry.span.start <= time);
         let own = writes.clone().find(|(_, write)| {

@@ -24,6 +24,8 @@ pub(super) struct Streams<'a> {
     timeline: &'a Timeline<'a>,
     originals: Originals<'a>,
     held: BTreeMap<(Node, &'a str), Held<'a>>,
+    /// The versions that a snapshot has shown, until the stream has caught up with them.
+    listed: BTreeMap<(Node, &'a str), Version>,
     /// The lifted versions of each key.
     lifts: BTreeMap<&'a str, BTreeSet<Version>>,
 }
@@ -31,16 +33,26 @@ pub(super) struct Streams<'a> {
 impl<'a> Streams<'a> {
     pub(super) fn new(history: &'a History, timeline: &'a Timeline<'a>) -> Streams<'a> {
         let originals = Originals::new(history);
-        Streams { timeline, originals, held: BTreeMap::new(), lifts: BTreeMap::new() }
+        Streams {
+            timeline,
+            originals,
+            held: BTreeMap::new(),
+            listed: BTreeMap::new(),
+            lifts: BTreeMap::new(),
+        }
     }
 
     /// A restore takes a node back, and so does a kill before a change has reached its disk.
     pub(super) fn forget(&mut self, node: Node) {
         self.held.retain(|(holder, _), _| *holder != node);
+        self.listed.retain(|(holder, _), _| *holder != node);
     }
 
     pub(super) fn check(&mut self, entry: &'a Entry, change: &'a Change, verdict: &mut Verdict) {
-        let Change { node, key, state } = change;
+        if self.is_replayed(change) {
+            return;
+        }
+        let Change { node, key, state, .. } = change;
         let held = self.held.remove(&(*node, key));
         let Provenance::Source(originals) = self.originals.trace(change, entry.span.end) else {
             return;
@@ -89,6 +101,22 @@ impl<'a> Streams<'a> {
             let held = Held { shown: entry, original: next.entry, timestamp: timestamp(next) };
             self.held.insert((*node, key), held);
         }
+    }
+
+    /// Whether a change is a delete that the node had applied before its snapshot reached the key.
+    /// The changes after a snapshot begin where the snapshot began.
+    fn is_replayed(&mut self, change: &'a Change) -> bool {
+        let Change { node, key, state, is_listed } = change;
+        let place = (*node, key.as_str());
+        if state.value.is_none() && self.listed.get(&place) > Some(&state.version) {
+            return true;
+        }
+        if *is_listed {
+            self.listed.insert(place, state.version);
+        } else {
+            self.listed.remove(&place);
+        }
+        false
     }
 
     /// The highest timestamp of an original that may have to be lifted.

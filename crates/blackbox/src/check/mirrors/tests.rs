@@ -48,7 +48,7 @@ impl Builder {
     }
 
     fn streams(self, node: Node, state: State) -> Self {
-        self.mirrors(Event::Change(Change { node, key: KEY.into(), state }))
+        self.mirrors(Event::Change(Change { node, key: KEY.into(), state, is_listed: false }))
     }
 
     /// The rules that are violated if the shop's stream continues with these states.
@@ -105,6 +105,17 @@ fn a_deleted_key_does_not_return() {
 fn a_node_may_be_older_after_a_gap() {
     let restarted = two_puts().streams(SHOP, exact(Some(2), 20)).mirrors(Event::Gap(SHOP));
     assert_eq!(restarted.then_shows(&[exact(Some(1), 10)]), OK);
+}
+
+#[test]
+fn a_snapshot_may_be_followed_by_the_deletes_that_happened_during_it() {
+    let state = exact(Some(2), 20);
+    let change = Change { node: SHOP, key: KEY.into(), state, is_listed: true };
+    let listed = two_puts().writes(N1, DELETE, 15).mirrors(Event::Change(change));
+    assert_eq!(listed.then_shows(&[exact(DELETE, 15), state]), OK);
+    assert_eq!(listed.then_shows(&[state, exact(DELETE, 15)]), [MirrorOrder]);
+    assert_eq!(listed.then_shows(&[own(DELETE, 21)]), [MirrorOrder]);
+    assert_eq!(listed.then_shows(&[exact(Some(1), 10)]), [MirrorOrder]);
 }
 
 #[test]

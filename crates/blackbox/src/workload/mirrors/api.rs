@@ -37,13 +37,16 @@ pub(super) fn follow(cx: &Context, node: Node) {
         let Some(mut stream) = cx.client.events(node, "/v1/database/stream", &cursor) else {
             continue;
         };
+        let mut is_listed = false;
         while !cx.is_stopped()
             && let Some(received) = stream.next()
         {
             cursor = received.id.unwrap_or(cursor);
             let (key, state) = parse_state(&received.data);
-            let event = match received.data["kind"].as_str() {
-                Some("put" | "gone") => Event::Change(Change { node, key, state }),
+            let kind = received.data["kind"].as_str();
+            is_listed = kind == Some("gap") || (is_listed && kind != Some("caught"));
+            let event = match kind {
+                Some("put" | "gone") => Event::Change(Change { node, key, state, is_listed }),
                 Some("gap") => Event::Gap(node),
                 _ => continue,
             };
