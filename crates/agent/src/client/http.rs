@@ -384,8 +384,9 @@ impl Connection {
             .body(Full::new(Bytes::from(body)))
             .map_err(|e| Failure::new(exit::USAGE, e.to_string()))?;
         self.sender.ready().await.map_err(|e| broken(&self.endpoint, &e))?;
-        let response =
-            self.sender.send_request(request).await.map_err(|e| broken(&self.endpoint, &e))?;
+        let with_causes =
+            |error| broken(&self.endpoint, &format!("{:#}", anyhow::Error::new(error)));
+        let response = self.sender.send_request(request).await.map_err(with_causes)?;
         searching::record(response.headers());
         Ok(response)
     }

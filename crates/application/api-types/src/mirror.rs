@@ -216,6 +216,8 @@ impl Outcome {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Copied {
+    /// The replica that has answered. If it is not ready, it may be unable to pass the copies on.
+    pub replica: Replica,
     /// The outcome of each offer, in the order of the request.
     #[cfg_attr(test, schemars(length(max = 1000)))]
     pub keys: Vec<Outcome>,

@@ -40,7 +40,8 @@ pub(in crate::client) enum Durability {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::client) enum IfDamaged {
     Refuse,
-    /// It is renamed, and the command starts without it.
+    /// It is renamed, and the command starts without it. A file that has never been locked as a
+    /// cursor is still refused: it is probably another one, given by mistake.
     SetAside,
 }
 
@@ -57,20 +58,29 @@ impl CursorFile {
         if path.exists() && !path.is_file() {
             return Err(unusable(given, "it is not a regular file"));
         }
+        let is_damaged = |text: &str| !text.is_empty() && intact(text).is_none();
+        let refuse = || {
+            let why = "it is damaged or not a cursor of this command";
+            unusable(&path, format!("{why}; delete it to {fresh_start}"))
+        };
+        let read = || fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        if !with_suffix(&path, ".lock").exists() && read().is_ok_and(|text| is_damaged(&text)) {
+            return Err(refuse());
+        }
         let lock = lock(&path).await?;
-        let mut written = match fs::read(&path) {
-            Ok(bytes) if bytes.is_empty() => {
+        let mut written = match read() {
+            Ok(text) if text.is_empty() => {
                 eprintln!(
                     "bruit: the cursor {} is empty, so this will {fresh_start}",
                     path.display()
                 );
                 String::new()
             }
-            Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+            Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             Err(error) => return Err(unusable(&path, error)),
         };
-        if if_damaged == IfDamaged::SetAside && !written.is_empty() && intact(&written).is_none() {
+        if if_damaged == IfDamaged::SetAside && is_damaged(&written) {
             let aside = with_suffix(&path, ".damaged");
             fs::rename(&path, &aside).map_err(|error| unusable(&path, error))?;
             eprintln!(
@@ -82,10 +92,7 @@ impl CursorFile {
         }
         let contents = intact(&written).and_then(|json| serde_json::from_str(json).ok());
         if contents.is_none() && !written.is_empty() {
-            let why = format!(
-                "it is damaged or not a cursor of this command; delete it to {fresh_start}"
-            );
-            return Err(unusable(&path, why));
+            return Err(refuse());
         }
         Ok((CursorFile { path, _lock: lock, written, writing: Arc::default() }, contents))
     }

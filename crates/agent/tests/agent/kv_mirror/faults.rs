@@ -187,6 +187,26 @@ fn a_remote_destination_must_be_ready_but_a_local_one_need_not() {
 }
 
 #[test]
+fn a_copy_that_a_load_balancer_gives_to_a_cut_off_agent_is_sent_again() {
+    let mut sites = Sites::new();
+    let seed = sites.hosts["b"].bind.clone();
+    sites.start("c", &["--join", &seed]);
+    sites.put("b", "other?ack=2&wait=50s", "1");
+    let (_mirror, metrics) = sites.mirror_with_metrics(Direction::Push);
+    sites.until_logged("compared the sides", 1);
+    // The agent `c` restarts, and cannot reach the stopped `b`.
+    sites.hosts["b"].agent.as_ref().unwrap().signal("-STOP");
+    sites.launch("c", &[]);
+    sites.uplink(Direction::Push).redirect(&sites.hosts["c"].http);
+    sites.put("a", "p/key", "1");
+    sites.until_logged("the agent is not ready", 1);
+    let page = metrics.until(&[]);
+    assert!(page.contains("\"due\"} 1") || page.contains("\"failed\"} 1"), "{page}");
+    sites.hosts["b"].agent.as_ref().unwrap().signal("-CONT");
+    sites.until_equal();
+}
+
+#[test]
 fn a_restored_or_rebuilt_source_deletes_nothing() {
     let mut sites = Sites::new();
     sites.put("a", "p/old", "1");

@@ -12,6 +12,8 @@ pub(super) struct Uplink {
 
 #[derive(Default)]
 struct State {
+    /// The address of the agent that gets new connections.
+    target: String,
     bytes: usize,
     /// The total at which the link goes down.
     limit: Option<usize>,
@@ -43,18 +45,20 @@ impl Uplink {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let uplink = Uplink { url, state: Arc::default() };
         let shared = uplink.clone();
-        let target = target.to_owned();
+        uplink.redirect(target);
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                shared.accept(&client, &target);
+                shared.accept(&client);
             }
         });
         uplink
     }
 
-    fn accept(&self, client: &TcpStream, target: &str) {
+    fn accept(&self, client: &TcpStream) {
         let mut state = self.state.lock().unwrap();
-        let (Ok(server), false) = (TcpStream::connect(target), state.is_down()) else { return };
+        let (Ok(server), false) = (TcpStream::connect(&state.target), state.is_down()) else {
+            return;
+        };
         for (from, to) in [(client, &server), (&server, client)] {
             to.set_nodelay(true).unwrap();
             let [from, to, kept] = [from, to, to].map(|stream| stream.try_clone().unwrap());
@@ -84,6 +88,11 @@ impl Uplink {
                 return;
             }
         }
+    }
+
+    /// Sends new connections to another agent, as a load balancer does.
+    pub(super) fn redirect(&self, target: &str) {
+        self.state.lock().unwrap().target = target.into();
     }
 
     /// Returns the number of bytes that have passed in both directions.

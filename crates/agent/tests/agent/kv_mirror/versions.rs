@@ -79,6 +79,12 @@ fn a_lost_or_damaged_cursor_needs_no_operator() {
     let _mirror = sites.mirror(Direction::Pull);
     sites.until_equal();
     assert_eq!(sites.machine.read("cursor.damaged"), "{\"prefix\":");
+
+    sites.machine.write("token", "no cursor");
+    for _ in 0..2 {
+        let mistake = sites.machine.run(&sites.line(Direction::Pull, "token"));
+        assert_stderr(&mistake, 78, &["not a cursor"]);
+    }
 }
 
 #[test]

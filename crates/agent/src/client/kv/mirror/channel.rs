@@ -1,8 +1,8 @@
 //! A connection for requests to the agent that a side uses.
 //!
-//! Every request may be repeated, and none relies on its connection: a read is used only if it
-//! states the right cluster, and a copy names its cluster. So a connection that a proxy has closed
-//! is opened again, and a load balancer may choose any agent.
+//! Every request may be repeated, and none relies on its connection: an answer counts only if it
+//! comes from a ready agent of the right cluster, and a copy names its cluster. So a connection that
+//! a proxy has closed is opened again, and a load balancer may choose any agent.
 
 use super::failover::RETRY_INTERVAL;
 use super::fault::{Cause, Fault};
@@ -98,7 +98,11 @@ impl<'a> Channel<'a> {
         let count = keys.len();
         let request =
             Request::with_body("POST", "/v1/database/copy", &Copies { cluster, force, keys });
-        self.call(&request, |_, copied: &Copied| check_count(copied.keys.len() == count)).await
+        let check = |side: &Side, copied: &Copied| {
+            side.verify(&copied.replica)?;
+            check_count(copied.keys.len() == count)
+        };
+        self.call(&request, check).await
     }
 
     /// Makes an ordinary write of those changes that make a difference.

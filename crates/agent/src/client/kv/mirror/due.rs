@@ -153,7 +153,7 @@ pub(super) struct DueKeys {
     queues: [BTreeSet<(Instant, Key)>; 5],
     /// The number of keys that a pass has found, and that have neither passed nor failed.
     untried: usize,
-    /// Whether a delete has been applied since a key was last rejected.
+    /// Whether the destination may have gained room since it last rejected a key.
     has_room: bool,
 }
 
@@ -232,7 +232,7 @@ impl DueKeys {
         }
     }
 
-    /// Records an applied delete, which makes the rejected keys due until one is rejected again.
+    /// Records that there may be room. The rejected keys are due until one is rejected again.
     pub(super) fn on_room(&mut self) {
         self.has_room = true;
     }

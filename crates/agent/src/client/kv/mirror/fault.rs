@@ -1,8 +1,6 @@
 //! The kinds of failure that a mirror tells apart.
 
-use crate::client::credentials::{CA_OPTIONS, TOKEN_OPTIONS};
-use crate::client::http::OUTCOME_UNKNOWN;
-use crate::client::{AGENT_TOO_OLD, Failure};
+use crate::client::Failure;
 use crate::exit;
 use bruit_daemon::BAD_CONFIG;
 
@@ -44,19 +42,6 @@ impl Fault {
             Cause::Refused => !has_cursor,
             Cause::Unavailable | Cause::Broken | Cause::Silent => false,
         }
-    }
-
-    /// Puts `subject` before the text, and words it for a mirror.
-    pub(super) fn about(mut self, subject: &str, is_local: bool) -> Fault {
-        let mut text = self.failure.text.replace(OUTCOME_UNKNOWN, "the connection is silent");
-        if !is_local {
-            text = text
-                .replace(TOKEN_OPTIONS, "--remote-token-file")
-                .replace(CA_OPTIONS, "--remote-ca-file")
-                .replace(AGENT_TOO_OLD, "the agent is too old for this mirror: upgrade it");
-        }
-        self.failure.text = format!("{subject}: {text}");
-        self
     }
 }
 

@@ -120,7 +120,7 @@ impl<'a> Lane<'a> {
         }
         self.find_extra(jobs, &unknown).await?;
         let is_delete = Vec::from_iter(offers.iter().map(|offer| offer.deleted));
-        let Copied { keys: outcomes, detail } = self.offer(offers, has_copies).await?;
+        let Copied { keys: outcomes, detail, .. } = self.offer(offers, has_copies).await?;
         for ((index, outcome), is_delete) in offered.into_iter().zip(outcomes).zip(is_delete) {
             let job = &mut jobs[index];
             match outcome {

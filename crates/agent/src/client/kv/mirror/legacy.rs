@@ -35,5 +35,5 @@ pub(super) async fn copy(to: &mut Channel<'_>, offers: Vec<Offer>) -> Result<Cop
     // A full store accepts the deletes, which may make room for the puts.
     to.write(deletes).await?;
     to.write(puts).await?;
-    Ok(Copied { keys, detail: None })
+    Ok(Copied { keys, ..Copied::default() })
 }

@@ -73,6 +73,8 @@ pub(super) struct Tally {
     pub(super) ahead: KeySample,
     /// The keys that only the destination has.
     pub(super) extra: KeySample,
+    /// The number of keys that had failed and were waiting when it ended.
+    pub(super) failed: u64,
     /// Whether nothing but the passing of time called for the pass.
     pub(super) is_routine: bool,
 }
@@ -86,8 +88,12 @@ impl Tally {
     pub(super) fn log(&self) {
         self.ahead.log("warning: kept", " for which the destination is ahead of the source");
         self.extra.log_as_extra();
-        if !self.is_routine || self.copied + self.deleted + self.differences() > 0 {
-            log(&format!("compared the sides: {self}"));
+        if !self.is_routine || self.copied + self.deleted + self.failed + self.differences() > 0 {
+            let failed = format!("; still failing: {}", counted(self.failed, "key"));
+            log(&format!(
+                "compared the sides: {self}{}",
+                if self.failed > 0 { &failed } else { "" }
+            ));
         }
     }
 }

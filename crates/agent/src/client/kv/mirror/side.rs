@@ -7,18 +7,22 @@ use super::report::log;
 use super::selection::Selection;
 use super::state::{Shared, State};
 use super::{Endless, legacy};
-use crate::client::credentials::Credentials;
+use crate::client::credentials::{CA_OPTIONS, Credentials, TOKEN_OPTIONS};
 use crate::client::follow::Followed;
-use crate::client::http::{Connection, EventStream, STREAM_READ_TIMEOUT, decode};
-use crate::client::{AGENT_STOPPED, Failure, Request, find};
+use crate::client::http::{Connection, EventStream, OUTCOME_UNKNOWN, STREAM_READ_TIMEOUT, decode};
+use crate::client::{AGENT_STOPPED, AGENT_TOO_OLD, Failure, Request, find};
 use crate::exit;
 use bruit::stacks::kv::CopyOrigin;
 use bruit_api::kv::{WatchEvent, WatchKind};
 use bruit_api::mirror::Replica;
 use std::cell::{Cell, RefCell};
 use std::fmt;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+
+/// Requests have stopped failing if none has for this long. A silent one takes 40 s to fail.
+const QUIET_TIME: Duration = Duration::from_secs(45);
 
 /// Which end of the mirror a cluster is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,8 +100,8 @@ pub(super) struct Side<'a> {
     failover: RefCell<Failover>,
     link: watch::Sender<Option<Link>>,
     epoch: Cell<u64>,
-    /// The last failure that was logged.
-    logged: RefCell<String>,
+    /// The last failure that was logged, and when it last happened.
+    logged: RefCell<Option<(String, Instant)>>,
 }
 
 impl<'a> Side<'a> {
@@ -155,7 +159,7 @@ impl<'a> Side<'a> {
             };
             let opened = Instant::now();
             let ended = tokio::select! {
-                ended = self.read(stream) => ended,
+                ended = self.read(&link, stream) => ended,
                 () = self.lost(&link) => Ok(()),
             };
             // A proxy may close a stream at any time. The next attempt to connect shows whether
@@ -182,7 +186,7 @@ impl<'a> Side<'a> {
                     self.publish(&link);
                     return Ok((link, stream));
                 }
-                Err(fault) => faults.push(fault.about(&self.subject(agent), self.is_local())),
+                Err(fault) => faults.push(self.explain(agent, fault)),
             }
         }
         let has_cursor = self.shared.read(State::has_cursor);
@@ -241,9 +245,12 @@ impl<'a> Side<'a> {
     }
 
     /// Passes events on until a gap, after which the stream ends.
-    async fn read(&self, mut stream: EventStream) -> Result<(), Fault> {
+    async fn read(&self, link: &Link, mut stream: EventStream) -> Result<(), Fault> {
         loop {
             let mut event = self.next_event(&mut stream).await?;
+            if self.logged.borrow_mut().take_if(|(_, at)| at.elapsed() > QUIET_TIME).is_some() {
+                log(&format!("{}: requests no longer fail", self.subject(link.agent)));
+            }
             let is_gap = event.kind == WatchKind::Gap;
             event.key.take_if(|key| !self.selection.covers(key));
             self.shared.update(|state, now| state.on_event(self.role, event, now));
@@ -292,7 +299,26 @@ impl<'a> Side<'a> {
 
     /// Names the agent of `link` in a fault.
     pub(super) fn blame(&self, link: &Link, fault: Fault) -> Fault {
-        fault.about(&self.subject(link.agent), self.is_local())
+        self.explain(link.agent, fault)
+    }
+
+    /// Names an agent in a fault, and words the client's text for a mirror.
+    fn explain(&self, agent: usize, mut fault: Fault) -> Fault {
+        let name = self.agents[agent].name();
+        let text = &fault.failure.text;
+        let mut text = text
+            .strip_prefix(&format!("{name}: "))
+            .unwrap_or(text)
+            .replace(OUTCOME_UNKNOWN, "the connection is silent")
+            .replace(AGENT_STOPPED, "its stream has ended");
+        if !self.is_local() {
+            text = text
+                .replace(TOKEN_OPTIONS, "--remote-token-file")
+                .replace(CA_OPTIONS, "--remote-ca-file")
+                .replace(AGENT_TOO_OLD, "the agent is too old for this mirror: upgrade it");
+        }
+        fault.failure.text = format!("{}: {text}", self.subject(agent));
+        fault
     }
 
     fn subject(&self, agent: usize) -> String {
@@ -301,7 +327,8 @@ impl<'a> Side<'a> {
 
     /// Logs a failure, unless it is the same as the last one.
     pub(super) fn log_failure(&self, failure: &Failure) {
-        if self.logged.replace(failure.text.clone()) != failure.text {
+        let last = self.logged.replace(Some((failure.text.clone(), Instant::now())));
+        if last.is_none_or(|(text, _)| text != failure.text) {
             log(&format!("{}; retrying", failure.text));
         }
     }

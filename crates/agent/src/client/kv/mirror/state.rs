@@ -81,6 +81,8 @@ impl State {
         self.last_frames[role as usize] = now;
         if std::mem::replace(&mut self.positions[role], start).after.is_none() {
             self.passes.on_missed_changes(now);
+            // The agent may have restarted with a higher limit.
+            self.due.on_room();
         }
     }
 
@@ -152,7 +154,8 @@ impl State {
         let is_busy = self.passes.is_busy()
             || self.due.has_untried()
             || (self.is_forced && !self.due.are_all_refused());
-        let tally = self.tally.take_if(|_| !is_busy).ok_or(None)?;
+        let mut tally = self.tally.take_if(|_| !is_busy).ok_or(None)?;
+        tally.failed = self.due.failed().count();
         self.differences = (tally.ahead.count(), tally.extra.count());
         if tally.differences() > 0 {
             self.passes.on_differences();

@@ -89,7 +89,7 @@ pub(super) async fn copy(
     };
     let keys: Vec<_> = outcomes.into_iter().map(describe).collect();
     audit.has_changed(keys.iter().any(Outcome::is_stored));
-    Ok(Json(Copied { keys, detail }))
+    Ok(Json(Copied { replica, keys, detail }))
 }
 
 fn describe(outcome: Result<CopyOutcome, Refused>) -> Outcome {
