@@ -89,9 +89,14 @@ impl Clock {
     }
 
     /// Records a remote timestamp. Returns `false` if it is over a century ahead, which could
-    /// exhaust the timestamp range.
-    pub(crate) fn observe(&mut self, timestamp: Hlc, writer: PeerId) -> bool {
-        let known = self.latest.wall().0.max(self.wall.0);
+    /// exhaust the timestamp range. `replaced` is that of the key's previous entry, if any.
+    pub(crate) fn observe(
+        &mut self,
+        timestamp: Hlc,
+        writer: PeerId,
+        replaced: Option<Hlc>,
+    ) -> bool {
+        let known = self.latest.max(replaced.unwrap_or_default()).wall().0.max(self.wall.0);
         let mut latest = self.latest;
         if latest.witness(timestamp, self.wall).is_err() {
             return false;
@@ -152,8 +157,8 @@ mod tests {
     #[test]
     fn follows_small_skew_only() {
         let mut clock = clock();
-        assert!(clock.observe(Hlc::at(Wall(NOW + 300)), PeerId(2)));
-        assert!(clock.observe(Hlc::at(Wall(NOW + YEAR)), PeerId(3)));
+        assert!(clock.observe(Hlc::at(Wall(NOW + 300)), PeerId(2), None));
+        assert!(clock.observe(Hlc::at(Wall(NOW + YEAR)), PeerId(3), None));
         assert_eq!(clock.next(Hlc(0)).wall(), Wall(NOW + 300));
         assert_eq!(clock.fast_writer(), Some((PeerId(3), YEAR)));
     }
@@ -162,7 +167,7 @@ mod tests {
     fn a_copy_from_the_future_casts_no_doubt_on_the_clock() {
         let mut clock = clock();
         let future = crate::Version { at: Hlc::at(Wall(NOW + YEAR)), by: PeerId(3) };
-        assert!(clock.observe(future.at, CopyOrigin::of_cluster(1).offered(future).by));
+        assert!(clock.observe(future.at, CopyOrigin::of_cluster(1).offered(future).by, None));
         assert_eq!((clock.fast_writer(), clock.is_behind()), (None, false));
     }
 

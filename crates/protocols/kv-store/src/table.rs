@@ -465,10 +465,12 @@ impl Table {
         {
             return false;
         }
-        let growth = entry.cost().saturating_sub(self.entry(id.key).map_or(0, Entry::cost));
+        let old = self.entry(id.key);
+        let replaced = old.map(|old| old.version().at);
+        let growth = entry.cost().saturating_sub(old.map_or(0, Entry::cost));
         let overflows = growth > 0 && self.bytes + growth > self.replication_limit;
         self.overflowed |= overflows;
-        if overflows || !self.clock.observe(id.at, id.by) {
+        if overflows || !self.clock.observe(id.at, id.by, replaced) {
             self.refused += 1;
             return false;
         }

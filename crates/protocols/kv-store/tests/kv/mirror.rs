@@ -9,7 +9,7 @@ use bruit_proto::{Duration, PeerId, Wall};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn offer(at: Hlc, value: Option<&str>) -> KeyState<'_> {
+pub(crate) fn offer(at: Hlc, value: Option<&str>) -> KeyState<'_> {
     let version = CopyOrigin::of_cluster(77).offered(Version { at, by: PeerId(1 << 40) });
     KeyState { version, value: value.map(str::as_bytes), ttl: None, keep: None }
 }
@@ -18,7 +18,12 @@ fn now(cluster: &mut Cluster, ahead: Duration) -> Hlc {
     cluster.h.turn(1, |_, cx| Hlc::at(Wall(cx.wall.0 + ahead.as_millis() as u64)))
 }
 
-fn copy(cluster: &mut Cluster, i: u32, key: &str, offer: KeyState) -> Result<CopyOutcome, Refused> {
+pub(crate) fn copy(
+    cluster: &mut Cluster,
+    i: u32,
+    key: &str,
+    offer: KeyState,
+) -> Result<CopyOutcome, Refused> {
     cluster.h.turn(i, |kv, cx| kv.copy(cx, &[(key, offer)], false)).unwrap().outcomes.remove(0)
 }
 
@@ -55,6 +60,19 @@ fn two_replicas_undo_an_edit_with_different_versions() {
     }
     let [first, second] = [1, 2].map(|i| version(&cluster, i, "k"));
     assert!(first != second && first > edit && second > edit);
+}
+
+#[test]
+fn an_edit_of_a_copy_from_the_future_is_no_sign_of_a_fast_clock() {
+    let mut cluster = Cluster::new(2, 6, 0);
+    let future = offer(now(&mut cluster, HOUR), Some("copy"));
+    copy(&mut cluster, 1, "k", future).unwrap();
+    for i in [1, 2] {
+        cluster.h.run(millis(1000));
+        cluster.put(i, "k", "edit");
+    }
+    cluster.h.run(millis(1000));
+    assert_eq!([1, 2].map(|i| cluster.h.site(i).table().fast_clock()), [None; 2]);
 }
 
 #[test]
