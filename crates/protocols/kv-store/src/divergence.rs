@@ -108,6 +108,13 @@ impl Evidence<'_> {
         })
     }
 
+    /// Returns `true` if a live replica of `source` is protected against `horizon`.
+    pub(crate) fn has_protected_peer(&self, source: Source, horizon: Hlc) -> bool {
+        self.peers.values().any(|known| {
+            known.source() == source && known.progress.stance.protected_until > horizon.wall()
+        })
+    }
+
     /// Returns `true` if this replica, or a live one of its generation, is protected. A new member
     /// of a running cluster depends on the latter.
     fn is_protected(&self, horizon: Hlc) -> bool {

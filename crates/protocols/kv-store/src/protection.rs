@@ -4,6 +4,10 @@
 //! deletes up to that horizon. If a purged copy lacks one of its older keys, that copy must have
 //! been cut off. Such a replica is *protected*: it drops nothing, and [diverges](crate::divergence).
 //!
+//! A [mirror's copy](crate::mirror) can arrive long after its timestamp, so a purger that was in
+//! sync may still lack it. If the purged side is protected too, such a value is therefore dropped,
+//! and the mirror restores it.
+//!
 //! Only the probed replica's prompt answer counts as a comparison. The checksums of a busy store are
 //! never equal, and any other message may have waited in a buffer through a suspend.
 

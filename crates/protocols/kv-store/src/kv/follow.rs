@@ -191,7 +191,10 @@ impl Kv {
         let wall = self.follower.donor_time(cx.now).unwrap_or(cx.wall);
         let (mut doomed, rest) = self.table_mut().scan_doomed(span);
         doomed.retain(|key| !self.table_mut().restamp(*key, wall));
-        if let Some(&key) = doomed.first() {
+        self.defer_copies(cx.now, source, &mut doomed);
+        if let Some(&key) = doomed.first()
+            && !self.follower.is_dropping_copies()
+        {
             let has_heard_members = self.has_heard_members(cx.now, self.follower.started());
             let target = self.table().target_generation();
             match self.divergence(cx.now).decide(target, has_heard_members) {
@@ -209,6 +212,23 @@ impl Kv {
             self.table_mut().drop_value(key);
         }
         self.on_scanned(rest);
+    }
+
+    /// Leaves the doomed copies to a second scan, if they are [no reason](crate::protection) to
+    /// refuse `source`. A replica that refuses it for another key thus keeps them.
+    fn defer_copies(&mut self, now: Time, source: Source, doomed: &mut Vec<KeyHash>) {
+        let horizon = self.table().target_generation().horizon();
+        if self.follower.is_dropping_copies()
+            || !self.divergence(now).has_protected_peer(source, horizon)
+            || mutant("late copy makes replicas diverge")
+        {
+            return;
+        }
+        let count = doomed.len();
+        doomed.retain(|key| !self.table().is_copy(*key));
+        if doomed.len() < count {
+            self.follower.defer_copies();
+        }
     }
 
     /// Keeps a scan at the pace of the disk, so that writes do not queue behind it.

@@ -3,7 +3,7 @@
 //! 1. **Survey** the settled donors. A replica that the purger has checked, and that still has the
 //!    same old values, continues at the commit.
 //! 2. **Copy** the data of one, and note the keys that it has.
-//! 3. **Drop** the old values of other keys, and save each as lost.
+//! 3. **Drop** the old values of other keys, and save each as lost. A mirror's copies come last.
 //! 4. **Commit** the generation.
 //! 5. **Sweep** the old tombstones, except those that the donor still needs.
 //! 6. **Settle**, and offer the generation to others.
@@ -38,6 +38,16 @@ pub(super) struct Follower {
     needs_review: bool,
     /// No copy or scan step starts before this time.
     not_before: Time,
+    copies: DoomedCopies,
+}
+
+/// The state of the copies from a mirror that the first scan for old values has passed over.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum DoomedCopies {
+    #[default]
+    None,
+    Deferred,
+    Dropping,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -169,9 +179,24 @@ impl Follower {
         }
     }
 
+    /// Requests a second scan for old values, in which the replica can no longer refuse.
+    pub(super) fn defer_copies(&mut self) {
+        self.copies = DoomedCopies::Deferred;
+    }
+
+    pub(super) fn is_dropping_copies(&self) -> bool {
+        self.copies == DoomedCopies::Dropping
+    }
+
     /// Takes the part of a span that a step of a scan has left.
     pub(super) fn on_scanned(&mut self, rest: Option<Span>) {
         self.phase = Some(match self.phase {
+            Some(Phase::Drop(source, _))
+                if rest.is_none() && self.copies == DoomedCopies::Deferred =>
+            {
+                self.copies = DoomedCopies::Dropping;
+                Phase::Drop(source, Span::ALL)
+            }
             Some(Phase::Drop(source, _)) => {
                 rest.map_or(Phase::Commit { has_copied: true }, |rest| Phase::Drop(source, rest))
             }

@@ -3,7 +3,7 @@
 use super::{Entry, Table, tombstone};
 use crate::item::{KeyVersion, key_version};
 use crate::key_hash::KeyHash;
-use crate::mirror::KeyState;
+use crate::mirror::{CopyOrigin, KeyState};
 use crate::row::{Lifetime, NEVER, Row};
 use bruit_proto::Duration;
 
@@ -18,6 +18,10 @@ impl Table {
             ttl: entry.row().and(entry.until()).map(remaining),
             keep: (entry.horizon() != NEVER).then(|| remaining(entry.horizon())),
         })
+    }
+
+    pub(crate) fn is_copy(&self, hash: KeyHash) -> bool {
+        self.version_of(hash).is_some_and(|version| CopyOrigin::of_writer(version.by).is_some())
     }
 
     /// Applies a copy that supersedes the key's entry. Returns its version and its log position.

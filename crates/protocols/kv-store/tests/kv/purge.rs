@@ -1,5 +1,6 @@
 //! Purges, and the replicas that miss them.
 
+mod copies;
 mod cost;
 mod divergence;
 
