@@ -474,6 +474,7 @@ impl Table {
             self.refused += 1;
             return false;
         }
+        self.on_arrival(id);
         self.save_overwritten(id.key, &entry);
         self.replace(id.key, entry);
         true

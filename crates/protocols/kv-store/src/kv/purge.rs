@@ -164,6 +164,9 @@ impl Kv {
             return Some(due);
         }
         let mut purger = self.purger.take()?;
+        if self.table_mut().take_old_arrival(purger.plan().generation.horizon()) {
+            purger.restart_checks(cx.now);
+        }
         let action = purger.run_round(cx.now, self.purge_evidence(cx, &purger.plan().generation));
         let Plan { generation, spared, .. } = purger.plan();
         let awaited = &purger.status().waiting_for;

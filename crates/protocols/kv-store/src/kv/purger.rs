@@ -6,6 +6,8 @@
 //!
 //! A replica knows only that it was surveyed, not whether it matched. So if one is left out before
 //! it has matched, the checks start again under another id, which that replica has never seen.
+//! They also start again if a mirror's copy arrives from below the horizon. It may be the delete of
+//! a value that a replica still had when it matched.
 
 use crate::compare::{RangeChecksums, Ranges};
 use crate::generation::{Generation, Source};
@@ -148,6 +150,15 @@ impl Purger {
         action
     }
 
+    /// Discards the results of the checks, if they are running.
+    pub(super) fn restart_checks(&mut self, now: Time) {
+        if self.status.stage == PurgeStage::Checking && self.checksums.is_some() {
+            self.plan.generation.renew_id();
+            self.matched.clear();
+            self.deadline = now + CHECK_TIMEOUT;
+        }
+    }
+
     fn has_matched(&self, peer: PeerId) -> bool {
         self.matched.get(&peer).is_some_and(|ranges| ranges.is_all())
     }
@@ -161,14 +172,10 @@ impl Purger {
         }
         let is_left_out =
             |peer: &PeerId| !self.has_matched(*peer) && !evidence.replicas.contains(peer);
-        let must_restart =
-            self.checksums.is_some() && self.status.waiting_for.iter().any(is_left_out);
-        self.status.replicas = evidence.replicas.len();
-        if must_restart {
-            self.plan.generation.renew_id();
-            self.matched.clear();
-            self.deadline = now + CHECK_TIMEOUT;
+        if self.status.waiting_for.iter().any(is_left_out) {
+            self.restart_checks(now);
         }
+        self.status.replicas = evidence.replicas.len();
         let is_pending = |peer: &PeerId| !self.has_matched(*peer);
         self.status.waiting_for = evidence.replicas.iter().copied().filter(is_pending).collect();
         // What the node knows of its members is current from the second round.

@@ -8,6 +8,7 @@ use crate::compare::RangeChecksums;
 use crate::generation::{Generation, PURGE_WRITER, Refusal, StoredGeneration};
 use crate::item::{Item, KeyVersion, key_version};
 use crate::key_hash::KeyHash;
+use crate::mirror::CopyOrigin;
 use crate::row::{Lifetime, NEVER};
 use crate::version::Version;
 use bruit_data_structures::{Hlc, Ledger, Order, Span};
@@ -28,6 +29,8 @@ pub(super) struct Horizon {
     transition: Option<Transition>,
     /// Whether the message that is being handled belongs to the transfer of the transition.
     is_receiving_copy: bool,
+    /// The lowest timestamp of the mirror's copies that have arrived since a purger last asked.
+    oldest_arrival: Option<Hlc>,
 }
 
 /// A move to another generation.
@@ -114,6 +117,19 @@ impl Table {
             }
         }
         checksums
+    }
+
+    /// Records that a peer's item has been stored.
+    pub(super) fn on_arrival(&mut self, version: KeyVersion) {
+        if CopyOrigin::of_writer(version.by).is_some() {
+            let oldest = self.horizon.oldest_arrival.get_or_insert(version.at);
+            *oldest = version.at.min(*oldest);
+        }
+    }
+
+    /// Returns whether a mirror's copy up to `horizon` has arrived since the last call.
+    pub(crate) fn take_old_arrival(&mut self, horizon: Hlc) -> bool {
+        self.horizon.oldest_arrival.take().is_some_and(|at| at <= horizon)
     }
 
     /// Adds the id of the generation to an outgoing item, if it is old.
@@ -377,7 +393,7 @@ impl Table {
             }
         });
         self.horizon =
-            Horizon { generation, is_partial, is_sweeping, transition, is_receiving_copy: false };
+            Horizon { generation, is_partial, is_sweeping, transition, ..Horizon::default() };
     }
 }
 

@@ -72,3 +72,21 @@ fn a_replica_that_diverges_keeps_its_copies() {
         assert_eq!(cluster.h.site(1).diverged_peers().count(), 1);
     }
 }
+
+#[test]
+fn a_copied_delete_is_not_purged_before_all_replicas_have_it() {
+    let (mut cluster, at) = protected_replicas();
+    cluster.h.cut(2, 3);
+    cluster.h.cut(3, 2);
+    // The survey is on its way. The third replica matches, and then misses the delete.
+    start(&mut cluster, 1, options());
+    copy(&mut cluster, 2, "b", offer(at, None)).unwrap();
+    cluster.h.run(millis(50));
+    isolate_third(&mut cluster);
+    assert_eq!(keys(&cluster, 3), ["a", "b"]);
+    cluster.h.run(millis(2000));
+    cluster.h.heal();
+    assert_eq!(outcome(&mut cluster, 1), PurgeStage::Done);
+    assert_settles_with(&mut cluster, 3, &["a"]);
+    assert_eq!(lost(&cluster, 3), [""; 0]);
+}
