@@ -102,7 +102,7 @@ impl Clock {
             return false;
         }
         // A copy from another cluster says nothing about the clocks of this one.
-        if CopyOrigin::of_writer(writer).is_some() {
+        if CopyOrigin::of_writer(writer).is_some() && !mutant("copy counts as a fast clock") {
             return true;
         }
         self.latest = latest;

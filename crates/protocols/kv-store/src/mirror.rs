@@ -144,7 +144,8 @@ pub(crate) fn decide(offer: KeyState, stored: Option<KeyState>, here: Destinatio
     // 1. An echo of this cluster's own write replaces only an earlier copy.
     let is_echo = origin == here.origin && !(is_copy && is_later);
     // 2. An exact copy yields to no earlier version of its origin.
-    let is_superseded = is_exact && is_same_origin && !is_later;
+    let is_superseded =
+        is_exact && is_same_origin && !is_later && !mutant("earlier offer replaces an exact copy");
     if (is_echo || is_superseded) && !here.is_forced {
         // A value that has expired on one side keeps its version.
         let is_same_write = stored_version.is_some_and(|it| it.at == offer.version.at);

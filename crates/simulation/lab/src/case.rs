@@ -1,6 +1,10 @@
 //! Test cases for the simulator. A case fully determines one run. It is generated from a seed, and
 //! can be saved as JSON, replayed and shrunk.
 
+mod offer;
+
+pub use offer::Offer;
+
 use bruit_sim::{Bandwidth, Delay, Links, PathFault, PathMtu};
 use bruit_stacks::Spread;
 use serde::{Deserialize, Serialize};
@@ -21,7 +25,7 @@ pub(crate) const MAX_PACKETS_PER_S: u64 = 200;
 pub const MAX_TIMELY_SERVICE_US: u64 = 1_000_000 / MAX_PACKETS_PER_S;
 
 /// A simulation scenario: cluster parameters, a script of timed actions and a seed.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[doc(alias = "scenario")]
 pub struct Case {
     /// The seed of all random number generators in the run.
@@ -329,6 +333,8 @@ pub enum Act {
         #[serde(default, skip_serializing_if = "is_default")]
         disks: u32,
     },
+    /// Offers a host the copy of a key from another cluster, as a mirror does.
+    Copy(Offer),
     /// Makes the disk of a host reject writes, or accept them again.
     Disk {
         /// The host.
@@ -546,6 +552,7 @@ impl Act {
             | Act::Request { node, .. }
             | Act::Sum { node, .. }
             | Act::Write { node, .. }
+            | Act::Copy(Offer { node, .. })
             | Act::Disk { node, .. }
             | Act::Flip { node, .. }
             | Act::Purge { node, .. }

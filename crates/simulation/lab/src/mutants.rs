@@ -8,8 +8,8 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, L1, M2, M3, M5, M6, M9, O1, P1, Q1, Q2,
-    R2, R3, S1, T1, T2, T3, V1, V2,
+    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, K10, K11, L1, M2, M3, M5, M6, M9, O1,
+    P1, Q1, Q2, R2, R3, S1, T1, T2, T3, V1, V2,
 };
 use bruit_sim::{Links, runner};
 
@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 55] = [
+pub const ALL: [Mutant; 60] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "replaced entry keeps its size", expected_invariants: &[P1] },
     Mutant { name: "endpoint miscounts its size", expected_invariants: &[P1] },
@@ -87,6 +87,11 @@ pub const ALL: [Mutant; 55] = [
     Mutant { name: "changing instance is not listed", expected_invariants: &[V1] },
     Mutant { name: "removed instance stays listed", expected_invariants: &[V2] },
     Mutant { name: "zone waits for a stuck fetcher", expected_invariants: &[T3] },
+    Mutant { name: "copy below the horizon", expected_invariants: &[K11, K8] },
+    Mutant { name: "copy ignores a purge under way", expected_invariants: &[K11, K8] },
+    Mutant { name: "late copy makes replicas diverge", expected_invariants: &[K11] },
+    Mutant { name: "earlier offer replaces an exact copy", expected_invariants: &[K10] },
+    Mutant { name: "copy counts as a fast clock", expected_invariants: &[K10] },
 ];
 
 /// The cases for mutants that random cases rarely expose. Each names its mutant.
@@ -275,6 +280,7 @@ fn test_mutant(mutant: Mutant, options: &Options) -> Outcome {
         D5 | S1 => quick_restarts,
         T1 | T2 => wrong_mtu,
         K7 | K8 => purges,
+        K10 | K11 => swarm::generate_mirrored,
         O1 => swarm::generate_partial,
         R2 => swarm::generate_ring,
         _ => swarm::generate,

@@ -2,12 +2,15 @@
 //! is enabled in half of the cases, with a random intensity, so that one fault cannot always mask a
 //! bug that another would expose.
 
+mod copies;
 mod database;
 mod mtu;
 mod purges;
 mod services;
 mod sites;
 mod slow_links;
+
+pub use copies::generate_mirrored;
 
 use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
 use bruit_proto::Rng;
@@ -115,6 +118,10 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "purges");
     if kv && may_purge && generator.coin() {
         generator.purges(&links);
+        generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "copies");
+        if generator.coin() {
+            generator.copies(STARTUP_MS, FAULT_PHASE_MS);
+        }
     }
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "path mtu");
     if generator.rng.below(8) == 0 {

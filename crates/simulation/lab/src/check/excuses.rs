@@ -38,6 +38,9 @@ pub(super) enum Excuse {
     Discarded,
     /// A merge keeps the value of one database for a key that the other has purged.
     Merged,
+    /// A replica that was left out of a purge has a client's value, whose delete a mirror delivered
+    /// with a timestamp below the horizon.
+    LateDelete,
     /// A fault has hindered repair within the last two minutes.
     HinderedRepair,
     /// The only peer of a node crashed before a prompt ack could end the slowdown of an overload.
@@ -64,6 +67,7 @@ impl Excuse {
             Excuse::AcceptedCopy => "accepted-copy",
             Excuse::Discarded => "discarded",
             Excuse::Merged => "merged",
+            Excuse::LateDelete => "late-delete",
             Excuse::HinderedRepair => "hindered-repair",
             Excuse::Slowdown => "slowdown",
         }

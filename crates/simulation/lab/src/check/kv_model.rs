@@ -5,7 +5,9 @@ use super::events::Process;
 use super::excuses::{Excuse, Excuses};
 use super::violation::Invariant;
 use bruit_data_structures::Set;
-use bruit_kv::{Accepted, Durability, KeyHash, Kv, Mutation, PURGE_WRITER, Row, Table, Version};
+use bruit_kv::{
+    Accepted, CopyOrigin, Durability, KeyHash, Kv, Mutation, PURGE_WRITER, Row, Table, Version,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -112,6 +114,31 @@ impl KvModel {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Records a copy that a node has stored. Other nodes may store the same version, but only with
+    /// the same value (K5), or with its tombstone once it has expired.
+    pub(super) fn copied(
+        &mut self,
+        by: Process,
+        at: Duration,
+        mut copy: Mutation,
+        (accepted, database): (Accepted, u64),
+    ) -> CheckResult {
+        let stamp = accepted.stamp;
+        if let Some(known) = self.versions.get(&copy.key).and_then(|it| it.get(&stamp)) {
+            if known.value != copy.value && !(known.has_ttl && copy.value.is_none()) {
+                return Err((Invariant::K5, format!("{stamp:?} of {} has two values", copy.key)));
+            }
+            copy.value.clone_from(&known.value);
+        }
+        self.issuers.remove(&stamp);
+        self.accepted(by, at, &[copy], (accepted, database), true)
+    }
+
+    /// Returns whether `version` of `key`, or a later one, is a copy.
+    pub(super) fn is_copied_since(&self, key: &str, version: Version) -> bool {
+        self.versions[key].range(version..).any(|(it, _)| CopyOrigin::of_writer(it.by).is_some())
     }
 
     /// Returns the latest version of `key` that any node has written.

@@ -1,6 +1,6 @@
 //! The purges of a run, and what each may remove. Cases and fleets share these rules.
 
-use bruit_kv::{Generation, Kv, LossCause, PURGE_WRITER, SyncState, Version};
+use bruit_kv::{CopyOrigin, Generation, Kv, LossCause, PURGE_WRITER, SyncState, Version};
 use bruit_proto::Time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,8 @@ pub(crate) struct Protection {
     started: Option<Time>,
     /// The first and the last match of the current series.
     matches: Option<(Time, Time)>,
-    /// The values without a TTL at the last check, and the checksum of the table then.
+    /// The values without a TTL at the last check, and the checksum of the table then. A mirror's
+    /// copies are left out, because they may have arrived after the checks of a purge.
     held: BTreeSet<(String, Version)>,
     checksum: u64,
 }
@@ -90,6 +91,7 @@ impl Protection {
             }
         }
         let rows = table.scan("", None).filter(|row| table.remaining_ttl(row).is_none());
+        let rows = rows.filter(|row| CopyOrigin::of_writer(row.version().by).is_none());
         self.held = rows.map(|row| (row.key().to_owned(), row.version())).collect();
         Ok(())
     }

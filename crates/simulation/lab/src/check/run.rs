@@ -3,6 +3,7 @@
 
 mod bounds;
 mod clients;
+mod copies;
 mod invariants;
 mod overlay;
 mod progress;
@@ -414,6 +415,7 @@ impl<'a> Run<'a> {
                 }
             }
             Act::Write { node, .. } if self.can_act(*node) => self.write(act),
+            Act::Copy(offer) if self.can_act(offer.node) => self.copy(offer)?,
             Act::Purge { node, older_than_ms, force } => {
                 self.purge(*node, *older_than_ms, *force)?
             }
@@ -429,6 +431,7 @@ impl<'a> Run<'a> {
                 self.clients.disk_damaged(*node);
             }
             Act::Write { .. }
+            | Act::Copy(_)
             | Act::Kill { .. }
             | Act::Pause { .. }
             | Act::Tag { .. }

@@ -59,6 +59,9 @@ invariants! {
          the node reports it as lost; new writes are above the horizon",
     K9: "reads continue during and after a purge; after the faults, all purges have ended and all \
          members are in one generation",
+    K10: "a mirror's offer never replaces an exact copy of its origin that is at least as late, \
+         and no copy is reported as a fast clock",
+    K11: "copies alone make no replicas diverge, and a purge without faults drops no value",
     L1: "the accusers of a suspicion are distinct members, and the suspect is not among them",
     N1: "starting a node never destroys data: it creates no second database, an established \
          database keeps its values, and what a merge discards is saved",

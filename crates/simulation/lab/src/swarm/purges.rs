@@ -140,7 +140,7 @@ impl Generator {
         }
     }
 
-    fn restart(&mut self, at: u64, node: u32, downtime_ms: u64) {
+    pub(super) fn restart(&mut self, at: u64, node: u32, downtime_ms: u64) {
         let unplug = self.coin();
         self.push(at, Act::Kill { node, unplug });
         self.push(at + downtime_ms, Act::Start { node, wipe: false, moved: false });

@@ -10,6 +10,7 @@ mod bytes;
 mod case;
 mod check;
 mod compare;
+mod copies;
 mod crossover;
 #[path = "../../../../bruit/tests/bruit/effort.rs"]
 mod effort;

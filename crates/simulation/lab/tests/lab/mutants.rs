@@ -90,6 +90,22 @@ fn wrong_reports_of_stalled_repair_are_caught() {
 }
 
 #[test]
+fn harmful_copies_are_caught() {
+    use bruit_lab::check::Invariant::{K8, K10, K11};
+    for (mutant, expected) in [
+        ("copy below the horizon", &[K8, K11][..]),
+        ("copy ignores a purge under way", &[K8, K11]),
+        ("late copy makes replicas diverge", &[K11]),
+        ("earlier offer replaces an exact copy", &[K10]),
+        ("copy counts as a fast clock", &[K10]),
+    ] {
+        let case = |seed| Case { mutant: mutant.into(), ..swarm::generate_mirrored(seed) };
+        let violation = (0..100).find_map(|seed| verify(&case(seed)).violation).expect(mutant);
+        assert!(expected.contains(&violation.invariant), "{mutant}: {violation}");
+    }
+}
+
+#[test]
 fn unsafe_purges_are_caught() {
     use bruit_lab::check::Invariant::{K7, K8};
     let violated = |mutant: &str| {

@@ -233,6 +233,7 @@ impl Run<'_> {
             self.views[i as usize].check(now, generation, swim, &self.self_reports, self.tombstone);
         result.map_err(|(invariant, message)| self.violation(invariant, Some(i), message))?;
         self.check_catalog(i)?;
+        self.check_copies(i)?;
         self.poll_watcher(i)
     }
 

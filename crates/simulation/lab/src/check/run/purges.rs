@@ -23,6 +23,8 @@ pub(super) struct Purges {
     filled_at: BTreeMap<u64, Duration>,
     /// The hosts whose process has been readable during or after a purge.
     serving: BTreeSet<u32>,
+    /// Whether any replicas have diverged so far.
+    has_diverged: bool,
     protection: BTreeMap<u32, purge_log::Protection>,
     /// The last state of each replica that was written to the replay log.
     logged: BTreeMap<u32, String>,
@@ -87,6 +89,13 @@ impl Run<'_> {
                     self.marks.insert(marks::PURGE_FORKED);
                 }
             }
+        }
+        if !self.purges.has_diverged
+            && let Some((node, _)) =
+                replicas.iter().find(|(_, kv)| kv.diverged_peers().next().is_some())
+        {
+            self.purges.has_diverged = true;
+            self.check_divergence(*node)?;
         }
         for (node, kv) in replicas {
             if !kv.state().is_readable() {
