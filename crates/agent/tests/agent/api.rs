@@ -152,7 +152,7 @@ fn every_response_matches_openapi() {
     let offer =
         |key| serde_json::json!({ "key": key, "version": "1-8000000000000000", "value": "" });
     machine.wait_until_ready(&["a"]);
-    let cluster = machine.json(&["kv", "status"])["id"].take();
+    let cluster = machine.json(&["kv", "status", "--agent", "a"])["id"].take();
     let copies = serde_json::json!({ "cluster": cluster, "keys": [offer("copy"), offer("")] });
     let copies = copies.to_string();
     let requests = [

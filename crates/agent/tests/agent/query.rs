@@ -409,7 +409,7 @@ fn agent_without_the_route_is_reported_as_older() {
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         let (stream, _) = listener.accept().unwrap();
-        let problem = r#"{"code":"no-such-route","detail":"no route matches this path"}"#;
+        let problem = r#"{"type":"urn:bruit:problem:no-such-route","code":"no-such-route"}"#;
         for _end_of_head in
             BufReader::new(&stream).lines().map_while(Result::ok).filter(String::is_empty)
         {

@@ -259,7 +259,8 @@ fn permanent_errors_fail_with_their_usual_exit_code() {
     assert_exit(&run(&machine, "wait --timeout 0s"), 2);
     finish(start(&machine, &format!("--key {}", "k".repeat(1025))), 2);
     finish(start(&machine, "--agent ftp://127.0.0.1:1"), 2);
-    let denying = mock(vec![(403, json!({ "code": "forbidden", "detail": "denied" }))]);
+    let denying =
+        mock(vec![(403, json!({ "type": "urn:bruit:problem:denied", "code": "denied" }))]);
     finish(start(&machine, &format!("--agent {denying}")), 4);
     // With partial membership there is no key-value store. An earlier unmet condition does not
     // delay the error.
