@@ -64,7 +64,7 @@ fn an_interrupted_comparison_continues_after_a_kill() {
     let mut sites = Sites::new();
     sites.fill("a", "p/", 6000, &"x".repeat(VALUE_BYTES));
     let uplink = sites.uplink(Direction::Pull).clone();
-    uplink.fail_after(Some(4000 * VALUE_BYTES));
+    uplink.fail_after(Some(5000 * VALUE_BYTES));
     let mirror = sites.mirror(Direction::Pull);
     wait::until("the link is down", || uplink.is_down());
     sites.until_logged("retrying", 1);
@@ -72,7 +72,7 @@ fn an_interrupted_comparison_continues_after_a_kill() {
     // The restart ends any write that the mirror had begun.
     sites.start("b", &[]);
     let copied = sites.keys("b").len();
-    assert!((500..6000).contains(&copied), "{copied}");
+    assert!((1000..6000).contains(&copied), "{copied}");
     sites.put("a", "p/00000", "new");
     uplink.fail_after(None);
     let _mirror = sites.mirror(Direction::Pull);
