@@ -10,7 +10,7 @@
 //!            length varint | CRC32C 4 | message | message | ...
 //!            (at most 256 KiB a frame)
 //! encrypted: Noise NNpsk0: flags and key id 1 | handshake, then records of [frames] AES-256-GCM
-//! message:   [length, from tag 48 on] | tag 1 | payload, as documented in the protocol's crate
+//! message:   [length, from tag 44 on] | tag 1 | payload, as documented in the protocol's crate
 //! ```
 //!
 //! Numbers in the diagram are sizes in bytes, and integers are big-endian. Every CRC32C

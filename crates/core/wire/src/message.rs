@@ -2,9 +2,8 @@ use crate::frames::MAX_FRAME;
 use bruit_proto::{Malformed, Reader, Wire, put_varint, varint_size};
 
 /// The first tag whose messages are prefixed with their length. Lower tags belong to membership and
-/// events, which every node can decode without a prefix. An idle cluster sends little else, so it
-/// pays no overhead.
-pub const FIRST_LENGTH_PREFIXED_TAG: u8 = 48;
+/// events, and every release decodes them without a prefix. An idle cluster sends little else.
+pub const FIRST_LENGTH_PREFIXED_TAG: u8 = 44;
 
 /// The flag that marks the first byte of a length prefix. The byte also holds the low six bits of
 /// the length.

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 /// Configuration of the [`Events`](crate::Events) protocol.
 ///
-/// Settings may differ between nodes, but window sizes should match: each event that only the
-/// larger window still holds causes a digest mismatch, which costs a repair session.
+/// Settings may differ between nodes, but window sizes should match: a node that lacks an event
+/// gives it up once any peer has evicted it.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Maximum payload size that [`event`](crate::Events::event) accepts, in bytes. Defaults to
     /// 512, like Serf's `UserEventSizeLimit`, and must not exceed [`UserEvent::MAX_PAYLOAD`].
     /// Larger events from peers are still relayed and delivered.
     pub payload: usize,
-    /// Maximum number of events stored for deduplication and repair. Defaults to the upper limit,
-    /// [`Config::MAX_WINDOW`] (4,096).
+    /// Maximum number of events stored for repair, apart from a backlog of as many again. Defaults
+    /// to the upper limit, [`Config::MAX_WINDOW`] (4,096).
     ///
     /// An event that is evicted before it reaches a node is lost to that node, so the window limits
     /// the sustainable event rate. See [`Events::throttle_delay`](crate::Events::throttle_delay).
@@ -69,8 +69,7 @@ pub enum BadConfig {
 }
 
 impl Config {
-    /// Upper limit of [`window`](Config::window). Every node accepts the fingerprints of this many
-    /// events in one list.
+    /// Upper limit of [`window`](Config::window).
     pub const MAX_WINDOW: usize = 4_096;
     /// Upper limit of [`window_bytes`](Config::window_bytes): 4 MiB, or about 4,096 events of the
     /// maximum size.

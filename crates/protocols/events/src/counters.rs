@@ -11,8 +11,8 @@ pub struct Counters {
     pub delivered: u64,
     /// Received copies of events that were already in the window.
     pub duplicates: u64,
-    /// Received copies below the floor of the window: old duplicates, or events that arrived too
-    /// late.
+    /// Received copies of events that have left the window of this node or of a peer: old
+    /// duplicates, or events that arrived too late.
     pub old: u64,
     /// Copies rejected because their Lamport time was too far ahead.
     pub too_far: u64,

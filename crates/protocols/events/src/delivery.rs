@@ -3,8 +3,10 @@
 use crate::events::{Event, Events, Timer};
 use crate::id::Stamp;
 use crate::message::Message;
-use crate::order::{Order, Released};
-use crate::store::{Arrival, StoredEvent};
+use crate::order::{Order, Released, predecessors};
+use crate::rows::stamp_key;
+use crate::run::Run;
+use crate::store::StoredEvent;
 use crate::user_event::{Delivered, UserEvent};
 use bruit_proto::{Context, Duration, PeerId, Time, mutant};
 use std::collections::BTreeMap;
@@ -72,9 +74,7 @@ impl Events {
         if mutant("events delivered in the order of arrival") {
             return self.on_released(cx, Released { stored, is_late: false });
         }
-        // The events that are replayed after a restart leave no gap, because an earlier process has
-        // received them.
-        let has_replays = self.has_marks() && self.was_member_before();
+        let has_replays = self.has_marks() && self.joining.is_returning();
         if has_replays {
             self.delivery.order.expect_replays(cx.now);
         }
@@ -85,7 +85,18 @@ impl Events {
         if cx.peers.is_empty() {
             self.delivery.order.on_complete(self.me);
         }
+        if is_alone && self.is_alone(cx) {
+            self.delivery.order.on_caught_up();
+        }
         self.release(cx);
+    }
+
+    /// Queues a local event from the disk, as part of the backlog that follows a restart.
+    pub(crate) fn deliver_later(&mut self, cx: &mut Context<'_, Self>, stored: StoredEvent) {
+        if stored.is_due || self.has_marks() {
+            self.delivery.order.push(stored, false);
+            self.wake_at(cx, cx.now);
+        }
     }
 
     /// Handles the finding that a peer has nothing more to send. `matching` is that peer if it has
@@ -111,10 +122,10 @@ impl Events {
     /// Delivers the events that need not wait, and schedules the next look at the others.
     fn release(&mut self, cx: &mut Context<'_, Self>) {
         let is_under_load = self.batch.is_under_load(cx.now);
-        self.delivery.order.skip_to(self.store.floor().map_or(0, |floor| floor.ltime));
+        self.delivery.order.skip_to(self.store.ledger.gone_until());
         self.delivery.order.expire(cx.now, 2 * self.config.window);
         for _ in 0..MAX_RELEASED {
-            let Some(released) = self.delivery.order.pop(cx.now, is_under_load) else {
+            let Some(released) = self.delivery.order.pop(&self.store.ledger, is_under_load) else {
                 return self.await_missing(cx);
             };
             self.on_released(cx, released);
@@ -144,6 +155,9 @@ impl Events {
         self.delivery.armed = None;
         self.advance_sessions(cx);
         self.expire_deferral(cx);
+        self.advance_join(cx);
+        self.advance_acceptance(cx);
+        self.count_absent(cx);
         if self.delivery.order.is_empty() {
             return;
         }
@@ -166,7 +180,7 @@ impl Events {
         let origin =
             Some(first.id.origin).filter(|origin| *origin != self.me && cx.peers.contains(*origin));
         let Some(peer) = origin.or_else(|| cx.pick_one(&|_| false)) else { return };
-        for id in self.delivery.order.predecessors(first).take(MAX_REQUESTS) {
+        for id in predecessors(first, &self.store.ledger).take(MAX_REQUESTS) {
             cx.send(peer, Message::EventRequest { id });
         }
         self.counters.checked += 1;
@@ -175,30 +189,33 @@ impl Events {
 
     /// An event is recorded only now, so that a restart fetches those that were still waiting.
     fn on_released(&mut self, cx: &mut Context<'_, Self>, Released { stored, is_late }: Released) {
-        let StoredEvent { event, arrival, sent_to_member, .. } = &stored;
-        let is_new = *sent_to_member && self.record_received(cx, &stored);
-        if !self.matches_filter(event) {
+        let stamp = stored.event.stamp;
+        if !self.store.ledger.done().contains(&stamp) {
+            self.store.ledger.finish(Run::single(stamp));
+            if self.persistence.is_some() && !mutant("event delivered before it is recorded") {
+                cx.write_ahead(stamp_key(&stamp));
+            }
+            self.save(cx);
+        }
+        if !self.matches_filter(&stored.event) {
             return;
         }
-        if is_new {
+        if stored.is_due {
             self.counters.delivered += 1;
-            self.emit(cx, event, *arrival, is_late.then_some(Mark::Late));
+            self.emit(cx, &stored, is_late.then_some(Mark::Late));
+            self.cover_delivery(cx, &stored.event);
         } else if self.delivery.has_marks {
-            self.emit(cx, event, *arrival, Some(Mark::Replayed { age: stored.age(cx.now) }));
-        }
-        if *sent_to_member {
-            self.cover_delivery(cx, event);
+            self.emit(cx, &stored, Some(Mark::Replayed { age: stored.age(cx.now) }));
         }
     }
 
     pub(crate) fn emit(
         &mut self,
         cx: &mut Context<'_, Self>,
-        event: &UserEvent,
-        arrival: Arrival,
+        stored: &StoredEvent,
         mark: Option<Mark>,
     ) {
-        let UserEvent { stamp, name, payload, .. } = event;
+        let UserEvent { stamp, name, payload, .. } = &*stored.event;
         if let Some(mark) = mark {
             let marks = &mut self.delivery.marks;
             if marks.len() >= 2 * self.config.window.max(MAX_RELEASED) {
@@ -212,8 +229,9 @@ impl Events {
             ltime: stamp.ltime,
             name: name.clone(),
             payload: payload.clone(),
-            via: arrival.via,
-            hop: arrival.hop,
+            via: stored.arrival.via,
+            hop: stored.arrival.hops(),
+            age: stored.age(cx.now),
         }));
     }
 }

@@ -6,30 +6,32 @@
 //! 3. It forwards a new event (`relay`), by default to its two neighbours on the ring of ids and to
 //!    two random peers. It then piggybacks the event on other packets, up to a number of copies
 //!    that grows with log n (`fill_packet`).
-//! 4. Packets also carry a digest of the stored events. Two nodes whose digests differ exchange the
+//! 4. Packets also carry a digest of the events that their sender has. Two nodes whose digests differ exchange the
 //!    missing events (`on_digest` in `gap_detection.rs`).
 //!
 //! This file also has the protocol's state and its [`Protocol`] implementation.
 
 use crate::batch::Batch;
-use crate::broadcast::Search;
 use crate::config::Config;
 use crate::confirmation::Confirmation;
 use crate::counters::Counters;
 use crate::coverage_tracker::CoverageTracker;
+use crate::deferred::Deferred;
 use crate::delivery::Delivery;
 use crate::id::{EventId, Stamp};
-use crate::loss_detection::LossDetection;
+use crate::joining::Joining;
+use crate::legacy::{Legacy, LegacyMessage};
 use crate::message::{Message, Trace};
 use crate::neighbour_check::NeighbourCheck;
-use crate::order::SERIAL_ALIGNMENT;
 use crate::persistence::Persistence;
 use crate::progress::Progress;
 use crate::retransmission::Missing;
+use crate::run::SERIAL_ALIGNMENT;
 use crate::session::{self, RepairSessions};
 use crate::spread::{Relay, Spread};
 use crate::store::{Arrival, Store, StoredEvent, Transport};
 use crate::user_event::{Delivered, UserEvent, Wait};
+use crate::window::Section;
 use bruit_data_structures::{Lamport, Seen};
 use bruit_proto::{
     Change, Context, Duration, Origin, Outlet, PeerId, PersistError, Protocol, Receipt, Room,
@@ -43,12 +45,12 @@ use std::sync::Arc;
 pub enum Timer {
     /// Checks that the ring neighbours have the latest events, after a period without new ones.
     Check,
-    /// The earliest deadline of the repair sessions, of the events that wait for their
-    /// predecessors, and of those that wait for the clock.
+    /// The earliest of the other deadlines, such as those of the events that wait for their
+    /// predecessors or for the clock.
     Deadline,
     /// Sends the batch of events that were held back under load.
     Batch,
-    /// Persists the stamps of received events.
+    /// Persists the pending changes, or finds that the disk hangs.
     Persist,
     /// Sends the coverage reports that are due.
     Report,
@@ -99,10 +101,7 @@ pub struct Events {
     pub(crate) clock: Lamport,
     /// The serial of the latest local event.
     pub(crate) serial: u32,
-    /// The start of this process's membership: when its first peer came up, or else its start.
-    /// Older events are not delivered.
-    pub(crate) member_since: Time,
-    had_peers: bool,
+    pub(crate) joining: Joining,
     /// The time at which the latest new event was added.
     pub(crate) last_new_event: Option<Time>,
     /// Consecutive digest mismatches that events in flight do not explain.
@@ -115,16 +114,12 @@ pub struct Events {
     pub(crate) neighbour_check: NeighbourCheck,
     /// Whether the local clock is synced with the cluster's.
     pub(crate) joined: bool,
-    /// Local events that wait for the clock to be synced.
-    pub(crate) deferred: Vec<UserEvent>,
-    /// When the deferred events are published without a synced clock.
-    pub(crate) deferred_until: Option<Time>,
-    pub(crate) search: Search,
+    pub(crate) deferred: Deferred,
     pub(crate) confirmation: Confirmation,
     /// Whether any digest has matched since the last outbound session. If so, a current mismatch
     /// has a new cause.
     pub(crate) matched_since_session: bool,
-    pub(crate) loss_detection: LossDetection,
+    pub(crate) legacy: Legacy,
     pub(crate) sessions: RepairSessions,
     pub(crate) progress: Progress,
     pub(crate) persistence: Option<Box<Persistence>>,
@@ -156,20 +151,17 @@ impl Events {
             counters: Counters::default(),
             clock: Lamport::default(),
             serial: ((mix(session) >> 32) as u32).wrapping_mul(SERIAL_ALIGNMENT),
-            member_since: Time::ZERO,
-            had_peers: false,
+            joining: Joining::default(),
             last_new_event: None,
             mismatches: 0,
             mismatch_since: None,
             mismatch_peer: None,
             neighbour_check: NeighbourCheck::default(),
             joined: false,
-            deferred: Vec::new(),
-            deferred_until: None,
-            search: Search::None,
+            deferred: Deferred::default(),
             confirmation: Confirmation::default(),
             matched_since_session: false,
-            loss_detection: LossDetection::default(),
+            legacy: Legacy::default(),
             sessions: session::sessions(me, &config),
             progress: Progress::default(),
             persistence: None,
@@ -223,7 +215,7 @@ impl Events {
     /// peers evicted before it could receive them. With persistence, this includes events sent
     /// while the node was restarting.
     pub fn missed(&self) -> u64 {
-        self.store.losses.count()
+        self.store.ledger.missed()
     }
 
     /// Returns how long the caller should wait before it [publishes](Events::event) another event,
@@ -244,58 +236,74 @@ impl Events {
         arrival: Arrival,
         transport: Transport,
     ) -> Seen {
-        let is_after_join = arrival.age <= cx.now.since(self.member_since);
-        let is_recent = self.config.replay || is_after_join;
-        let sent_to_member =
-            is_recent || self.was_sent_while_down(&event.stamp, arrival.age, cx.wall);
-        let stored =
-            StoredEvent { event: event.clone(), arrival, received_at: cx.now, sent_to_member };
-        let seen = self.store.insert(stored.clone());
+        let seen = self.store.seen(&event.stamp);
         match seen {
-            Seen::Old => {
-                self.counters.old += 1;
-                if sent_to_member {
-                    self.on_late_event(cx, event.stamp, arrival.age);
-                }
-            }
+            Seen::Old => self.counters.old += 1,
             Seen::Again => {
                 self.counters.duplicates += 1;
                 self.batch.on_duplicate(&event.stamp, arrival.via);
                 self.spread.on_duplicate(event.stamp, arrival.via, cx.peers.cluster_size());
                 self.update_infective(cx);
                 if mutant("event delivered twice") {
-                    self.emit(cx, &event, arrival, None);
+                    let stored = StoredEvent { event, arrival, received_at: cx.now, is_due: true };
+                    self.emit(cx, &stored, None);
                 }
             }
-            Seen::New => {
-                self.counters.news += 1;
-                self.counters.overheard += u64::from(transport == Transport::Group);
-                self.last_new_event = Some(cx.now);
-                self.mismatches = 0;
-                if !sent_to_member {
-                    self.record_received(cx, &stored);
-                }
-                self.track_coverage(cx, &event, arrival);
-                self.deliver_in_order(cx, stored, is_after_join);
-                self.record_losses(cx);
-                self.infective.insert(event.stamp);
-                if is_recent
-                    && arrival.age < self.max_gossip_age()
-                    && !mutant("event never relayed")
-                {
-                    if transport != Transport::Repair {
-                        self.relay(cx, event.stamp, transport);
-                    } else if arrival.via.is_some()
-                        && self.is_batching(cx.now)
-                        && self.batch.has_room_for_repair()
-                    {
-                        self.add_to_batch(cx, event.stamp, arrival.via);
-                    }
-                }
-                self.update_infective(cx);
-            }
+            Seen::New => self.on_new_event(cx, event, arrival, transport),
         }
         seen
+    }
+
+    fn on_new_event(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        event: Arc<UserEvent>,
+        arrival: Arrival,
+        transport: Transport,
+    ) {
+        let stamp = event.stamp;
+        let is_local = transport == Transport::Local;
+        let is_due = is_local || self.is_due(&stamp, arrival, cx.now);
+        let is_recent = arrival.age <= self.joining.duration(cx.now);
+        self.counters.news += 1;
+        self.counters.overheard += u64::from(transport == Transport::Group);
+        self.last_new_event = Some(cx.now);
+        self.mismatches = 0;
+        self.legacy.on_stored(stamp, event.size());
+        self.track_coverage(cx, &event, arrival);
+        let stored = StoredEvent { event, arrival, received_at: cx.now, is_due };
+        let section = if is_due { Section::Arrived } else { Section::Earlier };
+        self.store.insert(stored.clone(), section, is_local && !self.is_alone(cx));
+        self.infective.insert(stamp);
+        self.deliver_in_order(cx, stored, is_recent);
+        self.shrink(cx, 0);
+        self.save(cx);
+        if (is_recent || self.config.replay)
+            && arrival.age < self.max_gossip_age()
+            && !mutant("event never relayed")
+        {
+            if transport != Transport::Repair {
+                self.relay(cx, stamp, transport);
+            } else if arrival.via.is_some()
+                && self.is_batching(cx.now)
+                && self.batch.has_room_for_repair()
+            {
+                self.add_to_batch(cx, stamp, arrival.via);
+            }
+        }
+        self.update_infective(cx);
+    }
+
+    /// Brings the store within its limits, with at least this horizon.
+    pub(crate) fn shrink(&mut self, cx: &mut Context<'_, Self>, horizon: u64) {
+        let evicted = self.store.shrink(horizon);
+        for stamp in &evicted {
+            if stamp.id.origin == self.me {
+                self.delete_event(stamp.id);
+            }
+            self.stop_spreading(cx, stamp);
+        }
+        self.legacy.on_gone(evicted.into_iter());
     }
 
     /// Returns the age at which an event is left to repair sessions. A backlog in datagrams would
@@ -310,7 +318,6 @@ impl Events {
     /// An event that arrived by IP multicast has probably reached the other nodes too. It is not
     /// forwarded, and checking one neighbour is enough to find the nodes that missed it.
     fn relay(&mut self, cx: &mut Context<'_, Self>, stamp: Stamp, transport: Transport) {
-        // The event may have been evicted on insertion, if the sender has a larger window.
         let Some(stored) = self.store.get(&stamp) else { return };
         if stored.should_multicast(transport) {
             cx.send_group(stored.message(cx.now));
@@ -369,11 +376,18 @@ impl Events {
         });
         // The digest goes last, so that the receiver has stored the events above before it compares
         // digests.
-        let _ = room.offer(Message::Digest { digest: self.store.digest() });
+        let is_joining = !self.has_starting_point();
+        if room.offer(Message::Digest { digest: self.store.digest_for(to), is_joining }).is_ok()
+            && let Some(digest) = self.legacy.digest_for(to)
+        {
+            let _ = room.offer(digest);
+        }
         self.update_infective(cx);
     }
 
     fn on_datagram(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
+        let peers = cx.peers;
+        let member = || from.peer.filter(|peer| *peer != self.me && peers.is_member(*peer));
         match message {
             Message::Event { age, hop, event } => {
                 if self.clock.witness(event.stamp.ltime).is_err() {
@@ -386,19 +400,20 @@ impl Events {
                 self.receive_event(cx, event, Arrival { age, via: from.peer, hop }, transport);
                 self.mark_joined(cx);
             }
-            Message::Digest { digest } => {
-                if let Some(peer) =
-                    from.peer.filter(|peer| *peer != self.me && cx.peers.is_member(*peer))
-                {
-                    self.on_digest(cx, peer, digest);
+            Message::Digest { digest, is_joining } => {
+                if let Some(peer) = member() {
+                    self.on_digest(cx, peer, digest, !is_joining);
+                }
+            }
+            Message::Legacy(LegacyMessage::Digest(digest)) => {
+                if let Some(peer) = member() {
+                    self.on_legacy_digest(cx, peer, digest);
                 }
             }
             // The reply needs no body, because the digest is piggybacked on every packet.
-            Message::DigestRequest => match from.peer {
-                Some(peer) if peer != self.me && cx.peers.is_member(peer) => {
-                    cx.send(peer, Message::DigestReply)
-                }
-                _ => cx.reject(from, "event delivery check from a node that is not a member"),
+            Message::DigestRequest => match member() {
+                Some(peer) => cx.send(peer, Message::DigestReply),
+                None => cx.reject(from, "event delivery check from a node that is not a member"),
             },
             Message::DigestReply => {}
             Message::Report(report) => self.on_report(cx, from, report),
@@ -417,8 +432,13 @@ impl Protocol for Events {
     type Event = Event;
 
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        self.begin_membership(cx);
-        self.had_peers = !cx.peers.is_empty();
+        self.joining.on_start(cx.now, self.has_starting_point());
+        self.store.ledger.on_start(cx.now);
+        if !cx.peers.is_empty() {
+            self.begin_membership(cx, cx.now);
+        }
+        self.restore_events(cx);
+        self.await_clock(cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
@@ -433,22 +453,23 @@ impl Protocol for Events {
             Timer::Check => self.check_neighbours(cx),
             Timer::Deadline => self.on_wake(cx),
             Timer::Batch => self.send_batch(cx),
-            Timer::Persist => self.flush(cx),
+            Timer::Persist => self.on_persist_timer(cx),
             Timer::Report => self.send_reports(cx),
         }
     }
 
-    /// Records the start of membership when the first peer comes up.
     fn on_peer(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, change: Change) {
-        self.loss_detection.forget_peer(peer);
+        if matches!(change, Change::Down | Change::Left) {
+            self.legacy.forget_peer(peer);
+        }
         // A bad path makes a peer flap, or leave a partial view, so such a difference is left to
         // expire.
         if change == Change::Left && !cx.peers.is_member(peer) {
             self.progress.stalls.close(peer);
         }
-        if change == Change::Up && !std::mem::replace(&mut self.had_peers, true) {
-            self.begin_membership(cx);
-            self.record_first_peer(cx);
+        if change == Change::Up {
+            self.begin_membership(cx, cx.now);
+            self.advance_acceptance(cx);
         }
     }
 

@@ -24,11 +24,34 @@ const MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
 const LOSSY_MISMATCH_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Events {
-    /// Handles a peer's digest. A mismatch is expected while events are in flight. If it persists,
-    /// one side is missing an event.
-    pub(crate) fn on_digest(&mut self, cx: &mut Context<'_, Self>, peer: PeerId, digest: u32) {
+    pub(crate) fn on_digest(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        digest: u32,
+        has_starting_point: bool,
+    ) {
+        self.legacy.on_current_digest(peer, cx.now);
+        self.on_heard(cx, has_starting_point);
+        let matches = digest == self.store.digest_for(self.me);
+        if matches && has_starting_point {
+            self.start_from(cx, Vec::new());
+        }
+        self.on_comparison(cx, peer, matches, has_starting_point);
+    }
+
+    /// Handles the comparison with a peer's digest. A mismatch is expected while events are in
+    /// flight. If it persists, one side is missing an event.
+    pub(crate) fn on_comparison(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        matches: bool,
+        has_starting_point: bool,
+    ) {
+        self.confirmation.on_digest(peer);
         let quiet = self.last_new_event.is_none_or(|at| cx.now.since(at) >= self.config.quiet);
-        if digest == self.store.digest() || mutant("digest compares equal always") {
+        if matches || mutant("digest compares equal always") {
             self.progress.stalls.close(peer);
             self.recheck_difference(cx);
             self.mismatches = 0;
@@ -40,9 +63,8 @@ impl Events {
                 self.mismatch_peer = None;
             }
             self.matched_since_session = true;
-            self.confirmation.on_matching_digest();
+            self.confirm(cx, u64::MAX);
             self.on_caught_up(cx, Some(peer));
-            self.detect_losses(cx);
             if self.neighbour_check.confirm(cx.peers, self.me, peer) {
                 cx.cancel(Timer::Check);
                 self.update_infective(cx);
@@ -53,7 +75,8 @@ impl Events {
         self.note_mismatch(cx.now, peer);
         self.recheck_difference(cx);
         self.mismatch_since.get_or_insert(cx.now);
-        let persists = self.mismatch_persists(cx.now);
+        let persists =
+            self.mismatch_persists(cx.now) || (has_starting_point && !self.has_starting_point());
         if !quiet && !persists {
             return;
         }

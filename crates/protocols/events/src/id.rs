@@ -72,15 +72,9 @@ impl Stamp {
         (is_successor && self.id.origin == earlier.id.origin).then_some(serials)
     }
 
-    /// Returns the 64-bit hash that represents the event in digests.
+    /// Returns a 64-bit hash of the stamp.
     pub fn hash(&self) -> u64 {
         mix(self.id.origin.0 ^ mix(self.ltime ^ mix(u64::from(self.id.serial))))
-    }
-
-    /// Returns the 32-bit fingerprint that represents the event in a repair session. Each session
-    /// uses a new `salt`, so that collisions do not repeat.
-    pub fn fingerprint(&self, salt: u32) -> u32 {
-        (mix(self.hash() ^ u64::from(salt)) >> 32) as u32
     }
 }
 

@@ -24,8 +24,7 @@ pub enum InfectionState {
         /// The number of copies left to send, if the dissemination strategy can predict it.
         left: Option<u32>,
     },
-    /// The node has stopped disseminating the event, and stores it only for deduplication and
-    /// repair.
+    /// The node has stopped disseminating the event, and stores it only for repair.
     Removed,
 }
 
@@ -55,7 +54,7 @@ impl Events {
             age: stored.age(now),
             held: now.since(stored.received_at),
             via: stored.arrival.via,
-            hop: stored.arrival.hop,
+            hop: stored.arrival.hops(),
             standing: self.infection_state_of(&stored.event.stamp, peers),
         })
     }
@@ -77,20 +76,26 @@ impl Events {
     /// Returns the number of events that peers have advertised in active repair sessions and that
     /// have not arrived yet.
     pub fn lacking(&self) -> usize {
-        self.sessions.iter().map(|session| session.state.lacking.len()).sum()
+        self.sessions.iter().map(|session| session.state.lacking as usize).max().unwrap_or(0)
+    }
+
+    /// Moves an event from infective to removed, whatever is left to send.
+    pub(crate) fn stop_spreading(&mut self, cx: &mut Context<'_, Self>, stamp: &Stamp) {
+        if self.infective.remove(stamp) {
+            self.spread.forget(stamp);
+            cx.notify(Event::Quiet(stamp.id));
+        }
     }
 
     /// Moves events from infective to removed, and emits [`Event::Quiet`] for each.
     ///
-    /// An event is removed when its dissemination and the neighbour check have both finished. An
-    /// evicted event is removed immediately, and so is the oldest one beyond [`MAX_INFECTIVE`].
+    /// An event is removed when its dissemination and the neighbour check have both finished. The
+    /// oldest one beyond [`MAX_INFECTIVE`] is removed immediately.
     pub(crate) fn update_infective(&mut self, cx: &mut Context<'_, Self>) {
-        while let Some(stamp) = self.infective.first().copied()
-            && (Some(stamp) <= self.store.floor() || self.infective.len() > MAX_INFECTIVE)
+        while self.infective.len() > MAX_INFECTIVE
+            && let Some(stamp) = self.infective.first().copied()
         {
-            self.infective.pop_first();
-            self.spread.forget(&stamp);
-            cx.notify(Event::Quiet(stamp.id));
+            self.stop_spreading(cx, &stamp);
         }
         if self.infective.is_empty() || self.neighbour_check.is_open() {
             return;

@@ -15,31 +15,29 @@
 //!   Message::Digest, on every packet:
 //!     match             nothing to do
 //!     first mismatch    push the newest events to the peer, in one datagram
-//!     second mismatch   repair session: Hello, Reply, Want, and events in both directions
+//!     second mismatch   repair session: runs, requests and events, in both directions
 //! ```
 //!
 //! # Design
 //!
-//! * **Storage.** The [`Store`] is a window of the events with the highest stamps, bounded by count
-//!   and by size. Its *floor* is the highest evicted stamp. Its contents do not depend on the order
-//!   of arrival ([`bruit_data_structures::DedupWindow`]), so nodes that received the same events have the same
-//!   digest, and a lasting mismatch always justifies a repair. Nothing expires by time.
-//! * **Deduplication.** An event is not delivered again if its [`Stamp`] is in the window or below
-//!   the floor. A stamp is (Lamport time, origin, serial). Serials start at a random value in each
-//!   process, so a restarted origin does not reuse a stamp even if its clock was reset.
+//! * **Ledger.** A [`Stamp`] is (Lamport time, origin, serial). Each process numbers its events
+//!   consecutively from a random serial, so a [`Run`] stands for any number of them. Sets of runs
+//!   record which events a node has, knows of and has delivered. They detect duplicates, give the
+//!   digest, and show exactly what was missed.
+//! * **Window.** The [`Store`] also caches the events that arrived last, bounded by count and by
+//!   size, to repair other nodes. Nothing expires by time.
 //! * **Order.** The events of one origin are delivered in the order in which it sent them, and a
 //!   backlog in Lamport order. An event waits for earlier ones for at most [`MAX_ORDER_WAIT`]. One
 //!   that arrives after that is [marked](Events::mark) as late.
 //! * **Joining.** Each copy carries the event's age, and a node delivers only events sent after it
-//!   became a member. A new node therefore stores older events, and serves them for repair, without
-//!   delivering them, while a node that was partitioned delivers the events that it missed.
+//!   asked to join. It stores older events, and serves them for repair, without delivering them.
 //!   [`Config::replay`] delivers the older events too.
 //! * **Local events** are stamped only once the node has the cluster's clock, and never while it is
-//!   [searching](Events::set_searching). [`Events::confirmed_time`] shows which of them another
-//!   node has.
+//!   [searching](Events::set_searching). They are [accepted](Events::accepted) once they are on its
+//!   disk, and stay in its window until [another node has them](Events::confirmed_time).
 //! * **Restarts.** With persistence, an event's stamp is written before the event is delivered.
-//!   After a restart, the node restores its stamps and clock, and delivers the events sent while it
-//!   was down, provided that its peers still store them.
+//!   After a restart, the node restores its ledger and its own events, and delivers the events sent
+//!   while it was down, provided that some node still stores them.
 //! * **Dissemination.** [`Relay`] is the built-in gossip, and [`Events::carried`] delegates to a
 //!   separate protocol instead. Digests and neighbour checks repair gaps in either case.
 //! * **Load.** Above 250 events per second, [`Relay`]'s events are collected for 6 ms and forwarded
@@ -66,15 +64,16 @@ mod confirmation;
 mod counters;
 mod coverage;
 mod coverage_tracker;
+mod deferred;
 mod delivery;
-mod difference;
 mod events;
+mod exchange;
 mod gap_detection;
 mod id;
 mod infection;
+mod joining;
 mod ledger;
-mod loss_detection;
-mod losses;
+mod legacy;
 mod message;
 mod neighbour_check;
 mod notation;
@@ -83,12 +82,15 @@ mod persistence;
 mod progress;
 mod rate;
 mod retransmission;
+mod rows;
+mod run;
 mod session;
 mod spread;
 mod store;
+mod table;
 mod trace;
 mod user_event;
-mod want_list;
+mod window;
 mod wire;
 
 pub use bruit_data_structures::{BadFilter, Filter};
@@ -100,10 +102,12 @@ pub use delivery::Mark;
 pub use events::{Event, Events, Timer};
 pub use id::{EventId, ParseEventIdError, Stamp};
 pub use infection::{Infection, InfectionState};
-pub use message::{Answer, Have, Hello, Message, Reply, Report, Trace};
+pub use legacy::{Hello, LedgerEntry, LegacyMessage, Reply, WantList};
+pub use message::{Answer, Have, Message, Report, Trace};
 pub use order::MAX_ORDER_WAIT;
 pub use rate::MaxRate;
+pub use run::Run;
 pub use spread::Relay;
 pub use store::Store;
+pub use table::{Buckets, List, Standing, Step};
 pub use user_event::{Delivered, Refused, UserEvent, Wait};
-pub use want_list::{LedgerEntry, WantList};

@@ -1,8 +1,9 @@
 //! The messages of the protocol. `wire.rs` defines their encoding.
 
-use crate::id::{EventId, Stamp};
+use crate::id::EventId;
+use crate::legacy::LegacyMessage;
+use crate::table::Step;
 use crate::user_event::UserEvent;
-use crate::want_list::WantList;
 use bruit_proto::PeerId;
 use std::sync::Arc;
 
@@ -13,15 +14,18 @@ pub enum Message {
     Event {
         /// The age of the event when this copy was sent, in milliseconds.
         age: u32,
-        /// The number of hops from the origin to the receiver, saturating at 255.
+        /// The number of hops from the origin to the receiver, saturating at 255. It starts at 255
+        /// if the origin has read the event from its disk, so that a wall clock has given its age.
         hop: u8,
         /// The event.
         event: Arc<UserEvent>,
     },
-    /// The digest of the sender's window, piggybacked on every packet that has space for it.
+    /// The digest of the sender's events, piggybacked on every packet that has space for it.
     Digest {
-        /// The digest.
+        /// The digest, of 24 bits.
         digest: u32,
+        /// Whether the sender has no starting point yet.
+        is_joining: bool,
     },
     /// A request for a ring neighbour's digest. The sender's digest is piggybacked on the same
     /// packet.
@@ -29,14 +33,10 @@ pub enum Message {
     /// The response to [`DigestRequest`](Message::DigestRequest). The requested digest is
     /// piggybacked on the same packet.
     DigestReply,
-    /// The first message of a repair session.
-    Hello(Hello),
-    /// The response to [`Hello`](Message::Hello). It is followed by the recent events that the
-    /// initiator lacks.
-    Reply(Reply),
-    /// The older events that the initiator lacks. After this message, the initiator sends only
-    /// events.
-    Want(WantList),
+    /// A step of a repair session.
+    Sync(Step),
+    /// A digest or a step for a peer of release 0.8.0.
+    Legacy(LegacyMessage),
     /// Refuses a repair session because too many are active.
     Busy,
     /// A coverage report for the sender's subtree.
@@ -124,40 +124,4 @@ pub struct Trace {
     pub hop: u8,
     /// The time since the node received the event, in milliseconds.
     pub held: u32,
-}
-
-/// The first message of a repair session.
-///
-/// Differences are usually among the recent events, so those are listed individually and the rest
-/// are covered by one digest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Hello {
-    /// The sender's Lamport clock.
-    pub clock: u64,
-    /// The floor of the sender's window. The sender discards events at or below this stamp.
-    pub floor: Option<Stamp>,
-    /// The salt of all fingerprints in this session.
-    pub salt: u32,
-    /// The Lamport time at which the recent events start.
-    pub since: u64,
-    /// The fingerprints of the sender's recent events, newest first.
-    pub recent: Vec<u32>,
-    /// Whether the sender's window exceeds [`Config::MAX_WINDOW`](crate::Config::MAX_WINDOW), which
-    /// allows the responder to list all its older events.
-    pub has_large_window: bool,
-    /// The digest of the sender's older events.
-    pub older: u32,
-}
-
-/// The response to a [`Hello`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Reply {
-    /// The sender's Lamport clock.
-    pub clock: u64,
-    /// The floor of the sender's window. The sender discards events at or below this stamp.
-    pub floor: Option<Stamp>,
-    /// The recent events that the sender lacks.
-    pub want: WantList,
-    /// The fingerprints of the sender's older events, if their digest differs from the initiator's.
-    pub rest: Option<Vec<u32>>,
 }

@@ -15,6 +15,8 @@
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
+use crate::ledger::{Ledger, Moment};
+use crate::run::{Run, Runs, SERIAL_ALIGNMENT};
 use crate::store::StoredEvent;
 use bruit_proto::{Duration, PeerId, Time};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -22,45 +24,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// The longest time for which an event waits for earlier ones. It allows for a repair session at
 /// 20 % packet loss.
 pub const MAX_ORDER_WAIT: Duration = Duration::from_secs(3);
-/// The serials of a process start after a random multiple of this number, by which a receiver
-/// recognises its first events.
-pub(crate) const SERIAL_ALIGNMENT: u32 = 16_384;
 /// An event of an unknown process is taken for one of its first if its serial is at most this far
 /// from such a multiple: one burst.
 const MAX_INITIAL_SERIAL: u32 = 512;
 /// An event that is this old on arrival has missed its dissemination.
 const BACKLOG_AGE: Duration = Duration::from_secs(1);
-/// The number of processes of one origin whose last event is remembered.
-const MAX_PROCESSES: usize = 4;
-/// The number of origins whose last event is remembered, about 600 kB in total.
+/// The number of origins whose latest event is remembered, about 300 kB in total.
 const MAX_ORIGINS: usize = Config::MAX_WINDOW;
-
-/// The last event of a process that has left the queue.
-#[derive(Clone, Copy, Debug)]
-struct Last {
-    stamp: Stamp,
-    /// When it arrived, and its age then. `None` if an earlier process received it.
-    arrival: Option<(Time, Duration)>,
-    /// The last event up to this one that has left the queue again, after a restart.
-    replayed: Option<Stamp>,
-}
-
-impl Last {
-    fn is_of_same_process(&self, stamp: &Stamp) -> bool {
-        self.stamp == *stamp
-            || stamp.serials_since(&self.stamp).or(self.stamp.serials_since(stamp)).is_some()
-    }
-
-    /// Returns whether this event was sent after another one of the same origin. A process that has
-    /// lost its disk may start with a lower Lamport time than its predecessor, so ages decide
-    /// between processes.
-    fn is_after(&self, other: &StoredEvent, now: Time) -> bool {
-        if self.is_of_same_process(&other.event.stamp) {
-            return self.stamp > other.event.stamp;
-        }
-        self.arrival.is_some_and(|(at, age)| age + now.since(at) < other.age(now))
-    }
-}
 
 #[derive(Debug)]
 struct Waiting {
@@ -94,13 +64,16 @@ pub(crate) struct Order {
     deadlines: VecDeque<(Time, Stamp)>,
     /// The events up to this stamp wait no longer.
     expired_to: Option<Stamp>,
-    last: BTreeMap<PeerId, Vec<Last>>,
+    /// For each origin, the event that was sent last among those that have left the queue.
+    latest: BTreeMap<PeerId, (Moment, Stamp)>,
     /// No Lamport time up to this one is waited for.
     frontier: u64,
     /// The number of times that a peer has had nothing more to send.
     catch_ups: u64,
     /// The events that arrive before this time wait for the replays of their predecessors.
     replays_end: Option<Time>,
+    /// The events that have left the queue while replays are expected.
+    replayed: Runs,
 }
 
 impl Order {
@@ -120,11 +93,6 @@ impl Order {
     /// Returns when the longest wait ends.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.deadlines.front().map(|(at, _)| *at)
-    }
-
-    /// Records an event that an earlier process has received. Call this in ascending order.
-    pub(crate) fn restore(&mut self, stamp: Stamp) {
-        self.remember(Last { stamp, arrival: None, replayed: None });
     }
 
     /// Declares that the restored events are delivered again. Only the first call counts.
@@ -184,34 +152,9 @@ impl Order {
         }
     }
 
-    /// Returns the ids of the events that the process of `stamp` is known to have sent before it,
-    /// and that have not left the queue.
-    pub(crate) fn predecessors(&self, stamp: Stamp) -> impl Iterator<Item = EventId> + use<> {
-        let serials =
-            self.serials_since_last(&stamp).or(self.serials_since_start(&stamp)).unwrap_or(1);
-        (1..serials)
-            .rev()
-            .map(move |back| EventId { serial: stamp.id.serial.wrapping_sub(back), ..stamp.id })
-    }
-
-    fn serials_since_last(&self, stamp: &Stamp) -> Option<u32> {
-        self.last.get(&stamp.id.origin)?.iter().find_map(|last| stamp.serials_since(&last.stamp))
-    }
-
-    /// Returns the probable number of an event in its process, if no other event of that process is
-    /// known.
-    fn serials_since_start(&self, stamp: &Stamp) -> Option<u32> {
-        let is_known = self
-            .last
-            .get(&stamp.id.origin)
-            .is_some_and(|all| all.iter().any(|last| last.is_of_same_process(stamp)));
-        Some(stamp.id.serial % SERIAL_ALIGNMENT)
-            .filter(|number| !is_known && (1..=MAX_INITIAL_SERIAL).contains(number))
-    }
-
-    /// Takes the first event that need not wait.
-    pub(crate) fn pop(&mut self, now: Time, is_under_load: bool) -> Option<Released> {
-        let Some(stamp) = self.find_ready(is_under_load) else {
+    /// Takes the first event that need not wait. The caller records it as done.
+    pub(crate) fn pop(&mut self, ledger: &Ledger, is_under_load: bool) -> Option<Released> {
+        let Some(stamp) = self.find_ready(ledger, is_under_load) else {
             self.expired_to = None;
             return None;
         };
@@ -225,16 +168,16 @@ impl Order {
         if self.heads.is_empty() {
             self.deadlines.clear();
         }
-        let is_late = self
-            .last
-            .get(&stamp.id.origin)
-            .is_some_and(|all| all.iter().any(|last| last.is_after(&stored, now)));
-        let arrival = Some((stored.received_at, stored.arrival.age));
-        self.remember(Last { stamp, arrival, replayed: None });
+        if Some(stored.received_at) < self.replays_end {
+            self.replayed.insert(Run::single(stamp));
+        }
+        self.skip_to(stamp.ltime);
+        let is_overtaken = self.remember(&stored);
+        let is_late = is_overtaken || ledger.done().has_successor(&stamp);
         Some(Released { stored, is_late })
     }
 
-    fn find_ready(&self, is_under_load: bool) -> Option<Stamp> {
+    fn find_ready(&self, ledger: &Ledger, is_under_load: bool) -> Option<Stamp> {
         for stamp in &self.heads {
             if Some(*stamp) <= self.expired_to {
                 return Some(*stamp);
@@ -244,13 +187,13 @@ impl Order {
             let has_lower_times = stamp.ltime <= self.frontier.saturating_add(1);
             let stored = &queue.events[stamp].stored;
             let is_old = stored.arrival.age >= MAX_ORDER_WAIT;
-            let serials = self.serials_since_last(stamp);
+            let serials = serials_since_done(stamp, ledger);
             let lacks_predecessor = match serials {
-                _ if !is_old && self.awaits_replay(stored) => true,
+                _ if !is_old && self.awaits_replay(stored, ledger) => true,
                 Some(serials) => serials != 1,
                 // The first events of a process in a backlog have often left all windows. Those
                 // before a young event may still be on their way.
-                None => !is_old && self.serials_since_start(stamp) > Some(1),
+                None => !is_old && serials_since_start(stamp) > Some(1),
             };
             let ignores_times = is_under_load && catch_up.is_none() && serials.is_some();
             let has_no_gap = !lacks_predecessor && (has_lower_times || ignores_times);
@@ -272,44 +215,53 @@ impl Order {
     }
 
     /// Returns whether the predecessor of an event has left the queue only in an earlier process.
-    fn awaits_replay(&self, stored: &StoredEvent) -> bool {
-        let stamp = stored.event.stamp;
-        if Some(stored.received_at) >= self.replays_end || stamp.id.serial % SERIAL_ALIGNMENT == 1 {
-            return false;
-        }
-        self.last.get(&stamp.id.origin).into_iter().flatten().any(|last| {
-            last.arrival.is_none()
-                && last.is_of_same_process(&stamp)
-                && last.replayed.and_then(|replayed| stamp.serials_since(&replayed)) != Some(1)
-        })
+    fn awaits_replay(&self, stored: &StoredEvent, ledger: &Ledger) -> bool {
+        let stamp = &stored.event.stamp;
+        Some(stored.received_at) < self.replays_end
+            && ledger.done().has_predecessor(stamp)
+            && !ledger.gone().has_predecessor(stamp)
+            && !self.replayed.has_predecessor(stamp)
     }
 
-    fn remember(&mut self, new: Last) {
-        self.skip_to(new.stamp.ltime);
-        if self.last.len() >= MAX_ORIGINS && !self.last.contains_key(&new.stamp.id.origin) {
-            self.forget_older_half();
+    /// Records an event that leaves the queue, and returns whether a later one of its origin has
+    /// left before it. A process that has lost its disk may start with a lower Lamport time than
+    /// its predecessor, so ages decide between processes.
+    fn remember(&mut self, stored: &StoredEvent) -> bool {
+        let (sent, stamp) = (stored.sent(), stored.event.stamp);
+        if self.latest.len() >= MAX_ORIGINS && !self.latest.contains_key(&stamp.id.origin) {
+            let mut all: Vec<(Moment, Stamp)> = self.latest.values().copied().collect();
+            let median = *all.select_nth_unstable(MAX_ORIGINS / 2).1;
+            self.latest.retain(|_, latest| *latest > median);
         }
-        let processes = self.last.entry(new.stamp.id.origin).or_default();
-        match processes.iter_mut().find(|last| last.is_of_same_process(&new.stamp)) {
-            Some(last) if last.stamp < new.stamp => *last = new,
-            Some(last) => last.replayed = last.replayed.max(Some(new.stamp)),
-            None => {
-                // Forget the oldest process, not the first one seen. A backlog can bring many old
-                // processes after an event of the current one.
-                if processes.len() >= MAX_PROCESSES {
-                    processes.sort_by_key(|last| last.stamp);
-                    processes.remove(0);
-                }
-                processes.push(new);
-            }
+        let latest = self.latest.entry(stamp.id.origin).or_insert((sent, stamp));
+        let is_overtaken = latest.1.serials_since(&stamp).is_some()
+            || (stamp.serials_since(&latest.1).is_none() && latest.0 > sent);
+        if !is_overtaken {
+            *latest = (sent, stamp);
         }
+        is_overtaken
     }
+}
 
-    fn forget_older_half(&mut self) {
-        let newest = |processes: &[Last]| processes.iter().map(|last| last.stamp).max();
-        let mut stamps: Vec<Option<Stamp>> =
-            self.last.values().map(|processes| newest(processes)).collect();
-        let median = *stamps.select_nth_unstable(MAX_ORIGINS / 2).1;
-        self.last.retain(|_, processes| newest(processes) > median);
-    }
+/// Returns the ids of the events that the process of `stamp` is known to have sent before it, and
+/// that are not done.
+pub(crate) fn predecessors(stamp: Stamp, ledger: &Ledger) -> impl Iterator<Item = EventId> + use<> {
+    let serials = serials_since_done(&stamp, ledger).or(serials_since_start(&stamp)).unwrap_or(1);
+    (1..serials)
+        .rev()
+        .map(move |back| EventId { serial: stamp.id.serial.wrapping_sub(back), ..stamp.id })
+}
+
+/// Returns by how many serials an event follows the nearest one of its process that is done. An
+/// event that starts a block of serials is more likely to be the first of a process than to follow
+/// a long gap.
+fn serials_since_done(stamp: &Stamp, ledger: &Ledger) -> Option<u32> {
+    let starts_block = stamp.id.serial % SERIAL_ALIGNMENT == 1;
+    let serials = ledger.done().serials_before(stamp);
+    serials.filter(|serials| !starts_block || *serials <= MAX_INITIAL_SERIAL)
+}
+
+/// Returns the probable number of an event in a process of which no earlier event is known.
+fn serials_since_start(stamp: &Stamp) -> Option<u32> {
+    Some(stamp.id.serial % SERIAL_ALIGNMENT).filter(|it| (1..=MAX_INITIAL_SERIAL).contains(it))
 }

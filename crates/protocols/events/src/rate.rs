@@ -12,15 +12,15 @@ use std::collections::BinaryHeap;
 const MIN_RETENTION: Duration = Duration::from_secs(2);
 /// The event rate is measured over this fraction of the window and of [`MIN_RETENTION`]: 512 events
 /// in 250 ms by default.
-pub(crate) const RATE_DIVISOR: usize = 8;
+const RATE_DIVISOR: usize = 8;
 /// The mean encoded size of an event for which a window has room, in bytes.
 const BYTES_PER_EVENT: usize = 256;
 
 /// The number of events per second that a cluster sustains, from which the size of the window is
 /// derived.
 ///
-/// All nodes should use the same value, because windows converge to the smallest one in the
-/// cluster.
+/// All nodes should use the same value, because a node that lacks an event gives it up once any
+/// peer has evicted it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MaxRate(u32);
 
@@ -28,8 +28,7 @@ impl MaxRate {
     /// The default and lowest rate, 2,000 events per second. Its window is that of
     /// [`Config::default`].
     pub const DEFAULT: MaxRate = MaxRate(2_000);
-    /// The highest rate, 25,000 events per second. The fingerprints of its window take 200 KiB, and
-    /// must fit in one frame.
+    /// The highest rate, 25,000 events per second.
     pub const MAX: MaxRate = MaxRate(25_000);
 
     /// Validates a number of events per second.

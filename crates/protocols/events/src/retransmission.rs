@@ -31,7 +31,7 @@ impl Events {
     /// no longer be in flight.
     pub(crate) fn note_skipped_serials(&mut self, now: Time, id: EventId) {
         let Missing(missing) = &mut self.missing;
-        let Some(previous) = self.store.previous_serial(id) else { return };
+        let Some(previous) = self.store.window.previous_serial(id) else { return };
         let skipped = previous + 1..id.serial;
         if skipped.len() <= MAX_MISSING - missing.len() {
             for serial in skipped {

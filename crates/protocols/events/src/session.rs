@@ -1,15 +1,15 @@
-//! Repair sessions: anti-entropy with one peer over a stream. [`Difference`] describes the message
-//! flow.
+//! Repair sessions: anti-entropy with one peer over a stream. This file opens them, transfers their
+//! events and closes them. `exchange.rs` finds the events to transfer.
 
 use crate::config::Config;
-use crate::difference::Difference;
 use crate::events::Events;
+use crate::exchange::Exchange;
 use crate::id::Stamp;
-use crate::message::{Hello, Message, Reply};
+use crate::legacy::Difference;
+use crate::message::Message;
 use crate::progress::BACKLOG_AGE;
 use crate::store::{Arrival, Transport};
-use crate::want_list::WantList;
-use bruit_data_structures::{Limits, Seen, Sessions, StallCause};
+use bruit_data_structures::{Limits, Seen, Session, Sessions, StallCause};
 use bruit_proto::{
     Class, CloseReason, Context, Duration, Offer, Origin, PeerId, Room, StreamId, Time, Wire,
 };
@@ -21,9 +21,28 @@ const FRAME_SIZE: usize = 4 << 10;
 const MAX_TRANSFER_TIME: Duration = Duration::from_secs(300);
 /// Under live load, the newest event is younger than this.
 const LIVE_AGE: Duration = Duration::from_secs(1);
+/// More events than this are a backlog, unless new ones arrive at a high rate.
+const MAX_RECENT: u64 = 32;
 
-/// The active repair sessions. Each may transfer an entire window, which is up to 1 MiB by default.
-pub(crate) type RepairSessions = Sessions<Difference, Message, Stamp>;
+/// The active repair sessions. Each may transfer an entire window, which is up to 2 MiB by default.
+pub(crate) type RepairSessions = Sessions<Transfer, Message, Stamp>;
+pub(crate) type RepairSession = Session<Transfer, Message, Stamp>;
+
+/// The state of one session.
+#[derive(Debug, Default)]
+pub(crate) struct Transfer {
+    pub(crate) exchange: Exchange,
+    /// Takes the place of `exchange` with a peer of release 0.8.0.
+    pub(crate) legacy: Option<Difference>,
+    /// Whether the peer is taken for one of that release, or has shown that it is not.
+    is_legacy: Option<bool>,
+    /// The number of events that the peer has and that have not arrived yet.
+    pub(crate) lacking: u64,
+    /// Whether the peer is sending a backlog, which no other session should bring again.
+    pub(crate) brings_backlog: bool,
+    /// When the first event was written to the stream.
+    sending_since: Option<Time>,
+}
 
 pub(crate) fn sessions(me: PeerId, config: &Config) -> RepairSessions {
     let Config { every, every_max, deadline, .. } = *config;
@@ -89,6 +108,11 @@ impl Events {
         self.batch.is_under_load(now) && newest.is_some_and(|event| event.age(now) < LIVE_AGE)
     }
 
+    /// Returns whether this many lacking events are a backlog.
+    pub(crate) fn is_backlog(&self, now: Time, lacking: u64) -> bool {
+        lacking > MAX_RECENT && !self.is_under_live_load(now)
+    }
+
     /// Starts a repair session, unless one is in progress or the last one was too recent. Returns
     /// its stream.
     pub(crate) fn start_session(
@@ -109,46 +133,46 @@ impl Events {
         self.counters.asked += 1;
         let stream = cx.open(peer, Class::Bulk, self.config.deadline);
         cx.label(stream, "event sync");
-        self.sessions.begin(cx.now, stream, peer).state =
-            Difference::salted((cx.rng.bits() >> 32) as u32);
+        self.sessions.begin(cx.now, stream, peer).state.is_legacy =
+            self.legacy.has_peer(peer).then_some(true);
         stream
-    }
-
-    /// Starts a session only to exchange ledgers, and returns its stream. The session is not
-    /// expected to transfer events, so it does not increase the backoff.
-    pub(crate) fn start_ledger_exchange(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        peer: PeerId,
-    ) -> Option<StreamId> {
-        let stream = self.start_session(cx, peer)?;
-        self.sessions.get(stream)?.transferred = true;
-        Some(stream)
     }
 
     /// Starts a repair session with a peer whose digests do not arrive, unless one is in progress
     /// or the last one was too recent.
     pub fn sync_with(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
         // Most such sessions find no difference, which must not increase the backoff.
-        self.start_ledger_exchange(cx, peer);
+        if let Some(session) = self.start_session(cx, peer).and_then(|it| self.sessions.get(it)) {
+            session.transferred = true;
+        }
     }
 
     pub(crate) fn on_opened(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
-        if self.is_receiving_backlog() && self.sessions.stop(stream) {
-            return self.wake_at(cx, cx.now);
+        if self.is_receiving_backlog() && self.stop_session(cx, stream) {
+            return;
         }
-        if let Some(session) = self.sessions.get(stream).filter(|session| session.is_connecting()) {
-            let in_flight = self
-                .store
-                .entries()
-                .rev()
-                .take_while(|stored| stored.age(cx.now) < self.config.quiet)
-                .count();
-            let hello = session.state.hello(&self.store, self.clock.now(), in_flight);
-            session.queue_message(Message::Hello(hello));
-            self.confirmation.on_hello_sent();
-            cx.wake(stream);
+        let Some(session) = self.sessions.get(stream).filter(|it| it.is_connecting()) else {
+            return;
+        };
+        match session.state.is_legacy {
+            Some(true) => self.send_hello(cx, stream),
+            _ => self.send_summary(cx.now, stream),
         }
+        cx.wake(stream);
+    }
+
+    /// Ends the outbound session early. Returns false if `stream` is not that session.
+    fn stop_session(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) -> bool {
+        if let Some(session) = self.sessions.get(stream) {
+            session.state.is_legacy = Some(false);
+        }
+        self.wake_at(cx, cx.now);
+        self.sessions.stop(stream)
+    }
+
+    /// Restarts the timeout of a session that makes progress.
+    pub(crate) fn renew(session: &mut RepairSession, now: Time) {
+        session.renew(now, MAX_TRANSFER_TIME);
     }
 
     /// Handles a message that arrived on a stream.
@@ -160,9 +184,8 @@ impl Events {
         message: Message,
     ) {
         match message {
-            Message::Hello(hello) => self.on_hello(cx, from, stream, &hello),
-            Message::Reply(reply) => self.on_reply(cx, from, stream, &reply),
-            Message::Want(want) => self.on_want(cx, from, stream, &want),
+            Message::Sync(step) => self.on_step(cx, from, stream, step),
+            Message::Legacy(message) => self.on_legacy_step(cx, from, stream, message),
             Message::Event { age, hop, event } => {
                 let Some(peer) = self.sessions.get(stream).map(|session| session.peer) else {
                     return cx.reject(from, "event on a stream without a sync session");
@@ -171,7 +194,6 @@ impl Events {
                     self.counters.too_far += 1;
                     return cx.reject(from, "event timestamp too far ahead");
                 }
-                let stamp = event.stamp;
                 let age = Duration::from_millis(age.into());
                 let seen = self.receive_event(
                     cx,
@@ -193,128 +215,59 @@ impl Events {
                     session.transferred |= seen == Seen::New;
                     session.state.brings_backlog |=
                         age >= BACKLOG_AGE || (is_calm && age >= LIVE_AGE);
-                    session.renew(cx.now, MAX_TRANSFER_TIME);
-                    session.state.on_received(&stamp);
+                    session.state.lacking = session.state.lacking.saturating_sub(1);
+                    Self::renew(session, cx.now);
                 }
             }
-            Message::Busy if self.sessions.stop(stream) => self.wake_at(cx, cx.now),
+            Message::Busy if self.stop_session(cx, stream) => {}
             Message::Busy => cx.reject(from, "unexpected busy response"),
             _ => cx.reject(from, "datagram message on a stream"),
         }
     }
 
-    fn on_hello(
+    /// Admits an inbound session, or refuses it and returns false.
+    pub(crate) fn admit_session(
         &mut self,
         cx: &mut Context<'_, Self>,
         from: Origin,
         stream: StreamId,
-        hello: &Hello,
-    ) {
+    ) -> bool {
         if self.sessions.get(stream).is_some() {
-            return cx.reject(from, "duplicate start of an event sync");
+            cx.reject(from, "duplicate start of an event sync");
+            return false;
         }
-        let is_calm = !self.is_under_live_load(cx.now);
-        // The hello shows that older events differ, but not which side lacks them.
-        let may_be_behind =
-            is_calm && !self.store.matches_before(hello.since, hello.floor, hello.older);
-        let would_duplicate =
-            self.sessions.iter().filter(|it| it.is_outbound() && !it.is_connecting()).any(|it| {
-                if it.peer == from.peer {
-                    // Of two nodes that ask each other, the one with the lower id answers.
-                    is_calm && from.peer < Some(self.me)
-                } else {
-                    may_be_behind && !it.has_peer_responded()
-                }
-            });
-        let is_busy = self.is_receiving_backlog() || would_duplicate;
+        // Of two nodes that ask each other, the one with the lower id answers.
+        let is_crossing = from.peer < Some(self.me)
+            && !self.is_under_live_load(cx.now)
+            && self
+                .sessions
+                .iter()
+                .any(|it| it.is_outbound() && !it.is_connecting() && it.peer == from.peer);
+        let is_busy = self.is_receiving_backlog() || is_crossing;
         if is_busy || !self.sessions.admit(cx.now, stream, from.peer, |stream| cx.close(stream)) {
             self.counters.turned_away += 1;
             cx.reply(from.path, Message::Busy);
-            return cx.close(stream);
+            cx.close(stream);
+            return false;
         }
         self.counters.answered += 1;
-        self.adopt_restored_clock(cx, hello);
-        self.merge_clock_and_floor(hello.clock, hello.floor);
-        if let Some(session) = self.sessions.get(stream) {
-            let (mut reply, missing_at_peer) =
-                session.state.reply(&self.store, self.clock.now(), hello);
-            session.state.brings_backlog = may_be_behind;
-            let runs = self.store.losses.ledger().newest_first();
-            reply.want = reply.want.with_ledger(&runs, cx.now);
-            session.queue_message(Message::Reply(reply));
-            session.queue_items(missing_at_peer);
-            cx.wake(stream);
-        }
+        true
     }
 
-    fn on_reply(
+    /// Queues the events that the peer lacks, after which the local side of the session ends.
+    pub(crate) fn send_last_events(
         &mut self,
         cx: &mut Context<'_, Self>,
-        from: Origin,
         stream: StreamId,
-        reply: &Reply,
+        stamps: &[Stamp],
     ) {
-        if !self
-            .sessions
-            .get(stream)
-            .is_some_and(|session| session.is_outbound() && session.accept_turn())
-        {
-            return cx.reject(from, "unexpected event sync response");
+        let Some(session) = self.sessions.get(stream) else { return };
+        session.queue_items(stamps.iter().copied());
+        session.end();
+        if let Some(peer) = session.peer.filter(|_| session.is_outbound()) {
+            self.note_backlog(cx.now, peer, stamps);
         }
-        let evicted = self.merge_clock_and_floor(reply.clock, reply.floor);
-        let is_calm = !self.is_under_live_load(cx.now);
-        if let Some(session) = self.sessions.get(stream) {
-            session.transferred |= evicted;
-            let (lacking, missing_at_peer) = session.state.want(&self.store, reply);
-            session.state.brings_backlog = is_calm && !lacking.is_empty();
-            let runs = self.store.losses.ledger().newest_first();
-            let want = WantList::new(lacking).with_ledger(&runs, cx.now);
-            session.queue_message(Message::Want(want));
-            let mut wanted = session.state.wanted(&self.store, &reply.want.fingerprints);
-            wanted.extend(missing_at_peer);
-            self.confirmation.on_reply(wanted.iter().filter(|stamp| stamp.id.origin == self.me));
-            session.queue_items(wanted.iter().copied());
-            session.end();
-            cx.wake(stream);
-            if let Some(peer) = session.peer {
-                self.note_backlog(cx.now, peer, &wanted);
-            }
-        }
-        self.mark_joined(cx);
-        self.on_runs(cx, reply.want.runs(cx.now).into_iter());
-    }
-
-    fn on_want(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        stream: StreamId,
-        want: &WantList,
-    ) {
-        if let Some(session) = self.sessions.get(stream)
-            && !session.is_outbound()
-            && session.accept_turn()
-        {
-            session.state.brings_backlog &= want.fingerprints.is_empty();
-            session.queue_items(session.state.wanted(&self.store, &want.fingerprints));
-            session.end();
-            self.on_runs(cx, want.runs(cx.now).into_iter());
-            cx.wake(stream);
-            self.wake_at(cx, cx.now);
-        } else {
-            cx.reject(from, "unexpected request for events");
-        }
-    }
-
-    /// Raises the local clock and floor to the peer's. Returns whether this evicted any event.
-    ///
-    /// A floor above the clock is ignored, because it would reject future events.
-    fn merge_clock_and_floor(&mut self, clock: u64, floor: Option<Stamp>) -> bool {
-        self.clock.witness_clamped(clock);
-        let floor = floor.filter(|floor| floor.ltime <= self.clock.now());
-        self.loss_detection.suspected |=
-            floor.is_some_and(|floor| self.store.seen(&floor) == Seen::New);
-        floor.is_some_and(|floor| self.store.raise(floor))
+        self.wake_at(cx, cx.now);
     }
 
     /// Closes the sessions that have sent everything, and lets the others write their next frame.
@@ -337,7 +290,7 @@ impl Events {
         let mut frame = Frame { room, size: 0 };
         let sent = session.fill(&mut Room::new(&mut frame), Message::clone, event);
         if !sent.is_empty() {
-            session.renew(cx.now, MAX_TRANSFER_TIME);
+            Self::renew(session, cx.now);
             // Buffers fill at once, so a stream that accepts events this late is delivering them.
             let since = *session.state.sending_since.get_or_insert(cx.now);
             if let Some(peer) = session.peer.filter(|_| cx.now.since(since) > self.config.deadline)
@@ -368,8 +321,22 @@ impl Events {
         stream: StreamId,
         reason: CloseReason,
     ) {
-        self.end_ledger_exchange(stream, reason);
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
+        // Release 0.8.0 hangs up on a summary.
+        if let Some(peer) = session.peer
+            && session.is_outbound()
+            && session.state.is_legacy.is_none()
+            && reason == CloseReason::Reset
+            && !session.is_connecting()
+            && !session.has_peer_responded()
+        {
+            let stream = self.open_session(cx, peer);
+            if let Some(retry) = self.sessions.get(stream) {
+                retry.state.is_legacy = Some(true);
+                retry.transferred = session.transferred;
+            }
+            return;
+        }
         // A session that the peer has refused also closes normally.
         let is_complete = reason == CloseReason::Done && session.has_peer_responded();
         if let Some(peer) = session.peer {
@@ -383,16 +350,11 @@ impl Events {
         }
         // The peer may have sent further events meanwhile, so the session does not show that its
         // own are complete.
-        if is_complete && session.transferred && session.state.lacking.is_empty() {
+        if is_complete && session.state.lacking == 0 {
             self.on_caught_up(cx, None);
         }
         if session.is_outbound() {
-            if reason != CloseReason::Done {
-                self.counters.failed += 1;
-                if let Some(peer) = session.peer {
-                    self.loss_detection.forget_peer(peer);
-                }
-            }
+            self.counters.failed += u64::from(reason != CloseReason::Done);
             self.matched_since_session = false;
             self.mismatches = 0;
             self.mismatch_since = None;

@@ -1,16 +1,20 @@
-//! The window of recent events, used for deduplication and repair.
+//! The events that a node has: the [`Window`] holds the recent ones, and the [`Ledger`] names all.
 
 use crate::id::{EventId, Stamp};
-use crate::ledger::{Moment, Run};
-use crate::losses::Losses;
+use crate::ledger::{Ledger, Moment};
 use crate::message::Message;
-use crate::rate::{RATE_DIVISOR, Throttle};
+use crate::rate::Throttle;
+use crate::run::{Run, Runs};
 use crate::user_event::{UserEvent, Wait};
-use bruit_data_structures::{DedupWindow, Seen};
-use bruit_proto::{PeerId, Time, mutant};
-use std::collections::{BTreeMap, VecDeque};
+use crate::window::{Section, Size, Window};
+use bruit_data_structures::Seen;
+use bruit_proto::{PeerId, Time, mix};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The hop count of a copy whose origin has read the event from its disk. It stays the same on
+/// every further hop.
+const RESTORED_HOP: u8 = u8::MAX;
 
 /// An event in the window, with the circumstances of its arrival.
 #[derive(Clone, Debug)]
@@ -18,9 +22,8 @@ pub(crate) struct StoredEvent {
     pub(crate) event: Arc<UserEvent>,
     pub(crate) arrival: Arrival,
     pub(crate) received_at: Time,
-    /// Whether the event was sent while the local node was a member, or is treated as such because
-    /// of `Config::replay`.
-    pub(crate) sent_to_member: bool,
+    /// Whether the local node has to deliver the event.
+    pub(crate) is_due: bool,
 }
 
 /// The path by which a copy of an event arrived.
@@ -30,14 +33,34 @@ pub(crate) struct Arrival {
     pub(crate) age: Duration,
     /// The peer that sent the copy, or `None` at the origin.
     pub(crate) via: Option<PeerId>,
-    /// The number of hops from the origin. It is zero only at the origin.
+    /// The number of hops from the origin.
     pub(crate) hop: u8,
+}
+
+impl Arrival {
+    /// Returns the arrival of a local event from the disk.
+    pub(crate) fn restored(age: Duration) -> Arrival {
+        Arrival { age, via: None, hop: RESTORED_HOP }
+    }
+
+    /// Returns whether the event is certainly as old as it says. Across a restart of its origin,
+    /// the age comes from a wall clock, which may have jumped.
+    pub(crate) fn is_age_proven(&self) -> bool {
+        self.hop != RESTORED_HOP
+    }
+
+    /// Returns the hop count to report, which is zero at the origin.
+    pub(crate) fn hops(&self) -> u8 {
+        if self.via.is_none() && self.hop == RESTORED_HOP { 0 } else { self.hop }
+    }
 }
 
 /// The transport by which a copy of an event arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transport {
-    /// A local publish or a unicast datagram.
+    /// A local publish.
+    Local,
+    /// A unicast datagram.
     Direct,
     /// An IP multicast datagram.
     Group,
@@ -48,7 +71,7 @@ pub(crate) enum Transport {
 }
 
 impl StoredEvent {
-    fn sent(&self) -> Moment {
+    pub(crate) fn sent(&self) -> Moment {
         Moment::ago(self.arrival.age, self.received_at)
     }
 
@@ -64,7 +87,7 @@ impl StoredEvent {
     /// the origin at once.
     pub(crate) fn should_multicast(&self, transport: Transport) -> bool {
         let Arrival { via, hop, .. } = self.arrival;
-        let first = transport == Transport::Direct
+        let first = matches!(transport, Transport::Local | Transport::Direct)
             && hop <= 1
             && via.is_none_or(|via| via == self.event.stamp.id.origin);
         first && self.event.wait == Wait::No
@@ -80,94 +103,51 @@ impl StoredEvent {
     }
 }
 
-/// A bounded window of the events with the highest stamps, and their digest.
+/// The recent events, and the record of all earlier ones.
 #[derive(Debug)]
 pub struct Store {
-    window: DedupWindow<Stamp, StoredEvent>,
-    /// The Lamport time of each stored event.
-    ltimes: BTreeMap<EventId, u64>,
-    /// The wrapping sum of the hashes of all stored stamps.
-    sum: u64,
+    pub(crate) window: Window,
+    pub(crate) ledger: Ledger,
     evicted: u64,
-    /// The stamps of the events that were evicted last, in ascending order. They cover 250 ms at
-    /// the highest rate.
-    last_evicted: VecDeque<Stamp>,
-    pub(crate) losses: Losses,
     throttle: Throttle,
-    max_len: usize,
 }
 
 impl Store {
-    pub(crate) fn new(max_len: usize, max_bytes: usize) -> Store {
-        let max_len = if mutant("window evicts too early") { max_len * 3 / 4 } else { max_len };
+    pub(crate) fn new(events: usize, bytes: usize) -> Store {
         Store {
-            window: DedupWindow::new(max_len, max_bytes),
-            ltimes: BTreeMap::new(),
-            sum: 0,
+            window: Window::new(Size { events, bytes }),
+            ledger: Ledger::default(),
             evicted: 0,
-            last_evicted: VecDeque::new(),
-            losses: Losses::default(),
-            throttle: Throttle::new(max_len, max_bytes),
-            max_len,
+            throttle: Throttle::new(events, bytes),
         }
     }
 
-    pub(crate) fn max_len(&self) -> usize {
-        self.max_len
+    /// Adds a [new](Store::seen) event. Call [`shrink`](Store::shrink) next.
+    pub(crate) fn insert(&mut self, stored: StoredEvent, section: Section, is_unconfirmed: bool) {
+        self.throttle.record(stored.received_at, stored.arrival.age, stored.event.size());
+        self.ledger.on_stored(stored.event.stamp);
+        self.window.insert(stored, section, is_unconfirmed);
     }
 
-    pub(crate) fn insert(&mut self, stored: StoredEvent) -> Seen {
-        let stamp = stored.event.stamp;
-        let cost = stored.event.size();
-        let now = stored.received_at;
-        let age = stored.arrival.age;
-        let seen = self.window.insert(stamp, stored, cost);
-        if seen == Seen::New {
-            self.ltimes.insert(stamp.id, stamp.ltime);
-            self.throttle.record(now, age, cost);
-            self.sum = self.sum.wrapping_add(stamp.hash());
-            self.shrink();
+    /// Brings the window and the ledger within their limits, with at least this horizon. Returns
+    /// the evicted events.
+    pub(crate) fn shrink(&mut self, horizon: u64) -> Vec<Stamp> {
+        let raised = Some(horizon).filter(|it| *it > self.ledger.bounds().horizon);
+        let horizon = raised.max(self.ledger.required_horizon());
+        let mut evicted = Vec::new();
+        while let Some(stored) =
+            self.window.pop_excess().or_else(|| self.window.pop_until(horizon?))
+        {
+            let age =
+                if stored.arrival.is_age_proven() { stored.arrival.age } else { Duration::ZERO };
+            self.ledger.on_evicted(stored.event.stamp, Moment::ago(age, stored.received_at));
+            evicted.push(stored.event.stamp);
         }
-        seen
-    }
-
-    /// Raises the floor to a peer's, so that windows of different sizes converge. Returns whether
-    /// this evicted any event.
-    pub(crate) fn raise(&mut self, floor: Stamp) -> bool {
-        let before = self.evicted;
-        self.window.raise(floor);
-        self.shrink();
-        self.evicted > before
-    }
-
-    /// Evicts events until the window is within its limits and above its floor.
-    fn shrink(&mut self) {
-        while let Some((stamp, stored)) = self.window.shrink() {
-            self.sum = self.sum.wrapping_sub(stamp.hash());
-            self.ltimes.remove(&stamp.id);
-            self.evicted += 1;
-            if self.last_evicted.len() >= self.max_len.div_ceil(RATE_DIVISOR) {
-                self.last_evicted.pop_front();
-            }
-            self.last_evicted.push_back(stamp);
-            self.losses.examine(stamp, Some(stored.sent()), stored.sent_to_member);
+        if let Some(horizon) = horizon {
+            self.ledger.forget(horizon, self.window.iter().map(|stored| stored.event.stamp));
         }
-    }
-
-    /// Counts all events that are known to be missing as lost, without waiting for evictions.
-    pub(crate) fn count_gaps_as_lost(&mut self) {
-        for (stamp, stored) in self.window.iter() {
-            self.losses.examine(*stamp, Some(stored.sent()), stored.sent_to_member);
-        }
-        self.losses.examine_pending(|_| true);
-    }
-
-    /// Records a run of a peer's ledger. Returns whether it reveals a new loss.
-    pub(crate) fn report(&mut self, run: Run) -> bool {
-        // A run that ends in the window may still contain events that never arrived.
-        let has_gap = self.get(&run.last).is_some()
-            && self.losses.next_unexamined(&run.last).is_some_and(|id| self.find(id).is_none());
-        self.losses.report(run, |stamp| self.window.get(stamp).is_some()) || has_gap
+        self.evicted += evicted.len() as u64;
+        evicted
     }
 
     /// Returns how long to wait until the rate limit allows another event, or `None` if it allows
@@ -176,30 +156,37 @@ impl Store {
         self.throttle.delay(now)
     }
 
-    /// Returns the digest of the window: the upper 32 bits of the sum of all stamp hashes. It is
-    /// zero for an empty window.
+    /// Returns a digest that is equal on two nodes if they have nothing to exchange.
     pub fn digest(&self) -> u32 {
-        digest(self.sum)
+        (mix(self.ledger.sum()) >> 32) as u32
     }
 
-    /// Returns whether a stamp is new, in the window, or at or below the floor.
+    /// Returns the 24 bits of the digest that are sent to `receiver`. They differ between receivers,
+    /// so that a collision hides a difference from only one of two nodes.
+    pub(crate) fn digest_for(&self, receiver: PeerId) -> u32 {
+        (mix(self.ledger.sum() ^ receiver.0) >> 40) as u32
+    }
+
+    /// Returns whether an event is new, in the window, or no longer accepted.
     pub fn seen(&self, stamp: &Stamp) -> Seen {
-        self.window.seen(stamp)
+        if self.window.get(stamp).is_some() {
+            Seen::Again
+        } else if stamp.ltime <= self.ledger.bounds().horizon || self.ledger.gone().contains(stamp)
+        {
+            Seen::Old
+        } else {
+            Seen::New
+        }
     }
 
-    /// Returns the floor of the window. Events at or below this stamp are discarded.
-    pub fn floor(&self) -> Option<Stamp> {
-        self.window.floor()
-    }
-
-    /// Iterates over the stored events, oldest first.
+    /// Iterates over the stored events, in the order of their stamps.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Arc<UserEvent>> {
-        self.window.iter().map(|(_, stored)| &stored.event)
+        self.entries().map(|stored| &stored.event)
     }
 
-    /// Iterates over the stored stamps, oldest first.
+    /// Iterates over the stamps of the stored events, in ascending order.
     pub fn stamps(&self) -> impl DoubleEndedIterator<Item = &Stamp> {
-        self.window.iter().map(|(stamp, _)| stamp)
+        self.iter().map(|event| &event.stamp)
     }
 
     /// Returns the number of stored events.
@@ -209,7 +196,7 @@ impl Store {
 
     /// Returns whether the window is empty.
     pub fn is_empty(&self) -> bool {
-        self.window.is_empty()
+        self.len() == 0
     }
 
     pub(crate) fn get(&self, stamp: &Stamp) -> Option<&StoredEvent> {
@@ -217,58 +204,29 @@ impl Store {
     }
 
     pub(crate) fn find(&self, id: EventId) -> Option<&StoredEvent> {
-        self.get(&Stamp { ltime: *self.ltimes.get(&id)?, id })
+        self.window.find(id)
     }
 
-    /// Returns the next lower serial among the stored events of the same origin.
-    pub(crate) fn previous_serial(&self, id: EventId) -> Option<u32> {
-        let (previous, _) = self.ltimes.range(..id).next_back()?;
-        (previous.origin == id.origin).then_some(previous.serial)
+    /// Returns the stamps of the stored events that are in a set, in ascending order.
+    pub(crate) fn select(&self, runs: &Runs) -> Vec<Stamp> {
+        let of_run = |run: Run| {
+            self.window.between(run.first.id, run.last.id).filter(move |it| run.contains(it))
+        };
+        let mut stamps: Vec<Stamp> = runs.iter().flat_map(of_run).collect();
+        stamps.sort_unstable();
+        stamps
     }
 
     pub(crate) fn entries(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
-        self.window.iter().map(|(_, stored)| stored)
+        self.window.iter()
     }
 
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted
-    }
-
-    /// Returns the digest of the events whose Lamport time is below `ltime`.
-    pub(crate) fn digest_before(&self, ltime: u64) -> u32 {
-        digest(self.sum_before(ltime))
-    }
-
-    /// Returns whether a peer's digest of its events below `ltime` shows no difference that could
-    /// be repaired.
-    ///
-    /// Under load, the window moves while the digest is in flight. So the digest also matches if it
-    /// includes the events above the peer's `floor` that were just evicted here.
-    pub(crate) fn matches_before(
-        &self,
-        ltime: u64,
-        floor: Option<Stamp>,
-        peer_digest: u32,
-    ) -> bool {
-        let stored = self.sum_before(ltime);
-        let evicted = self.last_evicted.iter().rev().take_while(|stamp| Some(**stamp) > floor);
-        let with_evicted = evicted
-            .filter(|stamp| stamp.ltime < ltime)
-            .fold(stored, |sum, stamp| sum.wrapping_add(stamp.hash()));
-        [stored, with_evicted].map(digest).contains(&peer_digest)
-    }
-
-    fn sum_before(&self, ltime: u64) -> u64 {
-        let newer = self.stamps().rev().take_while(|stamp| stamp.ltime >= ltime);
-        newer.fold(self.sum, |sum, stamp| sum.wrapping_sub(stamp.hash()))
     }
 }
 
 /// Converts a duration to whole milliseconds for the wire, saturating at about 49 days.
 pub(crate) fn millis(age: Duration) -> u32 {
     u32::try_from(age.as_millis()).unwrap_or(u32::MAX)
-}
-
-fn digest(sum: u64) -> u32 {
-    (sum >> 32) as u32
 }

@@ -21,7 +21,7 @@ impl Events {
         let stored = self.store.find(id)?;
         Some(Trace {
             via: stored.arrival.via,
-            hop: stored.arrival.hop,
+            hop: stored.arrival.hops(),
             held: millis(now.since(stored.received_at)),
         })
     }

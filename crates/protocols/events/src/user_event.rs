@@ -2,7 +2,7 @@
 
 use crate::id::{EventId, Stamp};
 use bruit_data_structures::Filter;
-use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, varint_size};
+use bruit_proto::{Duration, Malformed, PeerId, Reader, Wire, put_bytes, varint_size};
 use std::fmt;
 use std::sync::Arc;
 
@@ -120,6 +120,9 @@ pub struct Delivered {
     pub via: Option<PeerId>,
     /// The number of hops from the origin, saturating at 255.
     pub hop: u8,
+    /// The time from its publication until its delivery. It does not include the time on the wire.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub age: Duration,
 }
 
 /// The error returned when an event cannot be published. Nothing was sent.
@@ -152,4 +155,8 @@ pub enum Refused {
          found its cluster"
     )]
     Joining,
+    /// A whole window of local events has reached no other member. The caller can retry once one
+    /// answers.
+    #[error("a whole window of this node's events has not reached another member")]
+    Unconfirmed,
 }

@@ -1,20 +1,15 @@
 //! The wire encoding of [`Message`].
 
-use crate::config::Config;
 use crate::coverage_tracker::{MAX_IDS, MAX_NAMED};
-use crate::id::{EventId, Stamp, is_node};
-use crate::message::{Answer, Have, Hello, Message, Reply, Report, Trace};
-use crate::rate::MaxRate;
+use crate::id::{EventId, is_node};
+use crate::legacy::LegacyMessage;
+use crate::message::{Answer, Have, Message, Report, Trace};
+use crate::table::Step;
 use crate::user_event::UserEvent;
-use crate::want_list::WantList;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 use std::sync::Arc;
 
 const EVENT: u8 = 32;
-const DIGEST: u8 = 33;
-const HELLO: u8 = 34;
-const REPLY: u8 = 35;
-const WANT: u8 = 36;
 const BUSY: u8 = 37;
 const DIGEST_REQUEST: u8 = 38;
 const DIGEST_REPLY: u8 = 39;
@@ -22,17 +17,10 @@ const REPORT: u8 = 40;
 const REPORT_REPLY: u8 = 41;
 const TRACE_REQUEST: u8 = 42;
 const TRACE_REPLY: u8 = 43;
+const DIGEST: u8 = 44;
+const JOINING_DIGEST: u8 = 45;
+const SYNC: u8 = 46;
 
-/// Maximum length of a list of fingerprints that every node accepts.
-pub(crate) const MAX_LIST: usize = Config::MAX_WINDOW;
-/// Maximum length of a list of older events. With one other list, it takes 216 KiB of a
-/// frame's 256.
-const MAX_LONG_LIST: usize = MaxRate::MAX.window();
-
-/// The words that end the recent fingerprints of a node with a large window.
-const LARGE_WINDOW_MARKER: [u32; 2] = [0xffff_ffff, 1];
-/// Maximum number of recent fingerprints before that marker.
-pub(crate) const MAX_RECENT_IF_LARGE: usize = MAX_LIST - LARGE_WINDOW_MARKER.len();
 /// The sequence number that makes the answer "not mine" a request for the event.
 const EVENT_REQUEST_SEQ: u32 = 0;
 
@@ -42,10 +30,7 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///
 /// ```text
 /// 32 event           age varint, ms | hop 1 | stamp | to | name | payload
-/// 33 digest          4
-/// 34 hello           clock varint | floor | salt 4 | since varint | recent list | older 4
-/// 35 reply           clock varint | floor | want list | 0, or 1 and rest list
-/// 36 want            want list
+/// 33 to 36           the digest and the session of release 0.8.0 (`legacy/message.rs`)
 /// 37 busy
 /// 38 digest request
 /// 39 digest reply
@@ -54,17 +39,15 @@ const ANSWERS: [Answer; 4] = [Answer::Taken, Answer::NotMine, Answer::OtherView,
 ///    event request   id | 0 | 1
 /// 42 trace request   id
 /// 43 trace reply     id | 0, or 1 and via 8 (0 at the origin), hop 1, held varint, ms
+/// 44 digest          3
+/// 45 digest          3, of a node without a starting point
+/// 46 sync            a step of a repair session (`table.rs`)
 ///    stamp   ltime varint | origin 8 | serial 4
 ///    id      origin 8 | serial 4
 ///    to      terms 1 (+ 08: a glob for names; + 10: named coverage, + 20: counted coverage)
 ///            | glob | key and glob each
 ///    have    0 count varint | 1 ids: count varint (at most 128), 8 each
 ///            | 2 view 4, bits: length varint (at most 250), bytes
-///    floor   0, or 1 and a stamp
-///    list    count varint (at most 4,096), then fingerprints, 4 each
-///            the recent list of a large window ends with ffffffff 00000001
-///            a want list may end with a ledger (`want_list.rs`)
-///            the rest list and message 36 may hold 51,200 if the hello allows it
 ///    key, glob, name, payload: length varint, then bytes
 ///            (at most 128, 128, 128, 900; the event at most 1,100 in all)
 /// ```
@@ -77,33 +60,15 @@ impl Wire for Message {
                 out.push(*hop);
                 event.encode(out);
             }
-            Message::Digest { digest } => {
-                out.push(DIGEST);
-                out.extend_from_slice(&digest.to_be_bytes());
+            Message::Digest { digest, is_joining } => {
+                out.push(if *is_joining { JOINING_DIGEST } else { DIGEST });
+                out.extend_from_slice(&digest.to_be_bytes()[1..]);
             }
-            Message::Hello(hello) => {
-                out.push(HELLO);
-                put_varint(out, hello.clock);
-                put_floor(out, hello.floor);
-                out.extend_from_slice(&hello.salt.to_be_bytes());
-                put_varint(out, hello.since);
-                put_fingerprints(out, &[&hello.recent[..], large_window_marker(hello)].concat());
-                out.extend_from_slice(&hello.older.to_be_bytes());
+            Message::Sync(step) => {
+                out.push(SYNC);
+                step.encode(out);
             }
-            Message::Reply(reply) => {
-                out.push(REPLY);
-                put_varint(out, reply.clock);
-                put_floor(out, reply.floor);
-                put_fingerprints(out, &reply.want.to_words());
-                out.push(u8::from(reply.rest.is_some()));
-                if let Some(rest) = &reply.rest {
-                    put_fingerprints(out, rest);
-                }
-            }
-            Message::Want(want) => {
-                out.push(WANT);
-                put_fingerprints(out, &want.to_words());
-            }
+            Message::Legacy(message) => message.encode(out),
             Message::Busy => out.push(BUSY),
             Message::DigestRequest => out.push(DIGEST_REQUEST),
             Message::DigestReply => out.push(DIGEST_REPLY),
@@ -134,20 +99,20 @@ impl Wire for Message {
     }
 
     fn decode(input: &mut Reader<'_>) -> Result<Message, Malformed> {
+        if let Some(33..=36) = input.peek() {
+            return LegacyMessage::decode(input).map(Message::Legacy);
+        }
         Ok(match input.u8()? {
             EVENT => {
                 let age = u32::try_from(input.varint()?).map_err(|_| Malformed("age too large"))?;
                 Message::Event { age, hop: input.u8()?, event: Arc::new(UserEvent::decode(input)?) }
             }
-            DIGEST => Message::Digest { digest: input.u32()? },
-            HELLO => Message::Hello(hello(input)?),
-            REPLY => Message::Reply(Reply {
-                clock: input.varint()?,
-                floor: floor(input)?,
-                want: WantList::from_words(fingerprints(input, MAX_LIST)?),
-                rest: flag(input)?.then(|| fingerprints(input, MAX_LONG_LIST)).transpose()?,
-            }),
-            WANT => Message::Want(WantList::from_words(fingerprints(input, MAX_LONG_LIST)?)),
+            tag @ (DIGEST | JOINING_DIGEST) => {
+                let [a, b, c] = input.array()?;
+                let digest = u32::from_be_bytes([0, a, b, c]);
+                Message::Digest { digest, is_joining: tag == JOINING_DIGEST }
+            }
+            SYNC => Message::Sync(Step::decode(input)?),
             BUSY => Message::Busy,
             DIGEST_REQUEST => Message::DigestRequest,
             DIGEST_REPLY => Message::DigestReply,
@@ -181,27 +146,11 @@ impl Wire for Message {
         matches!(self, Message::Event { .. })
     }
     fn size(&self) -> usize {
-        let list = |words: usize| varint_size(words as u64) + 4 * words;
-        let stamp = |floor: &Option<Stamp>| 1 + floor.as_ref().map_or(0, Stamp::size);
         1 + match self {
             Message::Event { age, event, .. } => varint_size(u64::from(*age)) + 1 + event.size(),
-            Message::Digest { .. } => 4,
-            Message::Hello(x) => {
-                varint_size(x.clock)
-                    + stamp(&x.floor)
-                    + 4
-                    + varint_size(x.since)
-                    + list(x.recent.len() + large_window_marker(x).len())
-                    + 4
-            }
-            Message::Reply(x) => {
-                varint_size(x.clock)
-                    + stamp(&x.floor)
-                    + list(x.want.words())
-                    + 1
-                    + x.rest.as_ref().map_or(0, |rest| list(rest.len()))
-            }
-            Message::Want(want) => list(want.words()),
+            Message::Digest { .. } => 3,
+            Message::Sync(step) => step.size(),
+            Message::Legacy(message) => message.size() - 1,
             Message::Busy | Message::DigestRequest | Message::DigestReply => 0,
             Message::Report(x) => ID_SIZE + 1 + varint_size(u64::from(x.seq)) + have_size(&x.have),
             Message::ReportReply { seq, .. } => ID_SIZE + varint_size(u64::from(*seq)) + 1,
@@ -233,23 +182,6 @@ fn node(input: &mut Reader<'_>) -> Result<PeerId, Malformed> {
 
 fn varint_u32(input: &mut Reader<'_>) -> Result<u32, Malformed> {
     u32::try_from(input.varint()?).map_err(|_| Malformed("number too large"))
-}
-
-fn large_window_marker(hello: &Hello) -> &'static [u32] {
-    if hello.has_large_window { &LARGE_WINDOW_MARKER } else { &[] }
-}
-
-fn hello(input: &mut Reader<'_>) -> Result<Hello, Malformed> {
-    let clock = input.varint()?;
-    let floor = floor(input)?;
-    let salt = input.u32()?;
-    let since = input.varint()?;
-    let mut recent = fingerprints(input, MAX_LIST)?;
-    let has_large_window = recent.ends_with(&LARGE_WINDOW_MARKER);
-    if has_large_window {
-        recent.truncate(recent.len() - LARGE_WINDOW_MARKER.len());
-    }
-    Ok(Hello { clock, floor, salt, since, recent, has_large_window, older: input.u32()? })
 }
 
 fn put_report_reply(out: &mut Vec<u8>, id: EventId, seq: u32, answer: Answer) {
@@ -315,21 +247,7 @@ fn trace(input: &mut Reader<'_>) -> Result<Trace, Malformed> {
     Ok(Trace { via, hop: input.u8()?, held: varint_u32(input)? })
 }
 
-fn put_floor(out: &mut Vec<u8>, floor: Option<Stamp>) {
-    out.push(u8::from(floor.is_some()));
-    if let Some(stamp) = floor {
-        stamp.encode(out);
-    }
-}
-
-fn put_fingerprints(out: &mut Vec<u8>, fingerprints: &[u32]) {
-    put_varint(out, fingerprints.len() as u64);
-    for fingerprint in fingerprints.iter() {
-        out.extend_from_slice(&fingerprint.to_be_bytes());
-    }
-}
-
-fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
+pub(crate) fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     match input.u8()? {
         0 => Ok(false),
         1 => Ok(true),
@@ -337,23 +255,10 @@ fn flag(input: &mut Reader<'_>) -> Result<bool, Malformed> {
     }
 }
 
-fn floor(input: &mut Reader<'_>) -> Result<Option<Stamp>, Malformed> {
-    flag(input)?.then(|| Stamp::decode(input)).transpose()
-}
-
-fn fingerprints(input: &mut Reader<'_>, max: usize) -> Result<Vec<u32>, Malformed> {
-    let count = input.varint()?;
-    if count > max as u64 {
-        return Err(Malformed("too many event fingerprints"));
-    }
-    let bytes = input.take(4 * count as usize)?;
-    Ok(bytes.as_chunks().0.iter().map(|chunk| u32::from_be_bytes(*chunk)).collect())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Filter, LedgerEntry, Wait};
+    use crate::{Buckets, Filter, List, Run, Stamp, Standing, Wait};
 
     fn event(payload: usize, filter: Filter) -> Message {
         let id = EventId { origin: PeerId::named("node-001"), serial: 0xDEAD_BEEF };
@@ -386,37 +291,28 @@ mod tests {
         out.len()
     }
 
+    fn steps() -> [Step; 4] {
+        let stamp = |ltime, serial| Stamp { ltime, id: EventId { origin: PeerId(1), serial } };
+        let standing = Standing { clock: 300, horizon: 2, joining_for: None };
+        let buckets = Buckets::new((0..9).map(|index| index % 8 == 0));
+        [
+            Step::Summary { standing, digests: vec![0xA0B0_C0D0] },
+            Step::Runs(List::Held, vec![Run { first: stamp(5, 1), last: stamp(9, 3) }]),
+            Step::Table {
+                standing: Standing { joining_for: Some(4), ..standing },
+                buckets,
+                loss_age: 7,
+            },
+            Step::Want,
+        ]
+    }
+
     #[test]
     fn round_trips() {
         let Message::Event { event: inner, .. } = event(1, Filter::all()) else { unreachable!() };
-        let floor = Some(inner.stamp);
         check(&event(0, Filter::parse(["role=web", "zone=eu-*"]).unwrap()));
-        check(&Message::Hello(Hello {
-            clock: 9,
-            floor,
-            salt: 1,
-            since: 7,
-            recent: vec![1, 2],
-            has_large_window: false,
-            older: 3,
-        }));
-        check(&Message::Hello(Hello {
-            clock: 9,
-            floor: None,
-            salt: 1,
-            since: 7,
-            recent: vec![],
-            has_large_window: false,
-            older: 3,
-        }));
-        check(&Message::Reply(Reply {
-            clock: 9,
-            floor,
-            want: WantList::new(vec![4]),
-            rest: Some(vec![]),
-        }));
-        check(&Message::Reply(Reply { clock: 9, floor, want: WantList::new(vec![4]), rest: None }));
-        check(&Message::Want(WantList::new(vec![u32::MAX])));
+        steps().into_iter().for_each(|step| _ = check(&Message::Sync(step)));
+        check(&Message::Legacy(LegacyMessage::Digest(7)));
         check(&Message::Busy);
         check(&Message::DigestRequest);
         check(&Message::DigestReply);
@@ -435,8 +331,6 @@ mod tests {
         }
         check(&Message::ReportReply { id, seq: 0, answer: Answer::Taken });
         check(&Message::EventRequest { id });
-        let entry = LedgerEntry { first: inner.stamp, last: inner.stamp, age: None };
-        check(&Message::Want(WantList { fingerprints: vec![4], ledger: vec![entry] }));
         check(&Message::TraceRequest { id });
         check(&Message::TraceReply { id, trace: None });
         check(&Message::TraceReply { id, trace: Some(Trace { via: None, hop: 0, held: 9 }) });
@@ -469,33 +363,22 @@ mod tests {
         let Message::Event { event, .. } = event(2, Filter::parse(["a=b*"]).unwrap()) else {
             unreachable!()
         };
-        let floor = Some(event.stamp);
         let stamp = "ac02490d5a3a4498a0c6deadbeef";
         assert_eq!(
             hex(&Message::Event { age: 200, hop: 3, event }),
             format!("20c80103{stamp}01016102622a0178020707")
         );
-        assert_eq!(hex(&Message::Digest { digest: 0x0102_0304 }), "2101020304");
-        let hello = Hello {
-            clock: 300,
-            floor,
-            salt: 1,
-            since: 7,
-            recent: vec![0xA0B0_C0D0],
-            has_large_window: false,
-            older: 3,
-        };
+        let digest = |is_joining| hex(&Message::Digest { digest: 0x01_0203, is_joining });
+        assert_eq!([false, true].map(digest), ["2c010203", "2d010203"]);
         assert_eq!(
-            hex(&Message::Hello(hello.clone())),
-            format!("22ac0201{stamp}000000010701a0b0c0d000000003")
+            steps().map(|step| hex(&Message::Sync(step))),
+            [
+                "2e00ac02020004a0b0c0d0",
+                "2e030101050000000000000001000000010204",
+                "2e01ac02020508010107",
+                "2e02"
+            ]
         );
-        let large = Message::Hello(Hello { has_large_window: true, ..hello });
-        check(&large);
-        assert!(hex(&large).ends_with("03a0b0c0d0ffffffff0000000100000003"));
-        let reply =
-            Reply { clock: 1, floor: None, want: WantList::new(vec![2]), rest: Some(vec![]) };
-        assert_eq!(hex(&Message::Reply(reply)), "23010001000000020100");
-        assert_eq!(hex(&Message::Want(WantList::new(vec![5]))), "240100000005");
         let id = EventId { origin: PeerId(1), serial: 2 };
         let report = |have| hex(&Message::Report(Report { id, hop: 3, seq: 4, have }));
         let head = "280000000000000001000000020304";
@@ -521,28 +404,16 @@ mod tests {
 
     #[test]
     fn sizes() {
-        assert_eq!(check(&Message::Digest { digest: 7 }), 5);
+        assert_eq!(check(&Message::Digest { digest: 7, is_joining: false }), 4);
         assert_eq!(check(&event(64, Filter::all())), 85);
     }
 
     #[test]
     fn decoder_enforces_limits() {
         let error_for = |bytes: &[u8]| Message::decode(&mut Reader::new(bytes)).unwrap_err().0;
-        assert_eq!(error_for(&[WANT, 0xFF, 0xFF, 0xFF, 0x7F]), "too many event fingerprints");
+        assert_eq!(error_for(&[SYNC, 3, 0, 0xFF, 0xFF, 0x7F]), "too many runs of events");
+        assert_eq!(error_for(&[SYNC, 0, 1, 0, 0, 0]), "invalid digests of events");
         assert_eq!(error_for(&[31]), Malformed::UNKNOWN.0);
-        // A reply repeats the recent list, so a long one would make it exceed a frame.
-        let mut hello = Vec::new();
-        Message::Hello(Hello {
-            clock: 1,
-            floor: None,
-            salt: 1,
-            since: 1,
-            recent: vec![1; 4_097],
-            has_large_window: false,
-            older: 0,
-        })
-        .encode(&mut hello);
-        assert_eq!(error_for(&hello), "too many event fingerprints");
         let mut out = Vec::new();
         event(901, Filter::all()).encode(&mut out);
         assert_eq!(error_for(&out), "field too long");

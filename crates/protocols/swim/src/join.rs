@@ -57,6 +57,8 @@ pub(crate) struct Join {
     pub(crate) joined: bool,
     /// Contacts whose view has not been compared with the local one since the last join.
     unvisited: Vec<PeerId>,
+    /// When the first request was sent since [`Swim::take_join_request`] was last called.
+    requested_at: Option<Time>,
 }
 
 bruit_data_structures::idle!(Join {
@@ -68,6 +70,7 @@ bruit_data_structures::idle!(Join {
     failures: 0,
     joined: false,
     unvisited: Vec::new(),
+    requested_at: None,
 });
 
 /// One attempt to join through a group of contacts.
@@ -246,6 +249,13 @@ impl Swim {
             && (join.round.is_some() || join.backing_off)
     }
 
+    /// Returns when the first request to join was sent since the last call. A member may have listed
+    /// the node from then on, even if no answer has arrived.
+    pub fn take_join_request(&mut self) -> Option<Time> {
+        self.active.join.requested_at?;
+        self.active.join.requested_at.take()
+    }
+
     /// Starts a join round if the node has lost all its peers, since a seed may be reachable again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
         if self.members.live_count() == 0
@@ -406,6 +416,7 @@ impl Swim {
     }
 
     fn send_join(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+        self.active.join.requested_at.get_or_insert(cx.now);
         let me = self.me();
         let message = Message::Join { incarnation: me.incarnation, record: me.record.clone() };
         self.enqueue(cx, stream, message);

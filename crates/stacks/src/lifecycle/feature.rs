@@ -78,9 +78,7 @@ impl LifecycleFeature {
         let is_confirmed = protocols.lifecycle().link.phase() == Phase::Member;
         protocols.swim.set_confirmed(is_confirmed || mutant("death without a witness is stored"));
         let is_new = !protocols.lifecycle().link.knows_cluster();
-        if protocols.events().is_searching() != is_new {
-            protocols.change_events(cx, |events, cx| events.set_searching(cx, is_new));
-        }
+        protocols.inform_events(cx, is_new);
         let link = &protocols.lifecycle().link;
         let phase = self.departing.phase().unwrap_or(link.phase());
         let leave_unconfirmed = phase == Phase::Left && protocols.swim().is_leave_unconfirmed();

@@ -24,6 +24,8 @@ pub enum Unready {
     Ring,
     /// The members have not confirmed yet that they have its services.
     Services,
+    /// It has yet to learn and store which events precede its join.
+    Events,
 }
 
 impl Stack {
@@ -38,6 +40,7 @@ impl Stack {
     /// Returns all reasons why the node is not ready.
     pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
+        let is_member = phase == Phase::Member;
         let is_store_ready = |kv: &bruit_kv::Kv| {
             kv.is_ready()
                 || (bruit_proto::mutant("ready before the store has caught up")
@@ -54,6 +57,7 @@ impl Stack {
             ),
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
             (Unready::Services, !self.are_services_published(now)),
+            (Unready::Events, is_member && !self.swim().is_empty() && self.events().is_joining()),
         ];
         if phase != Phase::Searching
             && bruit_proto::mutant("ready although features refuse requests")

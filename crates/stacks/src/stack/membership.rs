@@ -7,7 +7,7 @@ use crate::event::Event;
 use bruit_data_structures::Seen;
 use bruit_events::Events;
 use bruit_hyparview::{self as hyparview, HyParView};
-use bruit_proto::{Change, Origin, Protocol};
+use bruit_proto::{Change, Origin, Peers, Protocol};
 use bruit_swim::{self as swim, Swim};
 
 impl Protocols {
@@ -110,6 +110,11 @@ impl Protocols {
             _ => None,
         };
         if let Some((peer, change)) = change {
+            if change == Change::Up
+                && let Some(requested_at) = self.swim.take_join_request()
+            {
+                self.call_events(cx, |events, cx| events.begin_membership(cx, requested_at));
+            }
             self.call_events(cx, |events, cx| events.on_peer(cx, peer, change));
             if self.membership() != Membership::Both {
                 self.call_carrier(cx, |carrier, cx| carrier.on_peer(cx, peer, change));
@@ -121,6 +126,19 @@ impl Protocols {
             }
         }
         event.into()
+    }
+
+    /// Tells `events` whether the node `is_new`, and whether it has members that it cannot reach.
+    pub(crate) fn inform_events(&mut self, cx: Cx<'_, '_>, is_new: bool) {
+        let is_alone = self.swim.is_empty();
+        self.events.set_missing_members(!is_alone || self.swim.missing_members().next().is_some());
+        if self.events.is_searching() != is_new {
+            if is_alone && !is_new {
+                // The node starts a cluster, so its requests have reached none.
+                self.swim.take_join_request();
+            }
+            self.change_events(cx, |events, cx| events.set_searching(cx, is_new));
+        }
     }
 
     /// Passes an event that the carrier received to `events`.

@@ -7,7 +7,7 @@ use crate::effort;
 use crate::service_world::{services, settled, start, web};
 use bruit_proto::{Origin, Path, Protocol, StreamId};
 use bruit_sim::{Bandwidth, World, name};
-use bruit_stacks::events::{Filter, Hello, Message};
+use bruit_stacks::events::{Filter, Message, Standing, Step};
 use bruit_stacks::kv::{self, Mutation};
 use bruit_stacks::progress::{DataSet, StallCause, StalledRepair};
 use bruit_stacks::service::DEFAULT_STALE_FOR;
@@ -296,18 +296,11 @@ fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
             // Other sessions take each inbound slot as soon as it is free.
             for stream in streams.by_ref().take(4) {
                 let from = Origin { peer: None, path: Path::new(0, Some(stream)) };
-                let hello = Hello {
-                    clock: 0,
-                    floor: None,
-                    salt: 0,
-                    since: 0,
-                    recent: vec![],
-                    has_large_window: false,
-                    older: 0,
-                };
+                let standing = Standing { clock: 0, horizon: 0, joining_for: None };
+                let summary = Step::Summary { standing, digests: vec![0] };
                 world.command(i, |stack, cx| {
                     stack.in_events(cx, |events, cx| {
-                        events.on_message(cx, from, Message::Hello(hello))
+                        events.on_message(cx, from, Message::Sync(summary))
                     });
                 });
             }

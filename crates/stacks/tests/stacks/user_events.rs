@@ -79,19 +79,11 @@ fn samples() -> Vec<Message> {
         swim::Message::RecordRequest,
         swim::Message::SyncEnd { digest: 1, clock: 9 },
     ];
-    let hello = events::Hello {
-        clock: 7,
-        floor: None,
-        salt: 1,
-        since: 0,
-        recent: vec![1, 2],
-        has_large_window: false,
-        older: 3,
-    };
+    let standing = events::Standing { clock: 7, horizon: 0, joining_for: None };
     let events = [
-        events::Message::Digest { digest: 7 },
-        events::Message::Hello(hello),
-        events::Message::Want(events::WantList::new(vec![1])),
+        events::Message::Digest { digest: 7, is_joining: false },
+        events::Message::Sync(events::Step::Summary { standing, digests: vec![1, 2] }),
+        events::Message::Sync(events::Step::Want),
         events::Message::DigestRequest,
     ];
     swim.map(Message::Swim).into_iter().chain(events.map(Message::Events)).collect()

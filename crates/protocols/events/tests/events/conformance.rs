@@ -2,8 +2,8 @@
 
 use crate::common::{self, Cluster, Node};
 use bruit_events::{
-    Answer, EventId, Filter, Have, Hello, Message, Reply, Report, Stamp, Trace, UserEvent, Wait,
-    WantList,
+    Answer, Buckets, EventId, Filter, Have, Hello, LegacyMessage, List, Message, Reply, Report,
+    Run, Stamp, Standing, Step, Trace, UserEvent, Wait, WantList,
 };
 use bruit_proto::conformance::{ConformanceTest, corrupted};
 use bruit_proto::harness::Pulse;
@@ -26,15 +26,39 @@ fn report(origin: u64, have: Have) -> Message {
     Message::Report(Report { id: id(origin), hop: 9, seq: 1, have })
 }
 
+fn summary(clock: u64, horizon: u64) -> Message {
+    let standing = Standing { clock, horizon, joining_for: None };
+    Message::Sync(Step::Summary { standing, digests: vec![1, 2] })
+}
+
+fn runs(list: List) -> Message {
+    let stamp = |ltime, serial| Stamp { ltime, id: EventId { origin: PeerId(1), serial } };
+    Message::Sync(Step::Runs(list, vec![Run { first: stamp(1, 1), last: stamp(80, 70) }]))
+}
+
 fn samples() -> Vec<Message> {
     let floor = Some(Stamp { ltime: 2, id: EventId { origin: PeerId(1), serial: 5 } });
     vec![
         event(1, 2),
         event(70_000, 3),
         event(u64::MAX, 4),
-        Message::Digest { digest: 0 },
-        Message::Digest { digest: 7 },
-        Message::Hello(Hello {
+        Message::Digest { digest: 0, is_joining: true },
+        Message::Digest { digest: 7, is_joining: false },
+        summary(3, 0),
+        summary(u64::MAX, 9),
+        runs(List::Gone),
+        runs(List::Held),
+        runs(List::Absent),
+        runs(List::Wanted),
+        runs(List::Young),
+        Message::Sync(Step::Table {
+            standing: Standing { clock: 90, horizon: 0, joining_for: Some(u64::MAX - 1) },
+            buckets: Buckets::new([true, false, true]),
+            loss_age: u64::MAX,
+        }),
+        Message::Sync(Step::Want),
+        Message::Legacy(LegacyMessage::Digest(7)),
+        Message::Legacy(LegacyMessage::Hello(Hello {
             clock: 3,
             floor: None,
             salt: 1,
@@ -42,8 +66,8 @@ fn samples() -> Vec<Message> {
             recent: vec![],
             has_large_window: false,
             older: 0,
-        }),
-        Message::Hello(Hello {
+        })),
+        Message::Legacy(LegacyMessage::Hello(Hello {
             clock: u64::MAX,
             floor,
             salt: 1,
@@ -51,14 +75,14 @@ fn samples() -> Vec<Message> {
             recent: vec![1; 99],
             has_large_window: false,
             older: 4,
-        }),
-        Message::Reply(Reply {
+        })),
+        Message::Legacy(LegacyMessage::Reply(Reply {
             clock: 9,
             floor,
             want: WantList::new((0..99).collect()),
             rest: Some((0..99).collect()),
-        }),
-        Message::Want(WantList::new((0..999).collect())),
+        })),
+        Message::Legacy(LegacyMessage::Want(WantList::new((0..999).collect()))),
         Message::Busy,
         Message::DigestRequest,
         Message::DigestReply,
@@ -101,7 +125,7 @@ fn passes_conformance_tests() {
         arbitrary: &arbitrary,
         timers: 6,
         holds: &|node| node.events.store().len(),
-        most: 64,
+        most: 2 * 64,
     };
     subject.check();
     subject.check_composition();
@@ -113,38 +137,24 @@ fn send_on_stream(cluster: &mut Cluster, stream: u64, message: Message) {
     cluster.net.turn(1, |node, cx| node.on_message(cx, from, common::Message::Events(message)));
 }
 
-fn hello(clock: u64, floor: Option<Stamp>) -> Message {
-    Message::Hello(Hello {
-        clock,
-        floor,
-        salt: 1,
-        since: 0,
-        recent: vec![],
-        has_large_window: false,
-        older: 0,
-    })
-}
-
 #[test]
 fn inbound_sessions_are_limited() {
     let mut cluster = Cluster::new(2, 1, 0);
-    (0..10).for_each(|stream| send_on_stream(&mut cluster, 1_000 + stream, hello(1, None)));
+    (0..10).for_each(|stream| send_on_stream(&mut cluster, 1_000 + stream, summary(1, 0)));
     let counters = cluster.events(1).counters();
     assert_eq!((counters.answered, counters.turned_away), (4, 6));
     cluster.run(61);
-    send_on_stream(&mut cluster, 2_000, hello(1, None));
+    send_on_stream(&mut cluster, 2_000, summary(1, 0));
     assert_eq!(cluster.events(1).counters().answered, 5, "stalled sessions must time out");
 }
 
-/// Adopting such a floor would reject all future events.
+/// Adopting such a horizon would reject all future events.
 #[test]
-fn floor_above_the_clock_is_ignored() {
+fn horizon_above_the_clock_is_ignored() {
     let mut cluster = Cluster::new(2, 2, 0);
     cluster.publish(1, "one");
     cluster.net.run(Duration::from_secs(2));
-    let floor = Stamp { ltime: 1 << 40, id: EventId { origin: PeerId(2), serial: 1 } };
-    send_on_stream(&mut cluster, 1_000, hello(u64::MAX, Some(floor)));
-    assert_eq!(cluster.events(1).store().floor(), None);
+    send_on_stream(&mut cluster, 1_000, summary(u64::MAX, 1 << 40));
     assert_eq!(cluster.events(1).store().len(), 1);
 }
 

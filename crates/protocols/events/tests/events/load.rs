@@ -91,7 +91,9 @@ fn overload_throttles_the_origin_and_receivers_count_losses() {
 
     cluster.isolate(3);
     for _ in 0..20_000 {
-        cluster.publish(1, "x");
+        while cluster.try_publish(1, "x", Filter::all()).is_err() {
+            cluster.net.run(Duration::from_millis(1));
+        }
         cluster.net.run(Duration::from_micros(100));
     }
     cluster.net.heal();

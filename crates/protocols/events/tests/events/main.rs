@@ -6,7 +6,9 @@ mod conformance;
 mod coverage;
 #[path = "../../../../bruit/tests/bruit/effort.rs"]
 mod effort;
+mod faults;
 mod infection;
+mod legacy;
 mod load;
 mod losses;
 mod order;

@@ -283,11 +283,12 @@ fn times_that_nobody_can_supply_delay_no_event() {
     cluster.net.kill(3);
     cluster.publish(1, "lost");
     cluster.run(1);
-    for node in 1..=3 {
+    cluster.net.kill(1);
+    for node in 2..=3 {
         cluster.restart_from_disk(node, u64::from(node) + 10);
     }
     cluster.run(10);
-    cluster.publish(1, "next");
+    cluster.publish(2, "next");
     cluster.net.run(Duration::from_millis(20));
     assert_eq!(cluster.delivered(3), ["next"]);
 }

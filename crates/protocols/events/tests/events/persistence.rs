@@ -1,8 +1,8 @@
 //! Persistence: no event is delivered twice across restarts.
 
 use crate::common::Cluster;
-use bruit_events::Config;
-use bruit_proto::Duration;
+use bruit_events::{Config, EventId, Filter};
+use bruit_proto::{Duration, PeerId};
 use std::collections::BTreeMap;
 
 /// Creates a cluster with persistence and replay enabled.
@@ -87,49 +87,72 @@ fn clock_survives_the_restart_of_a_single_node() {
 }
 
 #[test]
-fn persisted_stamps_are_bounded_by_the_window() {
-    let mut cluster = cluster_with_replay(2, 3);
-    for k in 0..5_000 {
-        cluster.publish(1, &format!("{k}"));
-        if k % 5 == 0 {
-            cluster.net.run(Duration::from_millis(3));
-        }
-    }
+fn receiver_stores_a_row_per_sender_and_a_sender_its_window() {
+    let mut cluster = Cluster::with_disks(2, 3);
+    cluster.send(&[1], 1_000);
     cluster.run(3);
-    assert_eq!(
-        cluster.net.disk(1).len(),
-        Config::MAX_WINDOW + 2,
-        "the stamps, the join marker and the anchor of the one origin"
-    );
-    let before = cluster.delivered(2).len();
+    assert_eq!([1, 2].map(|i| cluster.net.disk(i).len()), [3 + 64, 3], "header, marker, segment");
+    assert_eq!(cluster.outcome(2), (1_000, 0));
     cluster.restart_from_disk(2, 77);
     cluster.run(5);
-    assert!(
-        before > 4_000 && cluster.delivered(2).is_empty(),
-        "the persisted stamps must cover the peers' windows"
-    );
+    assert_eq!(cluster.outcome(2), (0, 0));
+}
+
+/// Returns the key of a stamp, after the prefix of the protocol.
+fn stamp_key(ltime: u64, id: EventId) -> Vec<u8> {
+    [&[1][..], &ltime.to_be_bytes(), &id.origin.0.to_be_bytes(), &id.serial.to_be_bytes()].concat()
 }
 
 /// A driver restores write-ahead keys as rows with empty values, and overwrites them after some
 /// thousand more.
 #[test]
-fn rows_that_were_only_written_ahead_are_persisted_with_the_first_batch() {
-    let mut cluster = cluster_with_replay(2, 8);
+fn stamps_that_were_only_written_ahead_are_persisted() {
+    let mut cluster = Cluster::with_disks(2, 8);
     cluster.net.break_disk(2, true);
     cluster.publish(1, "written ahead");
     cluster.run(1);
-    let stamp = cluster.net.disk(1).keys().last().expect("node 1 has persisted the event").clone();
-    let prefix = &stamp[..stamp.len() - 20];
-    let marker = [prefix, &2_u64.to_be_bytes(), &[0; 12]].concat();
-    let written_ahead = [stamp, marker];
-    assert!(!written_ahead.iter().any(|key| cluster.net.disk(2).contains_key(key)));
+    let event = cluster.deliveries(2).remove(0);
     let mut restored = cluster.net.disk(2).clone();
-    restored.extend(written_ahead.clone().map(|key| (key, Vec::new())));
+    restored.insert(stamp_key(event.ltime, event.id), Vec::new());
     cluster.restart_with(2, 77, restored);
     cluster.net.break_disk(2, false);
-    cluster.publish(1, "next");
     cluster.run(5);
-    assert_eq!(written_ahead.map(|key| cluster.net.disk(2).contains_key(&key)), [true, true]);
+    cluster.restart_from_disk(2, 78);
+    cluster.run(5);
+    assert_eq!(cluster.outcome(2), (0, 0));
+}
+
+#[test]
+fn rows_of_release_0_8_are_migrated() {
+    let mut cluster = Cluster::with_disks(2, 9);
+    cluster.send(&[1], 100);
+    cluster.run(1);
+    let events = cluster.deliveries(2);
+    // The node had joined after the tenth event, and received all but the last five.
+    let marker = stamp_key(11, EventId { origin: PeerId::NONE, serial: 0 });
+    let stamps = events[10..95].iter().map(|event| (stamp_key(event.ltime, event.id), Vec::new()));
+    cluster.restart_with(2, 77, stamps.chain([(marker, vec![0; 16])]).collect());
+    assert!(cluster.events(2).has_joined());
+    cluster.run(20);
+    assert_eq!(cluster.outcome(2), (5, 0));
+    cluster.restart_from_disk(2, 78);
+    cluster.run(20);
+    assert_eq!(cluster.outcome(2), (0, 0));
+}
+
+#[test]
+fn clone_starts_as_a_new_member() {
+    let mut cluster = Cluster::with_disks(3, 10);
+    cluster.send(&[2], 5);
+    cluster.run(1);
+    let image = cluster.net.disk(2).clone();
+    cluster.send(&[1], 100);
+    cluster.run(1);
+    cluster.delivered(3);
+    cluster.restart_with(3, 77, image);
+    cluster.run(10);
+    assert_eq!(cluster.outcome(3), (0, 0));
+    assert!(cluster.events(3).has_joined() && cluster.all_equal());
 }
 
 #[test]
@@ -138,10 +161,9 @@ fn failed_writes_are_retried_and_unreadable_rows_are_counted() {
     cluster.net.break_disk(2, true);
     cluster.publish(1, "a");
     cluster.run(1);
-    assert!(cluster.net.disk(2).len() == 1 && cluster.events(2).counters().unsaved > 0);
+    assert!(cluster.events(2).counters().unsaved > 0);
     cluster.net.break_disk(2, false);
     cluster.run(1);
-    assert_eq!(cluster.net.disk(2).len(), 2, "the join marker and the event");
     let mut disk = cluster.net.disk(2).clone();
     disk.insert(vec![1, 2, 3], vec![]);
     cluster.delivered(2);
@@ -149,6 +171,55 @@ fn failed_writes_are_retried_and_unreadable_rows_are_counted() {
     assert_eq!(cluster.events(2).counters().unreadable, 1);
     cluster.run(5);
     assert!(cluster.delivered(2).is_empty());
+}
+
+#[test]
+fn event_is_accepted_by_the_disk_or_else_by_a_peer() {
+    let mut cluster = Cluster::with_disks(2, 11);
+    let is_accepted_after = |cluster: &mut Cluster, millis| {
+        let id = cluster.try_publish(1, "x", Filter::all()).expect("the event is valid");
+        assert!(!cluster.events(1).is_accepted(id));
+        cluster.net.run(Duration::from_millis(millis));
+        cluster.events(1).is_accepted(id)
+    };
+    cluster.net.break_disk(1, true);
+    assert!(is_accepted_after(&mut cluster, 50));
+    cluster.isolate(1);
+    assert!(!is_accepted_after(&mut cluster, 10_000));
+    cluster.net.break_disk(1, false);
+    assert!(is_accepted_after(&mut cluster, 300));
+}
+
+#[test]
+fn events_that_wait_for_the_first_cluster_survive_a_restart_in_their_order() {
+    let mut cluster = Cluster::with_disks(2, 12);
+    cluster.isolate(2);
+    for (session, name) in [(70, "a"), (71, "b"), (72, "c")] {
+        let disk = if session == 70 { BTreeMap::new() } else { cluster.net.disk(2).clone() };
+        cluster.restart_with(2, session, disk);
+        cluster.net.turn(2, |node, cx| node.in_events(cx, |it, cx| it.set_searching(cx, true)));
+        cluster.publish(2, name);
+        cluster.run(10);
+        assert_eq!(cluster.events(2).accepted(), 1);
+    }
+    cluster.net.heal();
+    cluster.net.turn(2, |node, cx| node.in_events(cx, |it, cx| it.set_searching(cx, false)));
+    cluster.run(10);
+    assert_eq!(cluster.delivered(1), ["a", "b", "c"]);
+}
+
+#[test]
+fn age_survives_a_restart_of_the_sender_but_hides_no_event() {
+    let mut cluster = Cluster::with_disks(2, 13);
+    cluster.isolate(2);
+    cluster.publish(2, "alarm");
+    cluster.run(1);
+    cluster.net.set_clock(2, Duration::from_secs(86_400));
+    cluster.restart_from_disk(2, 70);
+    cluster.net.heal();
+    cluster.run(10);
+    let ages: Vec<u64> = cluster.deliveries(1).iter().map(|it| it.age.as_secs() / 3_600).collect();
+    assert_eq!(ages, [24]);
 }
 
 /// Node 1 has sent five events. Nodes 2 and 3 joined afterwards, and then all stopped.
@@ -230,7 +301,7 @@ fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() 
         cluster.restart_from_disk(3, 70);
         cluster.run(5);
         let delivered = cluster.delivered(3).len() as u64;
-        assert!(delivered <= 64);
+        assert!(delivered <= 2 * 64);
         assert_eq!(cluster.events(3).missed(), 300 - delivered, "{senders} senders");
         cluster.restart_from_disk(3, 71);
         cluster.run(5);
@@ -243,21 +314,19 @@ fn events_that_left_the_window_during_a_restart_are_counted_promptly_and_once() 
 }
 
 #[test]
-fn events_that_all_peers_forgot_in_a_restart_are_counted() {
+fn events_of_a_sender_with_a_disk_outlive_a_restart_of_all() {
     let mut cluster = with_one_member_down(Config::default());
-    (0..7).for_each(|_| cluster.publish(1, "forgotten"));
+    (0..7).for_each(|_| cluster.publish(1, "kept"));
     cluster.run(3);
     (1..=3).for_each(|i| cluster.restart_from_disk(i, 70 + u64::from(i)));
-    cluster.run(3);
-    cluster.publish(2, "next");
-    cluster.run(5);
-    assert_eq!((cluster.delivered(3), cluster.events(3).missed()), (vec!["next".to_owned()], 7));
+    cluster.run(20);
+    assert_eq!(cluster.outcome(3), (7, 0));
     assert_eq!(cluster.events(1).missed() + cluster.events(2).missed(), 0);
 }
 
 #[test]
 fn new_member_does_not_count_earlier_events_as_missed() {
-    let mut cluster = Cluster::with(2, 10, 0, Config { window: 64, ..Config::default() });
+    let mut cluster = Cluster::with(3, 10, 0, Config { window: 64, ..Config::default() });
     cluster.net.kill(2);
     (0..2).for_each(|_| {
         (0..50).for_each(|_| cluster.publish(1, "early"));

@@ -17,6 +17,7 @@ fn measure(n: u32, loss: u32, trials: u64) -> String {
     for seed in 0..trials {
         let mut cluster = Cluster::new(n, seed, loss);
         cluster.run(4);
+        let sessions_to_join = cluster.sum(|c| c.asked);
         cluster.publish(1 + (seed as u32 * 7) % n, "x");
         times.push(
             cluster
@@ -27,7 +28,7 @@ fn measure(n: u32, loss: u32, trials: u64) -> String {
         cluster.run(10);
         copies += cluster.sum(|c| c.relayed + c.piggybacked + c.pushed + c.repaired);
         checks += cluster.sum(|c| c.checked);
-        sessions += cluster.sum(|c| c.asked);
+        sessions += cluster.sum(|c| c.asked) - sessions_to_join;
         assert!(
             (1..=n).all(|i| cluster.delivered(i).len() == 1),
             "every node must deliver the event once, seed {seed}"

@@ -5,7 +5,7 @@
 
 pub mod story;
 
-use bruit_events::{Config, Counters, Covered, Delivered, Event, EventId, Events, Filter};
+use bruit_events::{Config, Counters, Covered, Delivered, Event, EventId, Events, Filter, Refused};
 use bruit_proto::harness::{Beat, Harness, Links, Pulse};
 use bruit_proto::{
     Change, Composition, Context, Duration, Origin, Outlet, Part, PeerId, PeerRange, Peers,
@@ -104,6 +104,9 @@ pub struct Node {
     pub member_limit: Option<u32>,
     /// If set, all nodes are members, but only this many are in the partial view.
     pub view_size: Option<u32>,
+    /// If set, the node takes its peers for nodes of release 0.8.0, because their current digests
+    /// are lost. Holds those that it has met.
+    pub old_peers: Option<Vec<PeerId>>,
     me: PeerId,
     rngs: (Rng, Rng),
     wiring: Wiring<Event>,
@@ -118,6 +121,7 @@ impl Node {
             events,
             member_limit: None,
             view_size: None,
+            old_peers: None,
             me,
             rngs: (Rng::named(seed, me, "beat"), Rng::named(seed, me, "events")),
             wiring: Wiring::default(),
@@ -170,7 +174,16 @@ impl Protocol for Node {
                 self.wiring.claim(from.path, InBeat::INDEX);
                 self.in_beat(cx, |beat, cx| beat.on_message(cx, from, message));
             }
-            Message::Events(message) => {
+            Message::Events(mut message) => {
+                if let (Some(met), Some(peer), bruit_events::Message::Digest { .. }) =
+                    (&mut self.old_peers, from.peer, &message)
+                {
+                    if met.contains(&peer) {
+                        return;
+                    }
+                    met.push(peer);
+                    message = bruit_events::Message::Legacy(bruit_events::LegacyMessage::Digest(0));
+                }
                 self.wiring.claim(from.path, InEvents::INDEX);
                 self.in_events(cx, |events, cx| events.on_message(cx, from, message));
             }
@@ -256,6 +269,28 @@ impl Cluster {
         Cluster { net, n, seed, config }
     }
 
+    /// Creates members that have disks and a window of 64 events, and have all joined.
+    pub fn with_disks(n: u32, seed: u64) -> Cluster {
+        let mut cluster = Cluster::with(n, seed, 0, Config { window: 64, ..Config::default() });
+        (1..=n).for_each(|i| cluster.restart_from_disk(i, u64::from(i)));
+        cluster.run(3);
+        cluster
+    }
+
+    /// In each round the senders send one event each, with the same Lamport time.
+    pub fn send(&mut self, senders: &[u32], rounds: u32) {
+        for _ in 0..rounds {
+            senders.iter().for_each(|i| self.publish(*i, "x"));
+            self.net.run(Duration::from_millis(20));
+        }
+    }
+
+    /// Returns the number of events that a node has delivered since the last call, and the number
+    /// that its process counts as missed.
+    pub fn outcome(&mut self, i: u32) -> (usize, u64) {
+        (self.delivered(i).len(), self.events(i).missed())
+    }
+
     /// Advances virtual time by this many seconds.
     pub fn run(&mut self, seconds: u64) {
         self.net.run(Duration::from_secs(seconds));
@@ -266,11 +301,13 @@ impl Cluster {
     }
 
     pub fn publish_to(&mut self, i: u32, name: &str, filter: Filter) {
-        self.net
-            .turn(i, |node, cx| {
-                node.in_events(cx, |events, cx| events.event(cx, name, &[7; 64], filter))
-            })
-            .expect("the event is valid");
+        self.try_publish(i, name, filter).expect("the event is valid");
+    }
+
+    pub fn try_publish(&mut self, i: u32, name: &str, filter: Filter) -> Result<EventId, Refused> {
+        self.net.turn(i, |node, cx| {
+            node.in_events(cx, |events, cx| events.event(cx, name, &[7; 64], filter))
+        })
     }
 
     /// Publishes an event on node `i` with coverage tracking.

@@ -1,5 +1,5 @@
-//! The request for events in a repair session, which also carries the sender's
-//! [ledger](crate::ledger). Both share one list of 32-bit words:
+//! The request for events in a repair session, which also carries the runs that have left the
+//! sender's window. Both share one list of 32-bit words:
 //!
 //! ```text
 //! list    fingerprint ... | [marker 2 words | entry ...]
@@ -7,11 +7,11 @@
 //!         | age of first 1, in ms
 //! ```
 
-use crate::id::{EventId, Stamp};
-use crate::ledger::{Moment, Run};
-use crate::store::millis;
-use crate::wire::MAX_LIST;
-use bruit_proto::{Duration, PeerId, Time};
+use super::message::MAX_LIST;
+use crate::id::{EventId, Stamp, is_node};
+use crate::run::{Run, Runs};
+use bruit_proto::PeerId;
+use std::cmp::Reverse;
 
 /// The words that start the ledger.
 const LEDGER_MARKER: [u32; 2] = [0xffff_ffff, 0];
@@ -48,46 +48,26 @@ impl WantList {
         WantList { fingerprints, ledger: Vec::new() }
     }
 
-    /// Adds as many runs as fit within [`MAX_LIST`] words.
-    pub(crate) fn with_ledger(self, runs: &[Run], now: Time) -> WantList {
+    /// Adds as many of the newest runs as fit within [`MAX_LIST`] words.
+    pub(super) fn with_ledger(self, runs: &Runs) -> WantList {
         let room =
             MAX_LIST.saturating_sub(self.fingerprints.len() + LEDGER_MARKER.len()) / ENTRY_WORDS;
-        let ends = runs.iter().filter(|run| run.ended > run.began);
-        let ends = ends.map(|run| Run::single(run.last, run.ended));
-        let entry = |Run { first, last, began, .. }| LedgerEntry {
-            first,
-            last,
-            age: began.map(|began| millis(began.age(now))),
+        let mut runs: Vec<Run> = runs.iter().collect();
+        runs.sort_unstable_by_key(|run| Reverse(run.last));
+        let entry = |Run { first, last }| LedgerEntry { first, last, age: None };
+        WantList { ledger: runs.into_iter().take(room).map(entry).collect(), ..self }
+    }
+
+    /// Iterates over the runs of the ledger that one process can have sent.
+    pub(super) fn runs(&self) -> impl Iterator<Item = Run> {
+        let runs = self.ledger.iter().map(|entry| Run { first: entry.first, last: entry.last });
+        let is_valid = |Run { first, last }: &Run| {
+            is_node(first.id.origin) && (first == last || last.serials_since(first).is_some())
         };
-        WantList {
-            ledger: runs.iter().copied().chain(ends).take(room).map(entry).collect(),
-            ..self
-        }
+        runs.filter(is_valid).map(Run::in_last_segment)
     }
 
-    /// Returns the valid runs of the ledger.
-    pub(crate) fn runs(&self, now: Time) -> Vec<Run> {
-        let listed = self.ledger.iter().map(|&LedgerEntry { first, last, age }| {
-            let began = age.map(|age| Moment::ago(Duration::from_millis(age.into()), now));
-            Run { first, last, began, ended: began }
-        });
-        let mut runs: Vec<Run> = Vec::new();
-        for run in listed.filter(Run::is_valid) {
-            match runs.iter_mut().find(|known| known.last == run.last) {
-                Some(known) => known.ended = run.ended,
-                None => runs.push(run),
-            }
-        }
-        runs
-    }
-
-    /// Returns the length of the encoding, in words.
-    pub(crate) fn words(&self) -> usize {
-        let marker = if self.ledger.is_empty() { 0 } else { LEDGER_MARKER.len() };
-        self.fingerprints.len() + marker + ENTRY_WORDS * self.ledger.len()
-    }
-
-    pub(crate) fn to_words(&self) -> Vec<u32> {
+    pub(super) fn to_words(&self) -> Vec<u32> {
         let split = |n: u64| [(n >> 32) as u32, n as u32];
         let mut words = self.fingerprints.clone();
         if !self.ledger.is_empty() {
@@ -105,7 +85,7 @@ impl WantList {
     }
 
     /// A marker that is not followed by complete entries counts as two fingerprints.
-    pub(crate) fn from_words(mut words: Vec<u32>) -> WantList {
+    pub(super) fn from_words(mut words: Vec<u32>) -> WantList {
         let marker = words.windows(LEDGER_MARKER.len()).position(|pair| pair == LEDGER_MARKER);
         let Some(start) = marker else { return WantList::new(words) };
         let (entries @ [_, ..], []) = words[start + LEDGER_MARKER.len()..].as_chunks() else {
@@ -129,69 +109,37 @@ fn decode_entry(words: &[u32; ENTRY_WORDS]) -> LedgerEntry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
-    use crate::ledger::Ledger;
-
-    const NOW: Time = Time(9_000);
 
     fn stamp(ltime: u64, origin: u64, serial: u32) -> Stamp {
         Stamp { ltime, id: EventId { origin: PeerId(origin), serial } }
     }
 
-    fn millis_ago(age: u64) -> Moment {
-        Moment::ago(Duration::from_millis(age), NOW)
-    }
-
-    fn encode(fingerprints: &[u32], runs: &[Run]) -> Vec<u32> {
-        WantList::new(fingerprints.to_vec()).with_ledger(runs, NOW).to_words()
+    fn encode(fingerprints: &[u32], runs: impl IntoIterator<Item = Run>) -> Vec<u32> {
+        WantList::new(fingerprints.to_vec()).with_ledger(&runs.into_iter().collect()).to_words()
     }
 
     fn decode(words: &[u32]) -> (Vec<u32>, Vec<Run>) {
         let list = WantList::from_words(words.to_vec());
-        assert_eq!((&list.to_words()[..], list.words()), (words, words.len()));
-        (list.fingerprints.clone(), list.runs(NOW))
-    }
-
-    #[test]
-    fn age_of_the_last_event_follows_as_a_run() {
-        let end = Run::single(stamp(30, 3, 9), Some(millis_ago(7)));
-        let run = Run { first: stamp(20, 3, 8), began: Some(millis_ago(500)), ..end };
-        let words = encode(&[], &[run]);
-        assert_eq!(words[2..], [0, 3, 0, 20, 8, 0, 30, 9, 500, 0, 3, 0, 30, 9, 0, 30, 9, 7]);
-        assert_eq!(decode(&words), (vec![], vec![run]));
+        assert_eq!(list.to_words(), words);
+        (list.fingerprints.clone(), list.runs().collect())
     }
 
     #[test]
     fn ledger_follows_the_wanted_fingerprints() {
-        for (began, age) in [(Some(millis_ago(7)), 7), (None, 0xffff_ffff)] {
-            let last = stamp((1 << 32) + 30, 3, 9);
-            let run = Run { first: stamp(20, 3, 8), last, began, ended: began };
-            let words = [5, 0xffff_ffff, 0, 0, 3, 0, 20, 8, 1, 30, 9, age];
-            assert_eq!(encode(&[5], &[run]), words);
-            assert_eq!(decode(&words), (vec![5], vec![run]));
-        }
-        assert_eq!(encode(&[5], &[]), [5]);
+        let run = Run { first: stamp(20, 3, 8), last: stamp((1 << 32) + 30, 3, 9) };
+        let words = [5, 0xffff_ffff, 0, 0, 3, 0, 20, 8, 1, 30, 9, 0xffff_ffff];
+        assert_eq!(encode(&[5], [run]), words);
+        assert_eq!(decode(&words), (vec![5], vec![run]));
+        assert_eq!(encode(&[5], []), [5]);
     }
 
     #[test]
-    fn ledger_round_trips_within_the_list_limit() {
-        let mut ledger = Ledger::default();
-        for origin in 1..=1_000 {
-            ledger.insert(
-                stamp(origin, origin, 7),
-                origin.is_multiple_of(2).then_some(millis_ago(7)),
-            );
-            ledger.insert(stamp(origin + (1 << 33), origin, 9), None);
-        }
-        let runs = ledger.newest_first();
-        for (wanted, count) in [
-            (vec![], 454),
-            (vec![0, 5, u32::MAX], 454),
-            ((0..4_085).collect(), 1),
-            ((0..4_096).collect(), 0),
-        ] {
-            let words = encode(&wanted, &runs);
-            assert!(words.len() <= Config::MAX_WINDOW);
+    fn newest_runs_fill_the_list() {
+        let runs: Vec<Run> = (1..=1_000).rev().map(|n| Run::single(stamp(n, n, 7))).collect();
+        for (wanted, count) in [(3, 454), (4_085, 1), (4_096, 0)] {
+            let wanted: Vec<u32> = (0..wanted).collect();
+            let words = encode(&wanted, runs.clone());
+            assert!(words.len() <= MAX_LIST);
             assert_eq!(decode(&words), (wanted, runs[..count].to_vec()));
         }
     }
