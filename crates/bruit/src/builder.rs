@@ -5,6 +5,7 @@ pub(crate) mod starting;
 
 use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
+use crate::node::broadcast::Acceptances;
 use crate::node::diagnosis::log_splits;
 use crate::node::disruption_log::DisruptionLog;
 use crate::node::events::{
@@ -181,6 +182,8 @@ impl Builder {
             extensions.add(transitions.clone());
             let (local_record, update_local_record) = LocalRecord::new(bound.record());
             extensions.add(local_record);
+            let (acceptances, mut update_acceptances) = Acceptances::new();
+            extensions.add(acceptances);
             let addresses = Arc::clone(&bound.addresses);
             extensions.add(Arc::clone(&addresses));
             let (status_sender, status) = watch::channel(lifecycle::Status::default());
@@ -201,6 +204,7 @@ impl Builder {
             let inspect = Box::new(move |stack: &Stack| {
                 disruptions.update(stack.swim());
                 update_local_record(stack);
+                update_acceptances(stack);
                 missed(stack)
             });
             let hooks = Hooks {

@@ -209,6 +209,7 @@ pub use features::inbox::{Inbox, Received};
 #[doc(inline)]
 pub use features::state::{SharedValue, State};
 pub use node::Node;
+pub use node::broadcast::QueuedEvent;
 pub use node::events::SETUP_LOG_TARGET;
 #[doc(hidden)]
 pub use node::health::Verdicts;

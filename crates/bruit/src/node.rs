@@ -3,6 +3,7 @@
 
 // Rustdoc lists the methods of `Node` in the order of these modules.
 mod basics;
+pub(crate) mod broadcast;
 pub(crate) mod join;
 pub(crate) mod lifecycle;
 

@@ -86,7 +86,7 @@ mod state;
 
 use crate::builder::base_stack;
 use crate::features::from_stack_event;
-use crate::node::events::{JOINING_RETRY_INTERVAL, RATE_LIMIT_TIMEOUT};
+use crate::node::broadcast::{BROADCAST_TIMEOUT, RETRY_INTERVAL};
 use crate::runtime::driver::{self, Local};
 use crate::types::event::Event;
 use assembly::Assembly;
@@ -263,7 +263,7 @@ impl Cluster<Stack> {
     /// # Errors
     /// Returns [`Refused`] if the event is too large. Nothing is sent.
     pub fn event(&mut self, i: u32, name: &str, payload: &[u8]) -> Result<EventId, Refused> {
-        let end = self.world().now() + RATE_LIMIT_TIMEOUT;
+        let end = self.world().now() + BROADCAST_TIMEOUT;
         loop {
             while let Some(pause) = self
                 .command(i, |stack, cx| stack.events().throttle_delay(cx.now, stack.swim().len()))
@@ -271,8 +271,8 @@ impl Cluster<Stack> {
                 self.run(pause);
             }
             match self.command(i, |stack, cx| stack.event(cx, name, payload, Filter::all())) {
-                Err(Refused::Joining) if self.world().now() < end => {
-                    self.run(JOINING_RETRY_INTERVAL)
+                Err(Refused::Joining | Refused::Unconfirmed) if self.world().now() < end => {
+                    self.run(RETRY_INTERVAL)
                 }
                 result => return result,
             }

@@ -211,7 +211,9 @@ impl From<JoinError> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Problem {
         let (status, code) = match &error {
-            CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
+            CallError::NoCluster(_) | CallError::EventsUnconfirmed { .. } => {
+                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced)
+            }
             CallError::Partial(_) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
             CallError::Membership(swim::Refused::Unknown(_)) => {
                 (StatusCode::NOT_FOUND, ProblemCode::UnknownMember)
@@ -262,7 +264,9 @@ impl From<CallError> for Problem {
             CallError::NoRing => {
                 return Problem::new(StatusCode::CONFLICT, ProblemCode::NoRing, NO_RING);
             }
-            CallError::TooFewAcks { .. } => (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks),
+            CallError::TooFewAcks { .. } | CallError::EventNotSaved => {
+                (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks)
+            }
             CallError::NotHandedOver { .. } | CallError::EventsNotHandedOver { .. } => {
                 (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks)
             }
@@ -290,6 +294,7 @@ impl From<CallError> for Problem {
             CallError::Event(events::Refused::Joining) => {
                 "; `bruit health` shows what it waits for"
             }
+            CallError::EventsUnconfirmed { .. } => "; `bruit force-leave --dead` removes them all",
             CallError::Kv(kv::Refused::Full(_)) => {
                 "; `bruit kv status` shows the tombstones' share, and `bruit kv purge` removes old \
                  ones"

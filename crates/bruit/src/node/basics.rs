@@ -1,14 +1,13 @@
 //! The methods of [`Node`] that most programs use.
 
 use super::Node;
-use super::events::send_rate_limited;
 use super::member_watch::MemberWatch;
 use super::settings::Builder;
 use crate::runtime::subscribers::Events;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
 use bruit_proto::{PeerId, Tags};
-use bruit_stacks::events::{EventId, Filter};
+use bruit_stacks::events::Filter;
 use bruit_stacks::swim::Member;
 use std::net::SocketAddr;
 
@@ -59,55 +58,6 @@ impl Node {
     /// later subscriber misses no membership change if it reads [`members`](Node::members) next.
     pub fn events(&self) -> Events<Event> {
         self.handle.events()
-    }
-
-    /// Broadcasts an event to all members, including this node. Each member delivers it once, as
-    /// [`Event::Delivered`].
-    ///
-    /// This returns without waiting for delivery. A new node holds up to 64 events until it has
-    /// found its cluster and has that cluster's clock; further calls wait. The name must be 1 to
-    /// 128 bytes long, and the payload at most 512 bytes unless
-    /// [configured](crate::protocols::events::Config::payload) otherwise.
-    ///
-    /// The cluster as a whole is limited to bursts of 512 events or 128 KiB, and to 2,000 events or
-    /// 512 KiB a second. Above that rate, packet loss could lose events permanently, so this call
-    /// waits for capacity for up to five seconds.
-    /// [`Builder::max_event_rate`](crate::Builder::max_event_rate) raises these limits.
-    ///
-    /// Above 250 events a second, the event may leave this node up to 6 ms after the call returns.
-    /// [`leave`](Node::leave) sends it first, but dropping the node does not.
-    ///
-    /// # Errors
-    /// Returns [`CallError`] if the event is too large, the wait times out, or the node has
-    /// stopped. Nothing is sent.
-    ///
-    /// # Cancel safety
-    /// The event may or may not have been sent.
-    #[doc(alias = "broadcast", alias = "disseminate")]
-    pub async fn event(&self, name: &str, payload: impl AsRef<[u8]>) -> Result<EventId, CallError> {
-        self.event_to(Filter::all(), name, payload).await
-    }
-
-    /// Broadcasts an event to the members that match `group`, such as
-    /// `Filter::parse(["role=web"])`.
-    ///
-    /// # Errors
-    /// Has the same limits and errors as [`event`](Node::event).
-    ///
-    /// # Cancel safety
-    /// The event may or may not have been sent.
-    pub async fn event_to(
-        &self,
-        group: Filter,
-        name: &str,
-        payload: impl AsRef<[u8]>,
-    ) -> Result<EventId, CallError> {
-        let name = name.to_owned();
-        let payload = payload.as_ref().to_vec();
-        send_rate_limited(&self.handle, move |stack, cx| {
-            stack.event(cx, &name, &payload, group.clone())
-        })
-        .await
     }
 
     /// Returns this node's tags.

@@ -1,20 +1,17 @@
-//! Broadcasts events, and converts those of the protocol stack into an [`Event`].
+//! Converts the events of the protocol stack into an [`Event`].
 
 use crate::node::Node;
-use crate::runtime::handle::Handle;
 use crate::runtime::subscribers::Lagged;
 use crate::runtime::task::Inspect;
-use crate::types::error::CallError;
 use crate::types::event::Event;
 use bruit_node::Mismatch;
-use bruit_proto::{Change, Context, Peers};
-use bruit_stacks::events::{Delivered, Mark, Refused};
+use bruit_proto::Change;
+use bruit_stacks::events::{Delivered, Mark};
 use bruit_stacks::swim::Member;
 use bruit_stacks::{Stack, history};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// The target of the warnings about a name conflict, an incompatible peer, a seed that does not
@@ -23,14 +20,6 @@ use tracing::{info, warn};
 pub const SETUP_LOG_TARGET: &str = "bruit::setup";
 
 const CLUSTER_LOG_TARGET: &str = "bruit::cluster";
-
-/// How long a broadcast waits for the cluster's event rate limit: twenty of the limit's 250 ms
-/// periods.
-pub(crate) const RATE_LIMIT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The interval at which a broadcast is retried while a node that has just joined cannot defer any
-/// more events.
-pub(crate) const JOINING_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The minimum time between two [`Event::Missed`]. Losses in between are added up.
 const MISSED_REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,34 +99,6 @@ pub(crate) fn report_missed() -> Inspect<Stack, Event> {
         );
         Some(Event::Missed(count))
     })
-}
-
-/// Runs `send` in the node's task as soon as the rate limit and the queue of deferred events allow
-/// another event.
-pub(crate) async fn send_rate_limited<R: Send + 'static>(
-    handle: &Handle<Stack, Event>,
-    send: impl Fn(&mut Stack, &mut Context<'_, Stack>) -> Result<R, Refused> + Send + Sync + 'static,
-) -> Result<R, CallError> {
-    let send = Arc::new(send);
-    let end = Instant::now() + RATE_LIMIT_TIMEOUT;
-    loop {
-        let send = Arc::clone(&send);
-        let turn = move |stack: &mut Stack, cx: &mut Context<'_, Stack>| match stack
-            .events()
-            .throttle_delay(cx.now, stack.swim().len())
-        {
-            Some(pause) => Err(pause),
-            None => Ok(send(stack, cx)),
-        };
-        match handle.command(turn).await? {
-            Ok(Err(Refused::Joining)) if Instant::now() < end => {
-                sleep(JOINING_RETRY_INTERVAL).await
-            }
-            Ok(sent) => return Ok(sent?),
-            Err(_) if Instant::now() >= end => return Err(CallError::TooManyEvents),
-            Err(pause) => sleep(pause).await,
-        }
-    }
 }
 
 /// Converts an event of the history.

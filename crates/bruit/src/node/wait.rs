@@ -1,7 +1,6 @@
 //! Broadcasts an event and waits until enough of the addressed members have delivered it.
 
 use crate::node::Node;
-use crate::node::events::send_rate_limited;
 use crate::node::release::ReleaseOnDrop;
 use crate::types::error::{CallError, Stopped};
 use crate::types::event::Event;
@@ -137,7 +136,7 @@ impl Node {
         let name = name.to_owned();
         let payload = payload.as_ref().to_vec();
         let commands = self.handle().commands().clone();
-        let sent = send_rate_limited(self.handle(), move |stack, cx| {
+        let sent = self.queue(move |stack, cx| {
             let addressed = addressed(stack, &group, coverage);
             let group = group.clone();
             let id = stack
@@ -145,9 +144,10 @@ impl Node {
             let slot = ReleaseOnDrop::new(commands.clone(), move |stack, cx| {
                 stack.in_events(cx, |events, _| events.cancel_coverage(id))
             });
-            Ok((id, addressed, slot))
+            Ok((id, (addressed, slot)))
         });
-        let (id, addressed, _slot) = sent.await?;
+        let (queued, (addressed, _slot)) = sent.await?;
+        let id = queued.id();
         let start = Instant::now();
         let end = start + deadline;
         let mut seen = None;
@@ -155,7 +155,7 @@ impl Node {
             seen = self.handle().inspect(move |stack| stack.events().covered(id)).await?.or(seen);
             let report = report(id, &addressed, seen.as_ref(), coverage, start.elapsed());
             if report.met || Instant::now() >= end {
-                return Ok(report);
+                return queued.accepted().await.map(|_| report);
             }
             let more = async {
                 loop {

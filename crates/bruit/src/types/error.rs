@@ -306,6 +306,24 @@ pub enum CallError {
          received; try again in a second"
     )]
     TooManyEvents,
+    /// A whole window of this node's events has reached no other member, and none is live. The node
+    /// keeps those events, and accepts no more until a member returns or all are removed.
+    #[error(
+        "a whole window of events waits for missing members ({}); restore contact with one, or \
+         remove them with force-leave if they are gone for good",
+        abridged(missing)
+    )]
+    EventsUnconfirmed {
+        /// The sorted names of the missing members.
+        missing: Vec<std::sync::Arc<str>>,
+    },
+    /// The event was sent, but the disk is full or hangs, and no other member has confirmed the
+    /// event within five seconds. It is still delivered unless the node stops first.
+    #[error(
+        "the event was sent, but neither the disk nor another member has confirmed it; it is lost \
+         if this node stops now"
+    )]
+    EventNotSaved,
     /// Encryption was requested without a key.
     #[error("encryption requires a key; set a key file, or turn encryption off")]
     NoKey,
@@ -436,6 +454,15 @@ impl CallError {
             MergeEffect::RefusedWhileDiverged => Some(CallError::MergeWhileDiverged),
             _ => None,
         }
+    }
+}
+
+/// Lists the first few names.
+fn abridged(names: &[std::sync::Arc<str>]) -> String {
+    const LISTED: usize = 5;
+    match names.len().checked_sub(LISTED) {
+        Some(more @ 1..) => format!("{} and {more} more", names[..LISTED].join(", ")),
+        _ => names.join(", "),
     }
 }
 

@@ -66,8 +66,5 @@ pub(crate) async fn broadcast(At(node): At, body: Body) -> JsonResult<SentEvent>
 
 /// Explains why an event may not reach the cluster soon.
 fn delay_warning(wait: Wait) -> String {
-    format!(
-        "the event stays in this agent's memory until the agent reaches its cluster: {wait} (see \
-         `bruit health`)"
-    )
+    format!("this agent holds the event until it reaches its cluster: {wait} (see `bruit health`)")
 }

@@ -102,7 +102,15 @@ impl Feature for LifecycleFeature {
             health
                 .require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
         }
-        health.require(HealthCheck::Joined, if verdicts.joined { None } else { problem.clone() });
+        let lacks_events = report.unready.contains(&Unready::Events).then(|| {
+            "no member has told the agent yet which events precede its join; this ends within \
+             seconds unless the check `reachable` fails"
+                .to_owned()
+        });
+        health.require(
+            HealthCheck::Joined,
+            if verdicts.joined { lacks_events } else { problem.clone() },
+        );
         health.report(HealthCheck::Connected, if verdicts.connected { None } else { problem });
         health.lacks_cluster = report.lacks_cluster;
         health.is_leaving = !verdicts.running;
