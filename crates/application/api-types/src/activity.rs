@@ -182,7 +182,7 @@ pub struct Activity {
     /// before the agent joined.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed: Option<bool>,
-    /// The age of a replayed event, in milliseconds.
+    /// The time from the sending of a user event until `at_ms`, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_ms: Option<u64>,
     /// For `infection`: the node has stopped forwarding the event.

@@ -63,11 +63,9 @@ pub(crate) async fn describe(
         Event::Late(delivery) => {
             Activity { late: Some(true), ..delivered(node, names, delivery).await }
         }
-        Event::Replayed { event, age } => Activity {
-            replayed: Some(true),
-            age_ms: Some(age.as_millis() as u64),
-            ..delivered(node, names, event).await
-        },
+        Event::Replayed { event, .. } => {
+            Activity { replayed: Some(true), ..delivered(node, names, event).await }
+        }
         Event::Quiet(id) => Activity {
             id: Some(id.to_string()),
             state: Some(InfectionState::Removed),
@@ -142,6 +140,7 @@ async fn delivered(node: &Node, names: &mut NameCache, delivery: &Delivered) -> 
         from: Some(names.get(node, delivery.origin).await),
         via: Some(via),
         hop: Some(delivery.hop),
+        age_ms: Some(delivery.age.as_millis() as u64),
         payload,
         payload_base64,
         ..Activity::new(Kind::Event)

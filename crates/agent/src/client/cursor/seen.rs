@@ -1,7 +1,7 @@
 //! The events that a cursor has passed. They are named by id, which outlasts the agent's process
 //! and its data directory.
 
-use bruit::stacks::events::{EventId, Stamp};
+use bruit::stacks::events::{EventId, Run, Stamp};
 use bruit_api::activity::Activity;
 use bruit_api::events::RecentEvent;
 use serde::{Deserialize, Serialize};
@@ -13,52 +13,40 @@ const MAX_HOLES: usize = 256;
 /// later event than the forgotten ones, which have therefore left a window of the default size.
 const MAX_PROCESSES: usize = 4_096;
 
-/// Consecutive events of one process.
+/// A run of events that the cursor has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "StoredRun", from = "StoredRun")]
-struct Run {
-    first: Stamp,
-    last: Stamp,
+struct Passed {
+    run: Run,
     /// The Lamport time of the last of them that was run or printed, or zero.
     handled: u64,
 }
 
 /// The origin, the serial and the Lamport time of the first and of the last event, and
-/// [`Run::handled`].
+/// [`Passed::handled`].
 #[derive(Serialize, Deserialize)]
 struct StoredRun(u64, u32, u64, u32, u64, u64);
 
-impl From<Run> for StoredRun {
-    fn from(Run { first, last, handled }: Run) -> StoredRun {
-        StoredRun(
-            first.id.origin.0,
-            first.id.serial,
-            first.ltime,
-            last.id.serial,
-            last.ltime,
-            handled,
-        )
+impl From<Passed> for StoredRun {
+    fn from(Passed { run: Run { first, last }, handled }: Passed) -> StoredRun {
+        let origin = first.id.origin.0;
+        StoredRun(origin, first.id.serial, first.ltime, last.id.serial, last.ltime, handled)
     }
 }
 
-impl From<StoredRun> for Run {
-    fn from(StoredRun(origin, first, first_ltime, last, last_ltime, handled): StoredRun) -> Run {
+impl From<StoredRun> for Passed {
+    fn from(StoredRun(origin, first, first_ltime, last, last_ltime, handled): StoredRun) -> Passed {
         let stamp =
             |serial, ltime| Stamp { ltime, id: EventId { origin: bruit::PeerId(origin), serial } };
-        Run { first: stamp(first, first_ltime), last: stamp(last, last_ltime), handled }
+        let run = Run { first: stamp(first, first_ltime), last: stamp(last, last_ltime) };
+        Passed { run, handled }
     }
 }
 
-impl Run {
-    fn contains(&self, stamp: &Stamp) -> bool {
-        let is_inside =
-            stamp.serials_since(&self.first).is_some() && self.last.serials_since(stamp).is_some();
-        is_inside || [self.first, self.last].contains(stamp)
-    }
-
+impl Passed {
     /// Returns this run together with a later one of the same process, and all events between them.
-    fn joined(self, later: Run) -> Run {
-        Run { first: self.first, last: later.last, handled: self.handled.max(later.handled) }
+    fn joined(self, later: Passed) -> Passed {
+        Passed { run: self.run.joined(later.run), handled: self.handled.max(later.handled) }
     }
 }
 
@@ -72,12 +60,12 @@ pub(in crate::client) struct Seen {
     /// The window at that time, if the cursor is of an earlier release. It may or may not have seen
     /// these events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    uncertain: Vec<Run>,
+    uncertain: Vec<Passed>,
     /// Holes below this Lamport time may have been closed while their events were still missing.
     #[serde(default)]
     closed_below: u64,
     /// The run that has changed last comes last.
-    runs: Vec<Run>,
+    runs: Vec<Passed>,
 }
 
 /// The situation in which a cursor begins to record events.
@@ -129,7 +117,7 @@ impl Seen {
         let Some(age_ms) = event.age_ms else {
             return true;
         };
-        if self.uncertain.iter().any(|run| run.contains(&stamp)) {
+        if self.uncertain.iter().any(|it| it.run.contains(&stamp)) {
             return false;
         }
         let received_ms =
@@ -143,7 +131,7 @@ impl Seen {
             || self
                 .runs
                 .iter()
-                .any(|run| run.handled > 0 && stamp.serials_since(&run.last).is_some())
+                .any(|it| it.handled > 0 && stamp.serials_since(&it.run.last).is_some())
     }
 
     /// Returns whether an event that is not new may never have been passed, because it is late and
@@ -155,20 +143,20 @@ impl Seen {
     }
 
     fn contains(&self, stamp: &Stamp) -> bool {
-        self.runs.iter().rev().any(|run| run.contains(stamp))
+        self.runs.iter().rev().any(|it| it.run.contains(stamp))
     }
 
     /// Returns whether a later event of the same sender has been handled. Only the agent can
     /// compare two of its processes.
     pub(in crate::client) fn is_overtaken(&self, event: &Activity) -> bool {
         let Some(stamp) = stamp(event) else { return false };
-        let is_later = |run: &Run| run.last.serials_since(&stamp).is_some();
+        let is_later = |it: &Passed| it.run.last.serials_since(&stamp).is_some();
         let is_of_other_process =
-            |run: &Run| !is_later(run) && stamp.serials_since(&run.last).is_none();
-        let latest = self.runs.iter().rfind(|run| run.first.id.origin == stamp.id.origin);
-        self.runs.iter().any(|run| is_later(run) && run.handled > stamp.ltime)
+            |it: &Passed| !is_later(it) && stamp.serials_since(&it.run.last).is_none();
+        let latest = self.runs.iter().rfind(|it| it.run.first.id.origin == stamp.id.origin);
+        self.runs.iter().any(|it| is_later(it) && it.handled > stamp.ltime)
             || (event.late == Some(true)
-                && latest.is_some_and(|run| run.handled > 0 && is_of_other_process(run)))
+                && latest.is_some_and(|it| it.handled > 0 && is_of_other_process(it)))
     }
 
     /// Records an event for which nothing is done.
@@ -186,14 +174,14 @@ impl Seen {
     }
 
     fn insert(&mut self, stamp: Stamp, handled: u64) {
-        let mut run = Run { first: stamp, last: stamp, handled };
+        let mut run = Passed { run: Run::single(stamp), handled };
         if let Some(index) =
-            self.runs.iter().rposition(|earlier| stamp.serials_since(&earlier.last) == Some(1))
+            self.runs.iter().rposition(|earlier| stamp.serials_since(&earlier.run.last) == Some(1))
         {
             run = self.runs.remove(index).joined(run);
         }
         if let Some(index) =
-            self.runs.iter().rposition(|later| later.first.serials_since(&stamp) == Some(1))
+            self.runs.iter().rposition(|later| later.run.first.serials_since(&stamp) == Some(1))
         {
             run = run.joined(self.runs.remove(index));
         }
@@ -209,25 +197,25 @@ impl Seen {
         }
         let mut order: Vec<usize> = (0..self.runs.len()).collect();
         order.sort_unstable_by_key(|index| {
-            (self.runs[*index].first.id.origin, self.runs[*index].first.ltime)
+            (self.runs[*index].run.first.id.origin, self.runs[*index].run.first.ltime)
         });
         let is_hole = |pair: &&[usize]| {
-            let later = self.runs[pair[1]].first;
-            later.ltime <= limit && later.serials_since(&self.runs[pair[0]].last).is_some()
+            let later = self.runs[pair[1]].run.first;
+            later.ltime <= limit && later.serials_since(&self.runs[pair[0]].run.last).is_some()
         };
         let mut holes: Vec<(usize, usize)> =
             order.windows(2).filter(is_hole).map(|pair| (pair[0], pair[1])).collect();
-        holes.sort_unstable_by_key(|(_, later)| self.runs[*later].first.ltime);
+        holes.sort_unstable_by_key(|(_, later)| self.runs[*later].run.first.ltime);
         holes.truncate(holes.len().saturating_sub(MAX_HOLES));
         let mut is_kept = vec![true; self.runs.len()];
         for (earlier, later) in holes {
-            self.closed_below = self.closed_below.max(self.runs[later].first.ltime);
+            self.closed_below = self.closed_below.max(self.runs[later].run.first.ltime);
             self.runs[later] = self.runs[earlier].joined(self.runs[later]);
             is_kept[earlier] = false;
         }
         let mut is_kept = is_kept.into_iter();
         self.runs.retain(|_| is_kept.next().unwrap_or(true));
-        let passed = self.runs.iter().filter(|run| run.last.ltime <= limit).count();
+        let passed = self.runs.iter().filter(|it| it.run.last.ltime <= limit).count();
         self.runs.drain(..passed.saturating_sub(MAX_PROCESSES + MAX_HOLES));
     }
 }

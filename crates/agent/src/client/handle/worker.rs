@@ -16,12 +16,10 @@ use crate::client::process::{Captured, GRACE_PERIOD, Invocation, Outcome};
 use crate::exit;
 use bruit_api::activity::Activity;
 use bruit_api::bytes;
-use bruit_api::events::RecentEvent;
 use bruit_api::query::IncomingQuery;
 use bruit_dashboard::unix_ms;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -76,8 +74,6 @@ pub(super) struct Worker {
     cursor: Cursor<Progress>,
     format: Format,
     stop: watch::Receiver<bool>,
-    /// When each event in the agent's window was sent, by id, as Unix time in milliseconds.
-    sent_ms: HashMap<String, u64>,
 }
 
 impl Worker {
@@ -88,7 +84,7 @@ impl Worker {
         format: Format,
         stop: watch::Receiver<bool>,
     ) -> Worker {
-        Worker { handler, agent, cursor, format, stop, sent_ms: HashMap::new() }
+        Worker { handler, agent, cursor, format, stop }
     }
 
     /// Works until it is stopped. `read_position` is how far the stream has been read into `jobs`.
@@ -173,8 +169,7 @@ impl Worker {
         }
         self.check_agent().await?;
         self.cursor.after = Some(record.id);
-        let sent_ms =
-            self.sent_ms(event.id.as_deref().unwrap_or_default(), record.received_ms).await;
+        let sent_ms = record.received_ms.saturating_sub(event.age_ms.unwrap_or_default());
         if self.is_stale(sent_ms, &description) || self.is_late(&event, &description) {
             self.cursor.seen.lock().pass(&event);
             return Ok(());
@@ -193,22 +188,6 @@ impl Worker {
             ));
         }
         is_late
-    }
-
-    /// Returns when an event was sent, if `--max-age` needs to know. An agent that catches up
-    /// receives events much later.
-    async fn sent_ms(&mut self, id: &str, received_ms: u64) -> u64 {
-        if self.handler.max_age.is_some_and(|max_age| age(received_ms) <= max_age)
-            && !self.sent_ms.contains_key(id)
-            && let Ok(recent) = self.agent.followed.get::<Vec<RecentEvent>>("/v1/events").await
-        {
-            let now = unix_ms(SystemTime::now());
-            self.sent_ms = recent
-                .into_iter()
-                .filter_map(|event| Some((event.id?, now.saturating_sub(event.age_ms?))))
-                .collect();
-        }
-        self.sent_ms.get(id).map_or(received_ms, |sent_ms| received_ms.min(*sent_ms))
     }
 
     /// Returns whether an event is too old to run, and logs it if so.
