@@ -72,7 +72,8 @@ pub struct SentEvent {
     /// How long the agent waited, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_ms: Option<u64>,
-    /// Whether the number of acknowledgements requested with `wait` was reached.
+    /// Whether the number of acknowledgements requested with `wait` was reached. False if no member
+    /// is addressed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub met: Option<bool>,
     /// Present if the request has no `wait` and the agent is not in contact with its cluster, so

@@ -81,7 +81,7 @@ pub struct DeliveryReport {
     pub missing: Option<Vec<Arc<str>>>,
     /// The time from sending the event until the coverage was reached or the deadline passed.
     pub took: Duration,
-    /// Whether the requested coverage was reached.
+    /// Whether the requested coverage was reached. False if no member is addressed.
     pub met: bool,
 }
 
@@ -107,8 +107,8 @@ impl Node {
     /// unknown, so `coverage` must be a [`Coverage::Count`].
     ///
     /// # Errors
-    /// Fails in the same cases as [`event`](Node::event). A missed deadline is not an error; check
-    /// [`DeliveryReport::met`].
+    /// Fails in the same cases as [`event`](Node::event). A missed deadline is not an error, nor is
+    /// a filter that matches no member, which ends the wait at once; check [`DeliveryReport::met`].
     ///
     /// For all members or a percentage, the node first waits until it is in contact with its
     /// cluster. If the deadline passes before that, this returns [`CallError::NoCluster`] and sends
@@ -154,7 +154,7 @@ impl Node {
         loop {
             seen = self.handle().inspect(move |stack| stack.events().covered(id)).await?.or(seen);
             let report = report(id, &addressed, seen.as_ref(), coverage, start.elapsed());
-            if report.met || Instant::now() >= end {
+            if report.met || report.addressed == 0 || Instant::now() >= end {
                 return queued.accepted().await.map(|_| report);
             }
             let more = async {
@@ -223,7 +223,7 @@ fn report(
         covered,
         missing,
         took,
-        met: covered >= coverage.required(all),
+        met: all > 0 && covered >= coverage.required(all),
     }
 }
 
@@ -260,5 +260,14 @@ mod tests {
         let more = of(&Covered::Counted(9), Coverage::All);
         assert_eq!((more.covered, more.met, more.missing), (3, true, None));
         assert!(!report(id, &all, None, Coverage::Count(1), Duration::ZERO).met);
+    }
+
+    #[test]
+    fn a_wait_for_nobody_is_not_met() {
+        let id = EventId { origin: PeerId(1), serial: 1 };
+        let nobody = Addressed::Known(Vec::new());
+        for coverage in [Coverage::All, Coverage::Percent(50), Coverage::Count(0)] {
+            assert!(!report(id, &nobody, None, coverage, Duration::ZERO).met, "{coverage}");
+        }
     }
 }

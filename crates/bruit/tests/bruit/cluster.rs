@@ -345,7 +345,7 @@ fn event_wait_reports_covered_and_missing_members() {
             .event_wait(Filter::all().node("x").unwrap(), "leader", "", Coverage::All, TIMEOUT)
             .await
             .unwrap();
-        assert!(none.met && none.addressed == 0);
+        assert!(!none.met && none.addressed == 0 && none.took < TIMEOUT, "{none:?}");
     });
 }
 
