@@ -7,6 +7,7 @@ mod files;
 mod purges;
 mod reserve;
 mod small_files;
+mod spare;
 mod storage;
 mod writer;
 

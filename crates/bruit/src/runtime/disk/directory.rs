@@ -1,6 +1,6 @@
 //! Creates, locks and validates the data directory.
 
-use super::FileOperation;
+use super::{FileOperation, spare};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
@@ -171,6 +171,7 @@ pub(super) fn apply(dir: &Path, operation: FileOperation) -> io::Result<()> {
         }
         FileOperation::Rename { from, to } => fs::rename(dir.join(from), dir.join(to)),
         FileOperation::SyncDirectory => sync(dir),
+        FileOperation::ReplaceReserved { name, text } => spare::replace(dir, &name, &text),
     }
 }
 

@@ -32,6 +32,11 @@ pub(crate) enum FileOperation {
         to: String,
     },
     SyncDirectory,
+    /// See [`SmallFiles::replace_reserved`].
+    ReplaceReserved {
+        name: String,
+        text: String,
+    },
 }
 
 /// Reads and replaces small files. It keeps the directory locked only during an operation.
@@ -74,12 +79,22 @@ impl SmallFiles {
     /// # Cancel safety
     /// A write that has begun is completed before the next one.
     pub async fn replace(&self, name: &'static str, contents: Contents) -> io::Result<()> {
+        self.write(replacement(name, contents).into()).await
+    }
+
+    /// Like [`replace`](SmallFiles::replace), but needs no free space unless the text is longer
+    /// than all earlier ones. The file is padded with spaces, and has a spare copy, `NAME.new`.
+    pub async fn replace_reserved(&self, name: &'static str, text: String) -> io::Result<()> {
+        self.write(vec![FileOperation::ReplaceReserved { name: name.into(), text }]).await
+    }
+
+    async fn write(&self, operations: Vec<FileOperation>) -> io::Result<()> {
         let write = async move {
             let writing = Arc::clone(&self.writing).lock_owned().await;
             let directory = self.directory()?;
             let (report, outcome) = oneshot::channel();
             self.platform.spawn(Box::pin(async move {
-                _ = report.send(replace(directory, name, contents).await);
+                _ = report.send(apply_all(directory, operations).await);
                 drop(writing);
             }));
             outcome.await.map_err(|_| io::Error::other(Stopped))?
@@ -100,12 +115,11 @@ impl SmallFiles {
     }
 }
 
-async fn replace(
+async fn apply_all(
     directory: Arc<dyn DataDirectory>,
-    name: &'static str,
-    contents: Contents,
+    operations: Vec<FileOperation>,
 ) -> io::Result<()> {
-    for operation in replacement(name, contents) {
+    for operation in operations {
         Arc::clone(&directory).apply(operation).await?;
     }
     Ok(())

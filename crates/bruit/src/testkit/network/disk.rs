@@ -53,6 +53,10 @@ impl Stored {
                 self.files.insert(to, contents);
             }
             FileOperation::SyncDirectory => self.synced_files.clone_from(&self.files),
+            FileOperation::ReplaceReserved { name, text } => {
+                self.files.insert(name, text.into());
+                self.synced_files.clone_from(&self.files);
+            }
         }
         Ok(())
     }
