@@ -46,11 +46,13 @@ pub(crate) enum ServiceCommand {
     Resume(DrainTarget),
     /// Report that an instance with a TTL check works.
     ///
-    /// The check passes for one TTL. Exits 7 if the instance has no TTL check.
+    /// The check passes for one TTL. Exits 7 if the instance has no TTL check, and 5 if the report
+    /// is applied but not saved.
     Pass(ReportTarget),
     /// Report that an instance with a TTL check has failed.
     ///
-    /// The instance is failing until the next `bruit service pass`. Exits 7 if it has no TTL check.
+    /// The instance is failing until the next `bruit service pass`. Exits 7 if it has no TTL check,
+    /// and 5 if the report is applied but not saved.
     Fail {
         #[command(flatten)]
         target: ReportTarget,

@@ -4,7 +4,7 @@ use super::follow::{Followed, is_transient_at_first};
 use super::print::sanitize;
 use super::process::{Invocation, Outcome, program, stop_signal};
 use super::service::require_support;
-use super::{Failure, Request};
+use super::{Failure, Request, exit};
 use crate::cli::ScriptOptions;
 use bruit_api::check::{CheckReport, CheckStatus, LocalChecks, MAX_OUTPUT_BYTES};
 use bruit_daemon::{BAD_CONFIG, Schedule, mask_arguments};
@@ -100,7 +100,9 @@ impl Reporter<'_> {
     /// has taken a report, its absence is no mistake: it may be registered again.
     async fn deliver(&mut self, report: &CheckReport, started: Instant) -> Result<(), Failure> {
         while let Err(failure) = self.send(report).await {
-            if failure.is_permanent || (self.ttl.is_none() && !is_transient_at_first(&failure)) {
+            // A partial result is a report that a check has taken, but the agent has not saved.
+            let has_check = self.ttl.is_some() || failure.code == exit::PARTIAL;
+            if failure.is_permanent || !(has_check || is_transient_at_first(&failure)) {
                 return Err(failure);
             }
             self.log(format!("cannot report: {}", failure.text));

@@ -95,7 +95,8 @@ pub struct ProblemDetails {
     pub deleted: Option<usize>,
     /// The HTTP status.
     pub status: u16,
-    /// The cause of the error. `not-safe` means that too few nodes confirmed a change in time.
+    /// The cause of the error. `not-safe` means that a change is applied, but too few nodes
+    /// confirmed or saved it in time.
     /// `not-whole` means that the local replica is unavailable: it has no complete copy, or is
     /// handing its data over in order to leave.
     pub code: ProblemCode,

@@ -1,4 +1,4 @@
-//! Small JSON files in the data directory, which are replaced atomically.
+//! Small JSON files in the data directory, which are replaced atomically, even on a full disk.
 
 use bruit::{Node, SmallFiles};
 use serde::Serialize;
@@ -23,15 +23,18 @@ pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> io::Result<T> 
 pub(crate) struct DataFile<T> {
     files: SmallFiles,
     name: &'static str,
-    /// The contents of the file, unless a failed or cancelled write has left them unknown.
+    /// The contents of the file. `None` if the next save must write it in any case, as after a
+    /// failed or cancelled write.
     saved: Mutex<Option<T>>,
 }
 
-impl<T: Serialize + PartialEq> DataFile<T> {
+impl<T: Serialize + PartialEq + Default> DataFile<T> {
     /// Takes over the file `name`, which contains `saved`. Returns `None` without a data directory.
     pub(crate) fn open(node: &Node, name: &'static str, saved: T) -> Option<DataFile<T>> {
         let files = node.handle().small_files()?.clone();
-        Some(DataFile { files, name, saved: Mutex::new(Some(saved)) })
+        // The first save reserves the space of a file that is in use.
+        let saved = (saved == T::default()).then_some(saved);
+        Some(DataFile { files, name, saved: Mutex::new(saved) })
     }
 
     /// Makes `value` durable, unless the file already contains it. After an error, the file has
@@ -39,8 +42,7 @@ impl<T: Serialize + PartialEq> DataFile<T> {
     pub(crate) async fn save(&self, value: T) -> io::Result<()> {
         let mut saved = self.saved.lock().await;
         if saved.take().as_ref() != Some(&value) {
-            let contents = serde_json::to_vec_pretty(&value)?;
-            self.files.replace(self.name, Box::new(contents)).await?;
+            self.files.replace_reserved(self.name, serde_json::to_string_pretty(&value)?).await?;
         }
         *saved = Some(value);
         Ok(())

@@ -192,7 +192,20 @@ fn the_defaults_of_checks_survive_a_restart() {
     let excess = json!({ "Status": "passing", "Output": "y".repeat(1 << 20) });
     assert_eq!(api.send(&format!("PUT /v1/agent/check/update/service:web:1 {excess}")).status, 413);
     assert_eq!(output(), "x".repeat(4096));
-    assert_eq!(saved(), before);
+    assert_eq!(saved().trim_end(), before);
+}
+
+#[test]
+fn a_report_that_cannot_be_saved_is_applied_and_returns_504() {
+    let machine = Machine::new();
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &["--data-dir", &machine.path("data")]);
+    api.register(&json!({ "Name": "web", "Check": { "TTL": "1h", "Status": "passing" } }));
+    // A directory in the place of the spare makes every write fail.
+    std::fs::remove_file(machine.path("data/services.json.new")).unwrap();
+    std::fs::create_dir(machine.path("data/services.json.new")).unwrap();
+    assert_eq!(api.send("PUT /v1/agent/check/fail/service:web").status, 504);
+    assert_eq!(api.column("agent/checks", "/Status")[0], "critical");
 }
 
 #[test]

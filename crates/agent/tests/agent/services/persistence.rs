@@ -2,12 +2,14 @@
 
 use super::server::Server;
 use super::{configure, run, start, statuses};
-use crate::http::get;
+use crate::http::{get, post};
+use crate::kv_faults::Disk;
 use crate::machine::{Agent, Machine};
 use crate::wait::SetOnDrop;
 use crate::{share, wait};
 use serde_json::Value;
 use std::fs;
+use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 fn all(machine: &Machine, services: &[&str]) -> String {
@@ -64,9 +66,15 @@ fn a_change_that_cannot_be_saved_is_not_applied() {
     let machine = Machine::new();
     let _agent = start(&machine, "");
     run(&machine, "service add job --port 80 --check-ttl 1h", 0);
-    // A directory in the place of the temporary file makes every write fail.
+    // A directory in the place of the spare makes every write fail.
+    fs::remove_file(machine.path("data/services.json.new")).expect("the spare is removed");
     fs::create_dir(machine.path("data/services.json.new")).expect("a directory");
-    assert_eq!(run(&machine, "service pass job", 0), "job is passing\n");
+    // The second report changes nothing, and is not saved either.
+    for _ in 0..2 {
+        assert!(run(&machine, "service pass job", 5).contains("the report is applied"));
+    }
+    let (status, body) = post(&machine, "POST", "/v1/services/job/pass", "");
+    assert!(status == 504 && body.contains("not-safe"), "{status}: {body}");
     for line in ["service add web --port 80", "service drain job", "service rm job"] {
         assert!(run(&machine, line, 1).contains("nothing was changed"), "{line}");
     }
@@ -78,7 +86,51 @@ fn a_change_that_cannot_be_saved_is_not_applied() {
         || machine.health(&[]),
         |health| health["checks"]["stored"] == true,
     );
+    assert_eq!(run(&machine, "service pass job", 0), "job is passing\n");
     run(&machine, "service drain job", 0);
+}
+
+#[test]
+fn the_space_of_an_existing_file_is_reserved_at_the_start() {
+    let machine = Machine::new();
+    let spare = machine.path("data/services.json.new");
+    let agent = start(&machine, "");
+    run(&machine, "service add web --port 80", 0);
+    drop(agent);
+    fs::remove_file(&spare).expect("the spare is removed");
+    let _agent = start(&machine, "");
+    wait::until("the spare exists", || fs::metadata(&spare).is_ok_and(|file| file.len() > 0));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_check_that_fails_on_a_full_disk_stays_failed() {
+    let machine = Machine::new();
+    let disk = Disk::mount(&machine);
+    let data = format!("{}/data", disk.0);
+    let start = || {
+        let agent = machine.start("a", &["--data-dir", &data]);
+        wait::until("the agent has synced", || statuses(&machine, "job") != "not synced");
+        agent
+    };
+    let agent = start();
+    run(&machine, "service add job --port 80 --check-ttl 1h", 0);
+    let mut filler = fs::File::create(format!("{}/filler", disk.0)).expect("a file");
+    let mut fill = || while filler.write_all(&[0; 512]).is_ok() {};
+    for line in ["service pass job", "service fail job"].repeat(2) {
+        fill();
+        run(&machine, line, 0);
+    }
+    drop(agent);
+
+    // The agent starts although it cannot reserve anything.
+    for name in ["services.json.new", "write-ahead"] {
+        fs::remove_file(format!("{data}/{name}")).expect("the file is removed");
+    }
+    fill();
+    let _agent = start();
+    assert_eq!(statuses(&machine, "job"), "failing: not checked yet");
+    run(&machine, "service pass job", 5);
 }
 
 #[test]

@@ -29,6 +29,19 @@ fn the_exit_code_and_the_output_are_reported_through_a_restart_of_the_agent() {
 }
 
 #[test]
+fn reports_continue_while_they_cannot_be_saved() {
+    let machine = Machine::new();
+    let _agent = start(&machine, SETTINGS);
+    std::fs::create_dir(machine.path("data/services.json.new")).expect("a directory");
+    machine.write("code", "0");
+    let script = check(&machine, "job --interval 100ms", "exit $(cat code)");
+    wait_for(&machine, "job", "passing");
+    machine.write("code", "2");
+    wait_for(&machine, "job", "failing: the script exited with code 2");
+    script.terminate();
+}
+
+#[test]
 fn a_timeout_fails_the_check_and_mistakes_end_the_command() {
     let machine = Machine::new();
     let _agent = start(&machine, &format!("{SETTINGS}\nservices.web.port = 81"));

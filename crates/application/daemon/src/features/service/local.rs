@@ -5,7 +5,7 @@ use super::check::Check;
 use super::check_state::{Outcome, Verdict};
 use super::definition::Definition;
 use super::output;
-use super::refusal::{Refusal, refused};
+use super::refusal::{Refusal, refused, unsaved};
 use super::registry::{Changed, Checks, Registry, Reported};
 use super::running::{REPORTED_WARNING, Running};
 use super::table::{OtherChecks, Removable};
@@ -209,7 +209,8 @@ impl Local {
             self.run(id, |registry, id| async move { registry.report(&id, checks, outcome).await });
         let Reported { checks, has_new_verdict } = reported.await?;
         audit.has_changed(has_new_verdict);
-        Ok(describe(&checks))
+        // A repeated report writes nothing, but is no more durable than the first one.
+        self.write_error().map_or_else(|| Ok(describe(&checks)), |error| Err(unsaved(&error)))
     }
 
     pub(crate) async fn set_node_draining(&self, is_draining: bool) -> Result<NodeDrain, Problem> {

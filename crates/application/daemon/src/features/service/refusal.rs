@@ -36,6 +36,15 @@ pub(super) enum Refusal {
     Disk(io::Error),
 }
 
+/// Returns the answer to a report that has taken effect while the file cannot be written.
+pub(super) fn unsaved(error: &str) -> Problem {
+    let detail = format!(
+        "the report is applied, but a restart may undo it, because the data directory cannot be \
+         written ({error}): repair the disk"
+    );
+    Problem::new(StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks, detail)
+}
+
 /// Returns the answer to a command for the instance or check with this id.
 pub(super) fn refused(id: &str, refusal: Refusal) -> Problem {
     let (status, code, detail) = match refusal {

@@ -238,7 +238,7 @@ impl Registry {
             self.publish().await;
         }
         if has_new_status {
-            // `keep_saved` logs a failure and retries.
+            // A failure is left in `write_error`. `keep_saved` logs it and retries.
             _ = self.flush().await;
         }
         Ok(Reported { checks: selected, has_new_verdict })
