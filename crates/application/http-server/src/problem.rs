@@ -282,6 +282,9 @@ impl From<CallError> for Problem {
             CallError::Event(events::Refused::Joining) => {
                 (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Joining)
             }
+            CallError::Event(events::Refused::Left) => {
+                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Leaving)
+            }
             CallError::Stopped(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::Stopped),
             _ => (StatusCode::UNPROCESSABLE_ENTITY, ProblemCode::OutOfBounds),
         };

@@ -96,6 +96,10 @@ impl Batch {
         now < self.lossy_until && self.is_under_load(now)
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.events.is_empty()
     }

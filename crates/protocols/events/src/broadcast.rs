@@ -34,8 +34,8 @@ impl Events {
     /// afterwards.
     ///
     /// # Errors
-    /// Returns [`Refused`] if the event exceeds a size limit, its name is empty, or too many events
-    /// are deferred or have reached no other member.
+    /// Returns [`Refused`] if the event exceeds a size limit, its name is empty, too many events
+    /// are deferred or have reached no other member, or the node has left its peers.
     pub fn event(
         &mut self,
         cx: &mut Context<'_, Self>,
@@ -89,6 +89,9 @@ impl Events {
         let event = UserEvent { stamp, filter, wait, name: name.into(), payload: payload.into() };
         if event.size() > UserEvent::MAX_SIZE {
             return Err(Refused::Size(event.size()));
+        }
+        if self.batch.is_closed() && cx.peers.is_empty() {
+            return Err(Refused::Left);
         }
         if self.deferred.is_full() {
             return Err(Refused::Joining);

@@ -159,4 +159,7 @@ pub enum Refused {
     /// answers.
     #[error("a whole window of this node's events has not reached another member")]
     Unconfirmed,
+    /// The node has announced its leave, and has no peer left to send the event to.
+    #[error("the node has left its cluster")]
+    Left,
 }

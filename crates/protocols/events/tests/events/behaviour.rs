@@ -245,6 +245,17 @@ fn deferred_events_are_bounded() {
     assert_eq!(cluster.delivered(1).len(), 64, "deferred events are published after the timeout");
 }
 
+/// With partial membership, a leave dismisses the neighbours at once.
+#[test]
+fn node_that_has_left_its_peers_refuses_events() {
+    let mut cluster = Cluster::new(2, 12, 0);
+    cluster.run(3);
+    cluster.net.turn(1, |node, cx| node.in_events(cx, |events, cx| events.leave(cx)));
+    cluster.publish(1, "still gossiped");
+    cluster.net.turn(1, |node, _| node.member_limit = Some(1));
+    assert_eq!(cluster.try_publish(1, "x", Filter::all()), Err(Refused::Left));
+}
+
 #[test]
 fn config_is_validated() {
     assert!(Config::default().check().is_ok());
