@@ -6,9 +6,10 @@ use crate::cli::{BenchEventsOptions, Format};
 use crate::output::{self, progress};
 use crate::text::{Align, Table};
 use anyhow::{Context, Result, ensure};
-use bruit::{CallError, Event, Events, MaxRate, Node, PeerId};
+use bruit::{CallError, Event, Events, Filter, MaxRate, Node, PeerId};
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -126,11 +127,15 @@ impl Agent {
         end: Instant,
     ) -> Result<()> {
         let mut due = start;
+        let mut last = None;
         while due < end {
             sleep_until(due).await;
             let sequence = self.counts().sent;
-            match self.node.event("bench", sequence.to_be_bytes()).await {
-                Ok(_) => self.counts().sent += 1,
+            match self.node.queue_event(Filter::all(), "bench", sequence.to_be_bytes()).await {
+                Ok(queued) => {
+                    self.counts().sent += 1;
+                    last = Some(queued);
+                }
                 // The next iteration retries with the same sequence number.
                 Err(CallError::TooManyEvents) => {}
                 Err(error) => {
@@ -140,16 +145,23 @@ impl Agent {
             }
             due = (due + interval).max(Instant::now() - MAX_CATCH_UP);
         }
+        if let Some(last) = last {
+            last.accepted().await?;
+        }
         Ok(())
     }
 }
 
-/// Starts a converged cluster of `n` agents.
-async fn cluster(n: u16, max_rate: MaxRate) -> Result<Vec<Arc<Agent>>> {
+/// Starts a converged cluster of `n` agents, with data directories in `disk` if that is given.
+async fn cluster(n: u16, max_rate: MaxRate, disk: Option<&Path>) -> Result<Vec<Arc<Agent>>> {
     let mut nodes = Vec::new();
     let mut agents = Vec::new();
     for i in 1..=n {
-        let builder = loopback::node(&format!("agent-{i}"), nodes.first()).max_event_rate(max_rate);
+        let name = format!("agent-{i}");
+        let mut builder = loopback::node(&name, nodes.first()).max_event_rate(max_rate);
+        if let Some(disk) = disk {
+            builder = builder.data_dir(disk.join(name));
+        }
         let (node, runtime_handle) = loopback::start_on_thread(builder).await?;
         nodes.push(node.clone());
         agents.push(Arc::new(Agent { node, runtime_handle, counts: Mutex::default() }));
@@ -169,7 +181,8 @@ pub(crate) fn events(options: &BenchEventsOptions, format: Format) -> Result<Exi
 async fn measure(options: &BenchEventsOptions) -> Result<Report> {
     let max_rate =
         MaxRate::new(options.rate.clamp(MaxRate::DEFAULT.per_second(), MaxRate::MAX.per_second()))?;
-    let agents = cluster(options.agents, max_rate).await?;
+    let disk = options.disk.then(tempfile::tempdir).transpose()?;
+    let agents = cluster(options.agents, max_rate, disk.as_ref().map(|dir| dir.path())).await?;
     let ids: Vec<PeerId> = agents.iter().map(|agent| PeerId::named(agent.node.name())).collect();
     for agent in &agents {
         // Under load, one turn of a node emits more events than tokio's cooperative budget lets the

@@ -410,6 +410,9 @@ pub(crate) struct BenchEventsOptions {
         value_parser = humantime::parse_duration
     )]
     pub(crate) span: Duration,
+    /// Give each agent a temporary data directory.
+    #[arg(long)]
+    pub(crate) disk: bool,
 }
 
 #[derive(Args, Debug)]
