@@ -212,7 +212,8 @@ fn node_leaves_while_all_keep_sending() {
     let mut world = cluster(3, 9);
     for step in 0..800 {
         for i in 0..3 {
-            send(&mut world, i, "load");
+            // The small window is full of unconfirmed events at times.
+            _ = world.command(i, |stack, cx| stack.event(cx, "load", b"", Filter::all()));
         }
         if step == 200 {
             begin_leave(&mut world, 2);

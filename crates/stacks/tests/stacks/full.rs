@@ -54,9 +54,9 @@ fn each_protocol_persists_under_its_own_prefix() {
     let rows = |prefix: &[u8]| prefixes.iter().filter(|other| other.starts_with(prefix)).count();
     assert_eq!(
         (rows(&[0, 0]), rows(&[0, 1]), rows(&[1])),
-        (1 + 4, 2, 1),
-        "swim: the node and four members; events: one event and the time of joining; history: one \
-         entry"
+        (1 + 4, 4, 1),
+        "swim: the node and four members; events: a header, a marker, an event and its run; \
+         history: one entry"
     );
     assert!(net.events(1).iter().any(|e| matches!(e, Event::History(history::Event::Stored(_)))));
 }

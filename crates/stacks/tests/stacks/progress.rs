@@ -316,13 +316,13 @@ fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
 fn events_that_leave_the_window_are_not_progress() {
     fn publish(world: &mut World<Stack>, size: usize) {
         let (name, payload) = ("large".repeat(8), vec![7; size]);
-        world.command(VICTIM, |stack, cx| stack.event(cx, &name, &payload, Filter::all())).unwrap();
+        world.command(0, |stack, cx| stack.event(cx, &name, &payload, Filter::all())).unwrap();
     }
     let mut world = cluster(3, 1, Setup::Default);
     world.set_path_mtu(VICTIM, 576);
-    while world.protocol(VICTIM).events().counters().evicted == 0 {
+    while world.protocol(0).events().counters().evicted == 0 {
         publish(&mut world, 512);
-        world.run(SECOND / 1_000);
+        world.run(SECOND / 200);
     }
     let evicting_second = |world: &mut World<Stack>| {
         publish(world, 200);
