@@ -311,6 +311,10 @@ impl Ledger {
         !self.changed.is_empty()
     }
 
+    pub(crate) fn clear_changes(&mut self) {
+        self.changed.clear();
+    }
+
     /// Returns the records that have changed since the last call.
     pub(crate) fn take_changes(&mut self) -> Vec<(Segment, Record)> {
         let record = |segment| {

@@ -69,17 +69,26 @@ impl View {
 pub(crate) struct Legacy {
     /// The members whose packets have only the old digest.
     peers: BTreeSet<PeerId>,
+    /// The members that have not answered their last summary, and have sent no digest since. Release
+    /// 0.8.0 hangs up on one.
+    silent: BTreeSet<PeerId>,
     view: Option<Box<View>>,
     /// The sender and the arrival of the last current digest.
     last_digest: Option<(PeerId, Time)>,
 }
 
 impl Legacy {
-    pub(crate) fn has_peer(&self, peer: PeerId) -> bool {
-        self.peers.contains(&peer)
+    /// Returns whether the next session with a peer must be an old one.
+    pub(crate) fn needs_hello(&mut self, peer: PeerId) -> bool {
+        self.silent.remove(&peer) || self.peers.contains(&peer)
+    }
+
+    pub(crate) fn on_unanswered_summary(&mut self, peer: Option<PeerId>) {
+        self.silent.extend(peer);
     }
 
     pub(crate) fn forget_peer(&mut self, peer: PeerId) {
+        self.silent.remove(&peer);
         if self.peers.remove(&peer) && self.peers.is_empty() {
             self.view = None;
         }
@@ -104,7 +113,7 @@ impl Legacy {
 
     /// Returns the digest to add to a packet for `peer`, if it needs one.
     pub(crate) fn digest_for(&self, peer: PeerId) -> Option<Message> {
-        let view = self.view.as_ref().filter(|_| self.has_peer(peer))?;
+        let view = self.view.as_ref().filter(|_| self.peers.contains(&peer))?;
         Some(Message::Legacy(LegacyMessage::Digest(view.digest_before(u64::MAX))))
     }
 

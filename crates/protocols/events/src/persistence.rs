@@ -192,9 +192,12 @@ impl Events {
     /// Schedules a batch if anything has changed.
     pub(crate) fn save(&mut self, cx: &mut Context<'_, Self>) {
         let header = self.header();
-        let Some(persistence) = self.persistence.as_mut().filter(|it| it.writing.is_none()) else {
-            return;
+        let Some(persistence) = &mut self.persistence else {
+            return self.store.ledger.clear_changes();
         };
+        if persistence.writing.is_some() {
+            return;
+        }
         let has_changes = self.store.ledger.has_changes()
             || !persistence.pending.is_empty()
             || persistence.header.is_some_and(|saved| saved != header);

@@ -34,8 +34,8 @@ pub(crate) struct Transfer {
     pub(crate) exchange: Exchange,
     /// Takes the place of `exchange` with a peer of release 0.8.0.
     pub(crate) legacy: Option<Difference>,
-    /// Whether the peer is taken for one of that release, or has shown that it is not.
-    is_legacy: Option<bool>,
+    /// Whether either side has ended the session because it is busy.
+    is_refused: bool,
     /// The number of events that the peer has and that have not arrived yet.
     pub(crate) lacking: u64,
     /// Whether the peer is sending a backlog, which no other session should bring again.
@@ -133,8 +133,7 @@ impl Events {
         self.counters.asked += 1;
         let stream = cx.open(peer, Class::Bulk, self.config.deadline);
         cx.label(stream, "event sync");
-        self.sessions.begin(cx.now, stream, peer).state.is_legacy =
-            self.legacy.has_peer(peer).then_some(true);
+        self.sessions.begin(cx.now, stream, peer);
         stream
     }
 
@@ -154,8 +153,8 @@ impl Events {
         let Some(session) = self.sessions.get(stream).filter(|it| it.is_connecting()) else {
             return;
         };
-        match session.state.is_legacy {
-            Some(true) => self.send_hello(cx, stream),
+        match session.peer {
+            Some(peer) if self.legacy.needs_hello(peer) => self.send_hello(cx, stream),
             _ => self.send_summary(cx.now, stream),
         }
         cx.wake(stream);
@@ -164,7 +163,7 @@ impl Events {
     /// Ends the outbound session early. Returns false if `stream` is not that session.
     fn stop_session(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) -> bool {
         if let Some(session) = self.sessions.get(stream) {
-            session.state.is_legacy = Some(false);
+            session.state.is_refused = true;
         }
         self.wake_at(cx, cx.now);
         self.sessions.stop(stream)
@@ -322,20 +321,13 @@ impl Events {
         reason: CloseReason,
     ) {
         let Some(session) = self.sessions.closed(cx.now, stream, cx.rng) else { return };
-        // Release 0.8.0 hangs up on a summary.
-        if let Some(peer) = session.peer
-            && session.is_outbound()
-            && session.state.is_legacy.is_none()
-            && reason == CloseReason::Reset
-            && !session.is_connecting()
-            && !session.has_peer_responded()
-        {
-            let stream = self.open_session(cx, peer);
-            if let Some(retry) = self.sessions.get(stream) {
-                retry.state.is_legacy = Some(true);
-                retry.transferred = session.transferred;
-            }
-            return;
+        let is_unanswered = session.is_outbound()
+            && !(session.is_connecting()
+                || session.has_peer_responded()
+                || session.state.is_refused);
+        if is_unanswered && session.state.legacy.is_none() {
+            self.legacy
+                .on_unanswered_summary(session.peer.filter(|peer| cx.peers.is_member(*peer)));
         }
         // A session that the peer has refused also closes normally.
         let is_complete = reason == CloseReason::Done && session.has_peer_responded();
