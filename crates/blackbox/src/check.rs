@@ -47,6 +47,7 @@ pub(crate) enum Rule {
     EventOnce,
     EventDelivery,
     EventLoss,
+    EventCount,
     EventIntegrity,
     EventOrder,
     EventFifo,
@@ -132,12 +133,17 @@ impl Rule {
                 "event-once",
                 "a node delivers an event at most once, also across restarts with its data",
             ),
-            Rule::EventDelivery => {
-                ("event-delivery", "a member delivers each event that a peer retains")
-            }
+            Rule::EventDelivery => (
+                "event-delivery",
+                "a member delivers each event that is kept, unless a window passed while it was away",
+            ),
             Rule::EventLoss => (
                 "event-loss",
                 "a member counts each event as missed that it lacks and no peer retains",
+            ),
+            Rule::EventCount => (
+                "event-count",
+                "a member counts an event only if a window has passed or all its holders were down",
             ),
             Rule::EventIntegrity => {
                 ("event-integrity", "a node delivers only unaltered events that were sent to it")

@@ -1,5 +1,6 @@
 //! The rules of user events.
 
+mod accounts;
 #[cfg(test)]
 mod tests;
 
@@ -7,8 +8,9 @@ use super::sent::{self, Sent};
 use super::{Rule, Timeline, Verdict, evidence};
 use crate::faults::Fault;
 use crate::history::events::{Account, Delivery, Event, Send, Serial};
-use crate::history::{self, ClusterEvent, Entry, History, Outcome, Span};
-use crate::node::Node;
+use crate::history::{self, Entry, History, Outcome, Span};
+use crate::node::{Node, NodeSet};
+use accounts::{Audit, Shortfall};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,6 +19,7 @@ use std::time::Duration;
 const UNSYNCED_PERIOD: Duration = Duration::from_millis(1200);
 
 struct Checker<'a> {
+    nodes: NodeSet,
     timeline: &'a Timeline<'a>,
     /// The sends that were not refused.
     sends: BTreeMap<Serial, (&'a Entry, &'a Send)>,
@@ -24,13 +27,8 @@ struct Checker<'a> {
     deliveries: Vec<(&'a Entry, &'a Delivery)>,
     /// The first delivery of each event at each node.
     first_deliveries: BTreeMap<(Serial, Node), (&'a Entry, &'a Delivery)>,
-}
-
-/// Events that a node has neither delivered nor accounted for.
-struct Shortfall<'a> {
-    rule: Rule,
-    finding: String,
-    example: &'a Entry,
+    joins: Vec<(Span, Node)>,
+    snapshots: Vec<(&'a Entry, &'a [Account])>,
 }
 
 pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Verdict) {
@@ -40,10 +38,14 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
     for node in history.nodes.iter() {
         checker.check_order(node, verdict);
     }
-    for (entry, event) in events(history) {
-        let Event::Snapshot(accounts) = event else { continue };
+    for &(entry, accounts) in &checker.snapshots {
         for account in accounts {
-            let shortfall = checker.shortfall(account, accounts, entry.span.end);
+            let audit = Audit::new(&checker, account, accounts, entry.span.end);
+            let excess = audit.excess();
+            verdict.require(Rule::EventCount, entry, excess.is_none(), || {
+                evidence(excess.unwrap_or_default(), timeline.recent_faults(entry).chain([entry]))
+            });
+            let shortfall = audit.shortfall();
             let rule = shortfall.as_ref().map_or(Rule::EventLoss, |shortfall| shortfall.rule);
             verdict.require(rule, entry, shortfall.is_none(), || {
                 let Shortfall { finding, example, .. } = shortfall.expect("the rule is violated");
@@ -53,11 +55,13 @@ pub(super) fn check(history: &History, timeline: &Timeline<'_>, verdict: &mut Ve
     }
 }
 
-/// Whether a snapshot with these accounts, taken now, would violate no rule.
+/// Whether a snapshot with these accounts, taken now, would lack no delivery and no count.
 pub(crate) fn is_accounted_for(history: &History, accounts: &[Account]) -> bool {
     let timeline = Timeline::new(history);
     let checker = Checker::new(history, &timeline);
-    accounts.iter().all(|account| checker.shortfall(account, accounts, Duration::MAX).is_none())
+    accounts
+        .iter()
+        .all(|account| Audit::new(&checker, account, accounts, Duration::MAX).shortfall().is_none())
 }
 
 fn events(history: &History) -> impl Iterator<Item = (&Entry, &Event)> {
@@ -68,14 +72,19 @@ fn events(history: &History) -> impl Iterator<Item = (&Entry, &Event)> {
 impl<'a> Checker<'a> {
     fn new(history: &'a History, timeline: &'a Timeline<'a>) -> Checker<'a> {
         let mut checker = Checker {
+            nodes: history.nodes,
             timeline,
             sends: BTreeMap::new(),
             deliveries: Vec::new(),
             first_deliveries: BTreeMap::new(),
+            joins: Vec::new(),
+            snapshots: Vec::new(),
         };
         for (entry, event) in events(history) {
             match event {
-                Event::Send(Send { outcome: Outcome::Refused(_), .. }) | Event::Snapshot(_) => {}
+                Event::Send(Send { outcome: Outcome::Refused(_), .. }) => {}
+                Event::Joined(node) => checker.joins.push((entry.span, *node)),
+                Event::Snapshot(accounts) => checker.snapshots.push((entry, accounts)),
                 Event::Send(send) => drop(checker.sends.insert(send.serial, (entry, send))),
                 Event::Delivery(delivery) => {
                     checker.deliveries.push((entry, delivery));
@@ -181,23 +190,6 @@ impl<'a> Checker<'a> {
             .chain(self.timeline.faults(Fault::Restore(node)))
             .chain(power_cuts);
         losses.any(|loss| delivery.start < loss.end && loss.start < time)
-            || self.may_be_unrecorded(node, delivery, time)
-    }
-
-    /// Whether a node's disk was full at the time of a delivery, and the process ended before
-    /// `time`.
-    fn may_be_unrecorded(&self, node: Node, delivery: Span, time: Duration) -> bool {
-        self.timeline.faults(Fault::FillDisk(node)).any(|filled| {
-            let freed =
-                self.timeline.faults(Fault::FreeDisk(node)).find(|freed| freed.end > filled.end);
-            let was_full = filled.start < delivery.end
-                && freed.is_none_or(|freed| delivery.end < freed.end + UNSYNCED_PERIOD);
-            was_full
-                && self
-                    .stops_within(node, Span { start: delivery.start, end: time })
-                    .next()
-                    .is_some()
-        })
     }
 
     /// Compares each event that a node sent with the highest Lamport time that the node must
@@ -242,97 +234,6 @@ impl<'a> Checker<'a> {
         self.first_deliveries
             .range((serial, Node(0))..(serial + 1, Node(0)))
             .map(|(_, delivery)| *delivery)
-    }
-
-    /// Finds the events that a node owes at `time`. It must deliver those that a peer retains, and
-    /// may count the others as missed.
-    fn shortfall(
-        &self,
-        account: &Account,
-        accounts: &[Account],
-        time: Duration,
-    ) -> Option<Shortfall<'a>> {
-        let node = account.node;
-        let mut retained = Vec::new();
-        let mut evicted = Vec::new();
-        for &(entry, send) in self
-            .sends
-            .values()
-            .filter(|(entry, send)| entry.span.end < time && is_addressed(send, node))
-        {
-            let is_delivered = self
-                .first_deliveries
-                .get(&(send.serial, node))
-                .is_some_and(|(entry, _)| entry.span.end < time);
-            if is_delivered
-                || !self.is_owed(node, send, Span { start: entry.span.start, end: time })
-            {
-                continue;
-            }
-            if accounts.iter().any(|account| account.retained.contains(&send.serial)) {
-                retained.push(entry);
-            } else if self.has_surviving_witness(send, Span { start: entry.span.start, end: time })
-            {
-                evicted.push(entry);
-            }
-        }
-        let undelivered = (retained.len() + evicted.len()) as u64;
-        if retained.len() as u64 > account.unobserved {
-            let finding = format!(
-                "{node} has not delivered {} events that the cluster retains, such as this one",
-                retained.len()
-            );
-            Some(Shortfall { rule: Rule::EventDelivery, finding, example: retained[0] })
-        } else if undelivered > account.unobserved + account.missed {
-            let lost = undelivered - account.unobserved;
-            let finding = format!(
-                "{node} has not delivered {lost} events, such as this one, and counts {} as missed",
-                account.missed
-            );
-            Some(Shortfall { rule: Rule::EventLoss, finding, example: evicted[0] })
-        } else {
-            None
-        }
-    }
-
-    /// Whether the process that a node runs at the end of `span` is responsible for an event that
-    /// was sent at its start.
-    fn is_owed(&self, node: Node, send: &Send, span: Span) -> bool {
-        // A node that lost its data is a new member, at the latest from when it is ready.
-        let was_member = self
-            .timeline
-            .erasures(node)
-            .take_while(|erased| erased.end < span.end)
-            .last()
-            .is_none_or(|erased| {
-                let mut ready = self
-                    .timeline
-                    .spans(|event| matches!(event, ClusterEvent::Ready(ready) if *ready == node));
-                ready.any(|ready| erased.end < ready.end && ready.end < span.start)
-            });
-        // An earlier process may have delivered the event just before it ended, too late for the
-        // harness to read it.
-        let is_out_of_reach = |stop: Span| {
-            self.timeline.are_separated(node, send.node, Span { start: span.start, end: stop.end })
-        };
-        was_member && self.stops_within(node, span).all(is_out_of_reach)
-    }
-
-    /// Whether a node that had the event still runs or has a record of it at the end of `span`.
-    /// Otherwise the event may have vanished without a trace.
-    fn has_surviving_witness(&self, send: &Send, span: Span) -> bool {
-        let sender_runs = send.outcome == Outcome::Acknowledged
-            && self.stops_within(send.node, span).next().is_none();
-        let mut deliveries =
-            self.deliveries_of(send.serial).filter(|(entry, _)| entry.span.end < span.end);
-        sender_runs
-            || deliveries.any(|(entry, delivery)| {
-                !self.may_have_forgotten(delivery.node, entry.span, span.end)
-            })
-    }
-
-    fn stops_within(&self, node: Node, span: Span) -> impl Iterator<Item = Span> {
-        self.timeline.stops(node).filter(move |stop| span.start < stop.end && stop.start < span.end)
     }
 }
 

@@ -65,14 +65,45 @@ impl<'a> Timeline<'a> {
         })
     }
 
+    /// Whether a node had been seen ready since its last stop, and kept running throughout `span`.
+    pub(super) fn is_ready(&self, node: Node, span: Span) -> bool {
+        self.stops(node).filter(|stop| stop.start < span.end).last().is_none_or(|stop| {
+            self.spans(|event| matches!(event, ClusterEvent::Ready(ready) if *ready == node))
+                .any(|ready| stop.end < ready.end && ready.end < span.start)
+        })
+    }
+
+    /// Whether one of a node's stops was graceful and reported success.
+    pub(super) fn has_handed_over(&self, node: Node, stop: Span) -> bool {
+        let next_stop = self.stops(node).find(|next| next.end > stop.end);
+        self.spans(|event| matches!(event, ClusterEvent::HandedOver(left) if *left == node))
+            .any(|at| stop.end <= at.end && next_stop.is_none_or(|next| at.end < next.start))
+    }
+
     /// Whether no network fault and no pause can have delayed a packet within `span`. A pause
     /// counts until the next healing.
     pub(super) fn is_connected(&self, span: Span) -> bool {
+        self.is_connected_despite(span, |_| false)
+    }
+
+    /// Like [`is_connected`](Timeline::is_connected), but ignores the partitions that do not cut
+    /// the link between two nodes.
+    pub(super) fn are_linked(&self, a: Node, b: Node, span: Span) -> bool {
+        let cuts = |from: NodeSet, to: NodeSet| from.contains(a) && to.contains(b);
+        self.is_connected_despite(span, |fault| {
+            matches!(fault, Fault::Partition(left, right) if !cuts(left, right) && !cuts(right, left))
+        })
+    }
+
+    fn is_connected_despite(&self, span: Span, is_harmless: impl Fn(Fault) -> bool) -> bool {
         use Fault::{
             BlockProbes, BlockTcp, BlockUdp, OneWayPartition, Partition, Pause, Throttle, WrongMtu,
         };
         let mut delays = self.spans(|event| {
             let ClusterEvent::Fault(fault) = event else { return false };
+            if is_harmless(*fault) {
+                return false;
+            }
             let is_firewall =
                 matches!(fault, BlockProbes(_) | BlockUdp(_) | BlockTcp(_) | WrongMtu { .. });
             is_firewall

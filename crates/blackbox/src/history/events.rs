@@ -5,6 +5,10 @@ use crate::node::Node;
 use std::collections::BTreeSet;
 use std::fmt;
 
+/// The default limits of an agent's window.
+pub(crate) const WINDOW_EVENTS: usize = 4096;
+pub(crate) const WINDOW_BYTES: usize = 1 << 20;
+
 /// Identifies a user event. Every send uses a new one.
 pub(crate) type Serial = u64;
 
@@ -16,6 +20,7 @@ pub(crate) struct Send {
     pub(crate) to: Option<Node>,
     /// Whether the handlers run it.
     pub(crate) is_version: bool,
+    pub(crate) payload_bytes: usize,
     pub(crate) outcome: Outcome,
 }
 
@@ -52,6 +57,8 @@ pub(crate) struct Account {
 pub(crate) enum Event {
     Send(Send),
     Delivery(Delivery),
+    /// A node's stream has reported a successful join. The span is that of a [`Delivery`].
+    Joined(Node),
     /// The accounts of all nodes, once they were complete or at the deadline.
     Snapshot(Vec<Account>),
 }
@@ -63,7 +70,7 @@ impl Event {
             Event::Send(Send { outcome: Outcome::Acknowledged, .. }) => Some("event, sent"),
             Event::Send(_) => Some("event, refused or unknown outcome"),
             Event::Delivery(_) => Some("event, delivered"),
-            Event::Snapshot(_) => None,
+            Event::Joined(_) | Event::Snapshot(_) => None,
         }
     }
 }
@@ -71,7 +78,7 @@ impl Event {
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Event::Send(Send { node, serial, to, is_version, outcome }) => {
+            Event::Send(Send { node, serial, to, is_version, outcome, .. }) => {
                 let version = if *is_version { "version " } else { "" };
                 let to = to.map(|to| format!(" to {to}")).unwrap_or_default();
                 write!(f, "{node} sends {version}e{serial}{to} -> {outcome:?}")
@@ -82,6 +89,7 @@ impl fmt::Display for Event {
                 let from = from.map(|from| format!(" from {from}")).unwrap_or_default();
                 write!(f, "{node} delivers {name}{from}{late} (ltime {ltime}, process {session})")
             }
+            Event::Joined(node) => write!(f, "{node} has joined"),
             Event::Snapshot(accounts) => {
                 f.write_str("snapshot of events")?;
                 accounts.iter().try_for_each(|Account { node, retained, missed, unobserved }| {

@@ -66,6 +66,8 @@ impl EventsWorkload {
             let data = message.data;
             if data["kind"] == "lagged" {
                 self.reader(node).dropped += data["missed"].as_u64().unwrap_or(0);
+            } else if data["kind"] == "joined" {
+                cx.history.record(connected, history::Event::Events(Event::Joined(node)));
             } else if data["kind"] == "event" {
                 let serial = self.sender.identify(&data);
                 let from = data["from"].as_str().and_then(Node::parse);

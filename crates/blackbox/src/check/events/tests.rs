@@ -1,6 +1,9 @@
+mod accounts;
+
 use super::*;
 use crate::check::builder::*;
 use crate::faults::Fault::*;
+use crate::history::ClusterEvent;
 
 impl Builder {
     fn send_as(self, send: Send) -> Self {
@@ -25,18 +28,31 @@ impl Builder {
         self.send(1).deliver(N1, 1, 1).deliver(N2, 1, 1)
     }
 
-    /// Ends with a snapshot in which n1 retains these events, and n3 has these counts.
-    fn accounts(self, retained: &[Serial], missed: u64, unobserved: u64) -> Vec<Rule> {
-        let mut accounts =
-            NODES.map(|node| Account { node, retained: [].into(), missed: 0, unobserved: 0 });
-        accounts[0].retained.extend(retained);
+    /// Takes a snapshot in which the nodes retain these events, and n3 has these counts.
+    fn snapshot(self, retained: [&[Serial]; 3], missed: u64, unobserved: u64) -> Self {
+        let mut accounts = NODES.map(|node| {
+            let retained = retained[node.0].iter().copied().collect();
+            Account { node, retained, missed: 0, unobserved: 0 }
+        });
         (accounts[2].missed, accounts[2].unobserved) = (missed, unobserved);
-        self.push(history::Event::Events(Event::Snapshot(accounts.into()))).violations()
+        self.push(history::Event::Events(Event::Snapshot(accounts.into())))
+    }
+
+    /// Ends with a snapshot in which only n1 retains events.
+    fn accounts(self, retained: &[Serial], missed: u64, unobserved: u64) -> Vec<Rule> {
+        self.snapshot([retained, &[], &[]], missed, unobserved).violations()
     }
 }
 
 fn to_all(serial: Serial) -> Send {
-    Send { node: N1, serial, to: None, is_version: false, outcome: Outcome::Acknowledged }
+    Send {
+        node: N1,
+        serial,
+        to: None,
+        is_version: false,
+        payload_bytes: 16,
+        outcome: Outcome::Acknowledged,
+    }
 }
 
 /// Event `n` has the Lamport time `n`.
@@ -88,66 +104,10 @@ fn a_power_cut_may_repeat_only_the_latest_deliveries() {
 }
 
 #[test]
-fn a_restart_may_repeat_only_what_was_delivered_while_the_disk_was_full() {
-    let full = history().fault(FillDisk(N2));
-    assert_eq!(full.clone().spread().restart(N2).deliver(N2, 2, 1).violations(), OK);
-    assert_eq!(full.clone().spread().deliver(N2, 1, 1).violations(), [Rule::EventOnce]);
-    assert_eq!(
-        full.fault(FreeDisk(N2))
-            .wait(UNSYNCED_PERIOD)
-            .spread()
-            .restart(N2)
-            .deliver(N2, 2, 1)
-            .violations(),
-        [Rule::EventOnce]
-    );
-    assert_eq!(
-        history().spread().fault(FillDisk(N2)).restart(N2).deliver(N2, 2, 1).violations(),
-        [Rule::EventOnce]
-    );
-}
-
-#[test]
-fn an_event_that_a_peer_retains_is_delivered() {
-    assert_eq!(history().spread().deliver(N3, 1, 1).accounts(&[1], 0, 0), OK);
-    assert_eq!(history().spread().accounts(&[1], 0, 0), [Rule::EventDelivery]);
-    assert_eq!(history().spread().accounts(&[1], 1, 0), [Rule::EventDelivery]);
-    assert_eq!(history().spread().accounts(&[1], 0, 1), OK, "the stream reported a gap");
-}
-
-#[test]
-fn an_event_that_left_the_window_is_counted_as_missed_also_across_a_restart() {
-    for history in [history().spread(), history().fault(Kill(N3)).spread().fault(Start(N3))] {
-        assert_eq!(history.clone().accounts(&[], 1, 0), OK);
-        assert_eq!(history.accounts(&[], 0, 0), [Rule::EventLoss]);
-    }
-}
-
-#[test]
-fn an_event_may_vanish_only_with_every_record_of_it() {
-    let restarted = history().spread().fault(Kill(N1)).fault(Wipe(N1)).fault(Kill(N2));
-    assert_eq!(restarted.clone().fault(Wipe(N2)).accounts(&[], 0, 0), OK);
-    assert_eq!(restarted.clone().accounts(&[], 1, 0), OK);
-    assert_eq!(restarted.accounts(&[], 0, 0), [Rule::EventLoss]);
-    assert_eq!(history().send_as(Send { outcome: unknown(), ..to_all(1) }).accounts(&[], 0, 0), OK);
-}
-
-#[test]
-fn a_killed_process_may_have_delivered_what_could_reach_it() {
-    assert_eq!(history().spread().restart(N3).accounts(&[1], 0, 0), OK);
-    let cut_off = history().isolate(N3).spread();
-    assert_eq!(cut_off.clone().restart(N3).fault(Heal).accounts(&[1], 0, 0), [Rule::EventDelivery]);
-    assert_eq!(cut_off.fault(Heal).restart(N3).accounts(&[1], 0, 0), OK);
-}
-
-#[test]
-fn node_without_data_must_deliver_events_sent_after_it_became_ready() {
-    let new = history().fault(Kill(N3)).cluster(ClusterEvent::MemoryLost(N3)).fault(Start(N3));
-    assert_eq!(new.clone().spread().cluster(ClusterEvent::Ready(N3)).accounts(&[1], 0, 0), OK);
-    assert_eq!(
-        new.cluster(ClusterEvent::Ready(N3)).spread().accounts(&[1], 0, 0),
-        [Rule::EventDelivery]
-    );
+fn a_full_disk_does_not_excuse_a_repeat() {
+    let restarted = history().fault(FillDisk(N2)).spread().restart(N2);
+    assert_eq!(restarted.clone().violations(), OK);
+    assert_eq!(restarted.deliver(N2, 2, 1).violations(), [Rule::EventOnce]);
 }
 
 #[test]

@@ -15,6 +15,7 @@ impl Builder {
             serial,
             to: None,
             is_version: true,
+            payload_bytes: 16,
             outcome,
         })))
     }

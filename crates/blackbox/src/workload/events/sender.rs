@@ -50,7 +50,14 @@ impl Sender {
         let is_accepted = outcome == Outcome::Acknowledged;
         cx.history.record(
             start,
-            history::Event::Events(Event::Send(Send { node, serial, to, is_version, outcome })),
+            history::Event::Events(Event::Send(Send {
+                node,
+                serial,
+                to,
+                is_version,
+                payload_bytes: size,
+                outcome,
+            })),
         );
         if let Ok(sent) = client::body(response) {
             self.remember(&sent, serial);
