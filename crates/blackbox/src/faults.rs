@@ -263,9 +263,9 @@ impl<'a> Nemesis<'a> {
                 thread::sleep(SPREAD_TIME);
             }
             Step::Challenge(node) => self.challenge(node),
-            Step::Flood(node) => {
+            Step::Flood(node, flood) => {
                 for workload in self.workloads.iter() {
-                    workload.flood(self.cx, node);
+                    workload.flood(self.cx, node, flood);
                 }
             }
             Step::AwaitReception(node, obstacle) => {

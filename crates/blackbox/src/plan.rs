@@ -59,8 +59,8 @@ pub(crate) enum Step {
     Publish(Node),
     /// Tries reads and create-only writes at a node that has just been started, until it is ready.
     Challenge(Node),
-    /// Sends more events from a node than its peers retain.
-    Flood(Node),
+    /// Sends many events from a node, until it refuses one.
+    Flood(Node, Flood),
     /// Publishes at every node while an obstacle affects this one, and waits until all healthy
     /// nodes have received it.
     AwaitReception(Node, Obstacle),
@@ -105,6 +105,23 @@ pub(crate) enum Step {
     ObserveJoins(NodeSet),
     /// Waits until all nodes are ready and have converged, and checks the history.
     Settle,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Flood {
+    pub(crate) events: usize,
+    /// Whether they have the largest payload.
+    pub(crate) is_large: bool,
+}
+
+/// The floods on either side of each limit of the window. Those below leave room for the events of
+/// the clients.
+impl Flood {
+    const BURST: Flood = Flood { events: 300, is_large: false };
+    const BELOW_BYTES: Flood = Flood { events: 1700, is_large: true };
+    const ABOVE_BYTES: Flood = Flood { events: 2200, is_large: true };
+    const BELOW_EVENTS: Flood = Flood { events: 3500, is_large: false };
+    const ABOVE_EVENTS: Flood = Flood { events: 4400, is_large: false };
 }
 
 /// A sequence of steps that starts and ends with a healthy, converged cluster.
@@ -312,7 +329,7 @@ mod tests {
 
     #[test]
     fn a_few_seeds_cover_every_scenario_and_fault() {
-        let episodes: Vec<Episode> = (1..=40).flat_map(|seed| plan(seed).episodes).collect();
+        let episodes: Vec<Episode> = (1..=100).flat_map(|seed| plan(seed).episodes).collect();
         assert!(
             SCENARIOS
                 .iter()
@@ -490,7 +507,7 @@ mod tests {
                     }
                     Step::Publish(node)
                     | Step::Challenge(node)
-                    | Step::Flood(node)
+                    | Step::Flood(node, _)
                     | Step::Reunite(node)
                     | Step::Churn(node) => require(!stopped.union(paused).contains(node)),
                     Step::AwaitReception(..) => {

@@ -19,7 +19,7 @@ use crate::faults::Fault;
 use crate::history::Recorder;
 use crate::history::reception::Publication;
 use crate::node::{Node, NodeSet};
-use crate::plan::Layout;
+use crate::plan::{Flood, Layout};
 use crate::process::{DEADLINE, poll};
 use crate::selection::Feature;
 use anyhow::Result;
@@ -75,8 +75,8 @@ pub(crate) trait Workload: Sync {
         false
     }
 
-    /// Publishes more at a node than its peers retain for a member that is away.
-    fn flood(&self, _cx: &Context, _node: Node) {}
+    /// Sends many events from a node.
+    fn flood(&self, _cx: &Context, _node: Node, _flood: Flood) {}
 
     /// Writes and deletes keys at a node, in addition to its clients.
     fn churn(&self, _cx: &Context, _node: Node, _rng: &mut Rng) {}

@@ -2,6 +2,7 @@
 //!
 //! Every scenario leaves at least one replica intact, so that replicated data must survive.
 
+mod events;
 mod lifecycle;
 pub(super) mod mirrors;
 mod purge;
@@ -9,7 +10,7 @@ mod purge;
 pub(super) use lifecycle::SEED;
 pub(super) use purge::PurgeVariant;
 
-use super::Step;
+use super::{Flood, Step};
 use crate::faults::Fault::{self, *};
 use crate::history::reception::Obstacle;
 use crate::node::{Node, NodeSet};
@@ -48,7 +49,7 @@ pub(super) const WRONG_MTU: &str = "wrong-mtu";
 /// This episode is not drawn from [`SCENARIOS`], because it can only be the first of a round.
 pub(crate) const UPGRADE: &str = "upgrade";
 
-pub(super) static SCENARIOS: [Scenario; 22] = [
+pub(super) static SCENARIOS: [Scenario; 24] = [
     Scenario { name: "crash", needs_disk: false, workload: None, script: crash },
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
@@ -107,7 +108,19 @@ pub(super) static SCENARIOS: [Scenario; 22] = [
         name: EVENT_FLOOD,
         needs_disk: false,
         workload: Some(Feature::Events),
-        script: event_flood,
+        script: events::flood,
+    },
+    Scenario {
+        name: "offline-restart",
+        needs_disk: true,
+        workload: Some(Feature::Events),
+        script: events::offline_restart,
+    },
+    Scenario {
+        name: "total-restart",
+        needs_disk: true,
+        workload: Some(Feature::Events),
+        script: events::total_restart,
     },
     Scenario { name: WRONG_MTU, needs_disk: false, workload: Some(Feature::Kv), script: wrong_mtu },
     Scenario { name: PURGE, needs_disk: false, workload: Some(Feature::Kv), script: purge::purge },
@@ -374,12 +387,16 @@ fn corruption(script: &mut Script<'_>) {
     }
 }
 
+/// Fills a disk. The node then delivers more events than the last block of a file has room for.
 fn full_disk(script: &mut Script<'_>) {
     let node = script.pick(script.disks);
+    let mut sender = script.pick(script.nodes);
     if script.rng.bool() {
         script.isolate(node);
+        sender = node;
     }
     script.inject(FillDisk(node));
+    script.steps.push(Step::Flood(sender, Flood::BURST));
     script.wait(2000..4000);
     if script.rng.bool() {
         script.restart(node);
@@ -436,19 +453,6 @@ fn key_rotation(script: &mut Script<'_>) {
         script.steps.extend(down.iter().map(Step::AwaitReady));
         let node = script.pick(script.nodes);
         script.steps.push(Step::CompleteRotation { node, provisions });
-    }
-}
-
-/// Sends so many events while a node is down or cut off that it cannot get all of them afterwards.
-fn event_flood(script: &mut Script<'_>) {
-    let node = script.pick(script.nodes);
-    let sender = script.pick(script.nodes.without(node));
-    if script.disks.contains(node) && script.rng.u8(..3) > 0 {
-        script.inject(Kill(node));
-        script.steps.extend([Step::Flood(sender), Step::Inject(Start(node))]);
-    } else {
-        script.isolate(node);
-        script.steps.push(Step::Flood(sender));
     }
 }
 

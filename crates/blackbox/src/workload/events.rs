@@ -11,15 +11,13 @@ use crate::history;
 use crate::history::events::{Account, Delivery, Event, Serial};
 use crate::history::reception::Publication;
 use crate::node::Node;
-use crate::plan::Layout;
+use crate::plan::{Flood, Layout};
 use fastrand::Rng;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-/// The number of events in a flood. With the largest payload, they exceed the window of 1 MiB.
-const FLOOD_EVENTS: usize = 2200;
 /// The pause between two events of a flood.
 const FLOOD_INTERVAL: Duration = Duration::from_millis(2);
 /// A cursor of no process. It makes an agent replay its stream from its start.
@@ -103,7 +101,8 @@ impl EventsWorkload {
 impl Workload for EventsWorkload {
     fn operate(&self, cx: &Context, node: Node, rng: &mut Rng) {
         let to = (rng.u8(..8) == 0).then(|| Node(rng.usize(..cx.layout.nodes.len())));
-        self.sender.send(cx, node, Request { to, is_large: rng.u8(..8) == 0, is_version: false });
+        let (is_large, uses_cli) = (rng.u8(..8) == 0, rng.u8(..8) == 0);
+        self.sender.send(cx, node, Request { to, is_large, uses_cli, is_version: false });
     }
 
     fn follow(&self, cx: &Context, node: Node) {
@@ -123,11 +122,11 @@ impl Workload for EventsWorkload {
         self.reader(node).delivered.contains(&publication.serial)
     }
 
-    fn flood(&self, cx: &Context, node: Node) {
+    fn flood(&self, cx: &Context, node: Node, Flood { events, is_large }: Flood) {
         // An agent that refuses one event would make each further one wait for seconds.
-        for _ in (0..FLOOD_EVENTS).map_while(|_| {
-            self.sender.send(cx, node, Request { is_large: true, ..Request::default() })
-        }) {
+        for _ in (0..events)
+            .map_while(|_| self.sender.send(cx, node, Request { is_large, ..Request::default() }))
+        {
             thread::sleep(FLOOD_INTERVAL);
         }
     }

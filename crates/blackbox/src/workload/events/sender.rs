@@ -1,6 +1,6 @@
 //! Sends and records user events, and recognises them in an agent's responses.
 
-use crate::client;
+use crate::client::{self, OPERATION_TIMEOUT};
 use crate::history::events::{Event, Send, Serial};
 use crate::history::{self, Outcome};
 use crate::node::Node;
@@ -22,6 +22,8 @@ pub(crate) struct Request {
     pub(crate) to: Option<Node>,
     pub(crate) is_large: bool,
     pub(crate) is_version: bool,
+    /// Whether to send it with `bruit event` instead of HTTP.
+    pub(crate) uses_cli: bool,
 }
 
 /// The workloads of events and of handlers share one sender, so that the rules of events apply to
@@ -36,17 +38,31 @@ pub(crate) struct Sender {
 impl Sender {
     /// Sends and records an event, and returns its serial if the agent accepted it.
     pub(crate) fn send(&self, cx: &Context, node: Node, request: Request) -> Option<Serial> {
-        let Request { to, is_large, is_version } = request;
+        let Request { to, is_large, is_version, uses_cli } = request;
         let start = cx.history.now();
         let serial = self.last_serial.fetch_add(1, Ordering::Relaxed) + 1;
         let name = if is_version { VERSION_EVENT.into() } else { format!("e{serial}") };
         let size = if is_large { MAX_PAYLOAD } else { SMALL_PAYLOAD };
-        let mut body = json!({ "name": name, "payload": payload(serial, size) });
-        if let Some(to) = to {
-            body["node"] = cx.name(to).into();
-        }
-        let response = cx.client.send_json(node, "POST", "/v1/events", &body);
-        let outcome = client::outcome(&response);
+        let (payload, addressee) = (payload(serial, size), to.map(|to| cx.name(to)));
+        let outcome = if uses_cli {
+            let mut args = vec!["event", &name, &payload];
+            args.extend(addressee.iter().flat_map(|addressee| ["--node", addressee]));
+            match cx.client.cli(node, &args, OPERATION_TIMEOUT).map(|output| output.code) {
+                Some(0) => Outcome::Acknowledged,
+                code => Outcome::Unknown(format!("exit code {code:?}")),
+            }
+        } else {
+            let mut body = json!({ "name": name, "payload": payload });
+            if let Some(addressee) = addressee {
+                body["node"] = addressee.into();
+            }
+            let response = cx.client.send_json(node, "POST", "/v1/events", &body);
+            let outcome = client::outcome(&response);
+            if let Ok(sent) = client::body(response) {
+                self.remember(&sent, serial);
+            }
+            outcome
+        };
         let is_accepted = outcome == Outcome::Acknowledged;
         cx.history.record(
             start,
@@ -59,9 +75,6 @@ impl Sender {
                 outcome,
             })),
         );
-        if let Ok(sent) = client::body(response) {
-            self.remember(&sent, serial);
-        }
         is_accepted.then_some(serial)
     }
 
