@@ -12,13 +12,14 @@ needs_systemd() { grep -Eqvx 'kubernetes|compose|pods|applications' < <(printf '
 needs_engines() { selected 'compose|pods|applications'; }
 needs_kubernetes() { selected 'kubernetes|pods|applications'; }
 needs_package() { needs_systemd || { needs_engines && [[ ! -v given[binary] ]]; }; }
+needs_old_package() { selected 'upgrade|downgrade'; }
 has_kubernetes() { [[ $(cat "$cache/kubernetes/complete" 2>/dev/null) == "${kubernetes_packages[*]}" ]]; }
 
 check_tools() {
     local tools=(unshare:util-linux nsenter:util-linux setpriv:util-linux findmnt:util-linux ip:iproute2) missing='' tool
     if needs_systemd || needs_engines; then tools+=(debootstrap:debootstrap apt-get:apt pgrep:procps); fi
     if needs_package && [[ ! -v given[package] ]]; then tools+=(dh:debhelper cargo:Rust); fi
-    if selected upgrade && [[ ! -v given[old-package] ]]; then tools+=(git:git dh:debhelper cargo:Rust); fi
+    if needs_old_package && [[ ! -v given[old-package] ]]; then tools+=(git:git dh:debhelper cargo:Rust); fi
     if needs_kubernetes; then
         tools+=(openssl:openssl)
         has_kubernetes || tools+=(micromamba:conda-forge)
