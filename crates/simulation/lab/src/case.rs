@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// The maximum packet size with the default settings, in bytes, which invariant M8 checks.
 pub(crate) const MAX_PACKET_BYTES: usize = 1_200;
+/// The number of events that each node retains. It is an eighth of the default, so that a stream of
+/// events can evict those that a disconnected node has missed.
+pub(crate) const EVENT_WINDOW: usize = 512;
 /// The MTU of a typical tunnel, which passes every datagram of a node, but no full segment.
 pub(crate) const TUNNEL_MTU: usize = 1_400;
 /// The datagram rate that invariant M8 allows one node, averaged over ten seconds, with 41 nodes
@@ -378,6 +381,13 @@ pub enum Act {
         /// The host. It must not be running.
         node: u32,
     },
+    /// Replaces the disk of a host with the latest copy of another host's, as a machine image does.
+    Clone {
+        /// The host, which keeps its name. It must not be running.
+        node: u32,
+        /// The host whose [backup](Act::Backup) is used.
+        of: u32,
+    },
     /// Registers, replaces or removes a service instance.
     Register {
         /// The host.
@@ -561,7 +571,7 @@ impl Act {
             | Act::Register { node, .. }
             | Act::Query { node, .. }
             | Act::Tag { node, .. } => vec![*node],
-            Act::Claim { node, of } => vec![*node, *of],
+            Act::Claim { node, of } | Act::Clone { node, of } => vec![*node, *of],
             Act::BreakPaths { node, peers, .. } => [&[*node], peers.as_slice()].concat(),
             Act::Cut { side } | Act::SiteLink { site: side, .. } => side.clone(),
             Act::OneWay { from, to } => [from.as_slice(), to].concat(),

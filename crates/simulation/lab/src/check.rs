@@ -106,8 +106,12 @@ pub(crate) fn with_mutant<T>(case: &Case, run: impl FnOnce() -> T) -> T {
 /// Also accepts a former name, which saved cases may contain.
 #[cfg(feature = "mutants")]
 fn enable_mutant(name: &str) {
-    let name =
-        if name == "told counts as covered" { "sent copy counts as delivered" } else { name };
+    let name = match name {
+        "told counts as covered" => "sent copy counts as delivered",
+        "skipped Lamport times not counted" => "evicted events not counted",
+        "events of a lagging clock not counted" => "forgotten events not counted",
+        name => name,
+    };
     let mutant = crate::mutants::ALL.iter().find(|m| m.name == name);
     bruit_proto::plant(mutant.map_or("", |m| m.name));
 }

@@ -8,8 +8,8 @@ use crate::case::{Act, Case, Dissemination, Entry};
 use crate::check::{Invariant, Options, Violation, verify};
 use crate::{shrink, swarm};
 use Invariant::{
-    A1, D2, D3, D4, D5, D6, H1, K1, K2, K3, K4, K5, K7, K8, K10, K11, L1, M2, M3, M5, M6, M9, O1,
-    P1, Q1, Q2, R2, R3, S1, T1, T2, T3, V1, V2,
+    A1, D2, D3, D4, D5, D6, D7, H1, K1, K2, K3, K4, K5, K7, K8, K10, K11, L1, M2, M3, M5, M6, M9,
+    O1, P1, Q1, Q2, R2, R3, S1, T1, T2, T3, V1, V2,
 };
 use bruit_sim::{Links, runner};
 
@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 60] = [
+pub const ALL: [Mutant; 66] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "replaced entry keeps its size", expected_invariants: &[P1] },
     Mutant { name: "endpoint miscounts its size", expected_invariants: &[P1] },
@@ -47,7 +47,7 @@ pub const ALL: [Mutant; 60] = [
     Mutant { name: "sent copy counts as delivered", expected_invariants: &[D4] },
     Mutant { name: "digest compares equal always", expected_invariants: &[D3, M5] },
     Mutant { name: "event delivered before it is recorded", expected_invariants: &[D5] },
-    Mutant { name: "skipped Lamport times not counted", expected_invariants: &[D5] },
+    Mutant { name: "evicted events not counted", expected_invariants: &[D5] },
     Mutant { name: "events delivered in the order of arrival", expected_invariants: &[D6] },
     Mutant { name: "restarted process reuses its generation", expected_invariants: &[S1] },
     Mutant { name: "histories compare equal always", expected_invariants: &[H1] },
@@ -77,7 +77,13 @@ pub const ALL: [Mutant; 60] = [
     Mutant { name: "write below the horizon", expected_invariants: &[K8] },
     Mutant { name: "follower drops recent entries", expected_invariants: &[K8] },
     Mutant { name: "forked purge is forgotten", expected_invariants: &[K7] },
-    Mutant { name: "events of a lagging clock not counted", expected_invariants: &[D5] },
+    Mutant { name: "forgotten events not counted", expected_invariants: &[D5] },
+    Mutant { name: "own events not stored", expected_invariants: &[D3, D5] },
+    Mutant { name: "event accepted before it is stored", expected_invariants: &[D3, D5] },
+    Mutant { name: "unconfirmed event evicted", expected_invariants: &[D3] },
+    Mutant { name: "membership begins with the answer", expected_invariants: &[D3, D5] },
+    Mutant { name: "backlog evicts like live events", expected_invariants: &[D3] },
+    Mutant { name: "rows of another name are kept", expected_invariants: &[D7] },
     Mutant { name: "window evicts too early", expected_invariants: &[D3] },
     Mutant { name: "event ids synced late", expected_invariants: &[D5] },
     Mutant { name: "delete ignored after an expiry", expected_invariants: &[K1] },
@@ -97,7 +103,13 @@ pub const ALL: [Mutant; 60] = [
 /// The cases for mutants that random cases rarely expose. Each names its mutant.
 const STORED_CASES: &[&str] = &[
     include_str!("../cases/mutants/d3-partition-within-the-window.json"),
-    include_str!("../cases/mutants/d5-lagging-sender.json"),
+    include_str!("../cases/mutants/d3-offline-sender-exceeds-the-window.json"),
+    include_str!("../cases/mutants/d3-sender-lags-by-a-window.json"),
+    include_str!("../cases/mutants/d5-event-before-the-answer-to-a-join.json"),
+    include_str!("../cases/mutants/d5-offline-sender-restarts.json"),
+    include_str!("../cases/mutants/d5-power-cut-during-the-write.json"),
+    include_str!("../cases/mutants/d5-restart-of-all-without-the-senders-disk.json"),
+    include_str!("../cases/mutants/d7-clone-joins.json"),
     include_str!("../cases/mutants/d5-power-cut-after-the-sync.json"),
     include_str!("../cases/mutants/k1-new-node-cannot-reach-its-seed.json"),
     include_str!("../cases/mutants/o1-long-partition-in-halves.json"),

@@ -4,6 +4,7 @@
 
 mod copies;
 mod database;
+mod events;
 mod mtu;
 mod purges;
 mod services;
@@ -115,6 +116,10 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
     if kv {
         generator.database();
     }
+    generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "events at risk");
+    if generator.rng.below(3) == 0 {
+        generator.events_at_risk(kv);
+    }
     generator.rng = Rng::named(seed, bruit_proto::PeerId::NONE, "purges");
     if kv && may_purge && generator.coin() {
         generator.purges(&links);
@@ -193,7 +198,10 @@ pub fn generate_ring(seed: u64) -> Case {
     let ring = Some([CrashPolicy::Move, CrashPolicy::Hold][rng.below(2) as usize]);
     let mut case = Case { ring, kv: false, ..generate_with(seed, false) };
     case.script.retain(|entry| {
-        !matches!(entry.act, Act::Claim { .. } | Act::Write { .. } | Act::Stream { .. })
+        !matches!(
+            entry.act,
+            Act::Claim { .. } | Act::Write { .. } | Act::Stream { .. } | Act::Clone { .. }
+        )
     });
     let mut extra = Vec::new();
     for Entry { at_ms, act } in &case.script {
@@ -509,29 +517,6 @@ impl Generator {
         let at = self.random_time();
         let of = self.node();
         self.push(at, Act::Claim { node: self.nodes, of });
-    }
-
-    fn events(&mut self, from: u64, to: u64) {
-        for _ in 0..2 + self.rng.below(40) {
-            let at = self.between(from, to);
-            let node = self.node();
-            let bytes = self.rng.below(512);
-            self.push(at, Act::Event { node, bytes });
-        }
-    }
-
-    /// Adds continuous streams of a few hundred events each, which together can overflow the event
-    /// window.
-    fn streams(&mut self) {
-        for _ in 0..1 + self.rng.below(3) {
-            let node = self.node();
-            let bytes = self.rng.below(512);
-            let every_ms = self.log_uniform(50, 1_000);
-            let count = 100 + u64::from(self.rng.below(400));
-            let ms = (every_ms * count).min(120_000);
-            let at = self.between(STARTUP_MS, FAULT_PHASE_MS + WORKLOAD_TAIL_MS - ms);
-            self.push(at, Act::Stream { node, bytes, every_ms, ms });
-        }
     }
 
     /// Adds a few operator commands, which in production are hours apart (Dynamo section 4.8.1).

@@ -1,24 +1,18 @@
-//! The invariants of event delivery: D1 to D4, and D6.
+//! The record of all events, and the invariants of a single delivery: D1, D2, D4 and D6.
 
-use super::excuses::{Excuse, Excuses};
-use super::timing::{Overdue, Wait};
+mod owed;
+mod windows;
+
+use super::excuses::Excuses;
 use super::violation::Invariant;
 use bruit_events::{Covered, Delivered, EventId, MAX_ORDER_WAIT};
 use bruit_proto::PeerId;
+use owed::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use windows::Window;
 
-/// A node must deliver an event only if it joined at least this long before the event was sent. The
-/// age of an event is only accurate to about a second, and less with clock drift and pauses.
-const JOIN_MARGIN: Duration = Duration::from_secs(10);
-
-/// The delivery deadline for an event sent in the fault-free phase. A push takes 50 ms, and the
-/// next digests reveal any gap.
-const DELIVERY_DEADLINE: Duration = Duration::from_secs(5);
-
-/// The number of events that each node retains. It is an eighth of the default, so that a stream of
-/// events can evict those that a disconnected node has missed.
-pub(super) const WINDOW: usize = 512;
+pub(super) use owed::DELIVERY_DEADLINE;
 
 /// How much faster than virtual time a node's clock may run, and the error of a time in the
 /// checker.
@@ -37,8 +31,14 @@ struct SentEvent {
     number: u32,
     /// Whether the origin had not yet joined any peer.
     before_join: bool,
-    /// The Lamport time of the event, known after its first delivery.
-    ltime: Option<u64>,
+    /// Whether it was accepted, and must be on the disk of its origin's host.
+    is_on_disk: bool,
+    /// The number of events that had been sent when it first reached another host.
+    shared_after: Option<u32>,
+    /// The processes that have had the event, with its position among their arrivals.
+    held_by: BTreeMap<Process, usize>,
+    /// The hosts whose disk must have a record of the delivery.
+    recorded_by: BTreeSet<u32>,
     /// The processes that delivered or replayed the event.
     emitted_by: BTreeSet<Process>,
     /// The processes that delivered the event.
@@ -51,6 +51,9 @@ struct SentEvent {
 #[derive(Debug, Default)]
 pub(super) struct EventLog {
     sent: BTreeMap<EventId, SentEvent>,
+    /// The membership of each host, which lasts as long as its disk.
+    memberships: BTreeMap<u32, Membership>,
+    windows: BTreeMap<Process, Window>,
     /// No event that was sent before this time is still overdue.
     checked_until: Duration,
     pub(super) excuses: Excuses,
@@ -74,7 +77,10 @@ impl EventLog {
                 origin,
                 number,
                 before_join,
-                ltime: None,
+                is_on_disk: false,
+                shared_after: None,
+                held_by: BTreeMap::new(),
+                recorded_by: BTreeSet::new(),
                 emitted_by: BTreeSet::new(),
                 delivered_by: BTreeSet::new(),
                 delivered_by_nodes: BTreeSet::new(),
@@ -99,7 +105,6 @@ impl EventLog {
                 ),
             ));
         }
-        sent.ltime = Some(event.ltime);
         if !sent.emitted_by.insert(at) {
             return Err((Invariant::D2, format!("{:?} was delivered twice", event.id)));
         }
@@ -136,81 +141,13 @@ impl EventLog {
         self.sent.values().filter(|sent| sent.at >= at).count() as u64
     }
 
-    /// Returns whether a node that joined at `since` need neither deliver nor count an event.
-    fn is_excused(
-        &self,
-        sent: &SentEvent,
-        since: Duration,
-        members: &[(Process, Duration)],
-    ) -> bool {
-        let has_holder =
-            || members.iter().any(|m| m.0 == sent.origin || sent.emitted_by.contains(&m.0));
-        sent.at < since
-            || self.excuses.grant(Excuse::NewMember, sent.at < since + JOIN_MARGIN)
-            || self.excuses.grant(Excuse::NoHolder, !has_holder())
+    /// Returns the number of events that a host has sent since `at`.
+    pub(super) fn sent_by(&self, host: u32, at: Duration) -> usize {
+        self.sent.values().filter(|sent| sent.origin.0 == host && sent.at >= at).count()
     }
 
-    /// Returns a member that must deliver an event but has not.
-    fn missing(&self, id: &EventId, members: &[(Process, Duration)]) -> Option<Process> {
-        let sent = &self.sent[id];
-        let mut lacking = members.iter().filter(|m| !sent.delivered_by.contains(&m.0));
-        let (process, _) =
-            lacking.find(|m| m.0 == sent.origin || !self.is_excused(sent, m.1, members))?;
-        // These may have been sent earlier, while the origin was cut off.
-        let later = self.sent.iter().filter(|other| (other.1.ltime, other.0) > (sent.ltime, id));
-        (!self.excuses.grant(Excuse::Evicted, later.count() >= WINDOW)).then_some(*process)
-    }
-
-    /// Returns the oldest overdue delivery among the events sent since `since` (D3).
-    pub(super) fn check_deadlines(
-        &mut self,
-        now: Duration,
-        since: Duration,
-        members: &[(Process, Duration)],
-    ) -> Option<Overdue> {
-        let due = since.max(self.checked_until)..now.saturating_sub(DELIVERY_DEADLINE);
-        self.checked_until = due.end;
-        let (id, sent, (node, _)) = self
-            .sent
-            .iter()
-            .filter(|(_, sent)| due.contains(&sent.at) && !sent.before_join)
-            .filter_map(|(id, sent)| Some((id, sent, self.missing(id, members)?)))
-            .min_by_key(|(_, sent, _)| sent.at)?;
-        self.checked_until = sent.at;
-        let message =
-            format!("{id:?}, sent at {:?} by node {}, was not delivered", sent.at, sent.origin.0);
-        Some(Overdue { node, message, wait: Wait { since: sent.at, bound: DELIVERY_DEADLINE } })
-    }
-
-    /// Returns how many events a node that joined at `since` must have counted as missed, given
-    /// those that it delivered.
-    pub(super) fn losses(
-        &self,
-        since: Duration,
-        delivered: &BTreeSet<EventId>,
-        members: &[(Process, Duration)],
-    ) -> u64 {
-        let undelivered =
-            self.sent.iter().filter(|(id, _)| !delivered.contains(id)).map(|(_, sent)| sent);
-        undelivered.filter(|sent| !self.is_excused(sent, since, members)).count() as u64
-    }
-
-    /// Checks at the end of the run that every event was delivered (D3). `members` lists the live
-    /// processes with their join times.
-    pub(super) fn check_all_delivered(
-        &self,
-        members: &[(Process, Duration)],
-    ) -> Result<(), (u32, String)> {
-        for (id, sent) in &self.sent {
-            if let Some(process) = self.missing(id, members) {
-                let text = format!(
-                    "{id:?}, sent at {:?} by node {:?}, was never delivered",
-                    sent.at, sent.origin.0
-                );
-                return Err((process.0, text));
-            }
-        }
-        Ok(())
+    pub(super) fn len(&self) -> usize {
+        self.sent.len()
     }
 }
 

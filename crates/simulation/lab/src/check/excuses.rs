@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 /// A reason for which a deviation is no violation. This crate's `INVARIANTS.md` has the same list.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Excuse {
-    /// The node joined less than 10 s before the event was sent.
-    NewMember,
-    /// Every process that had the event has ended.
+    /// The node crashed, or a whole window passed, before it had first joined.
+    UnreadyJoiner,
+    /// Every process that had the event has ended, and its sender has not returned with it.
     NoHolder,
-    /// A whole window of events is ordered after the event, which must be counted as missed.
+    /// A whole window has reached a holder after the event, which must be counted as missed.
     Evicted,
     /// The power failed within half a second of the delivery, or of the end of a stall.
     PowerCut,
@@ -51,7 +51,7 @@ impl Excuse {
     /// Returns the name in the manual and in JSON output.
     fn name(self) -> &'static str {
         match self {
-            Excuse::NewMember => "new-member",
+            Excuse::UnreadyJoiner => "unready-joiner",
             Excuse::NoHolder => "no-holder",
             Excuse::Evicted => "evicted",
             Excuse::PowerCut => "power-cut",

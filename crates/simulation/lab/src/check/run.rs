@@ -5,6 +5,7 @@ mod bounds;
 mod clients;
 mod copies;
 mod invariants;
+mod joins;
 mod overlay;
 mod progress;
 mod purges;
@@ -15,7 +16,7 @@ mod senders;
 mod services;
 
 use super::deadlines::{ExpectedChange, PendingChanges};
-use super::events::{DeliveryOrder, EventLog, Process, WINDOW};
+use super::events::{DeliveryOrder, EventLog, Process};
 use super::excuses::Excuses;
 use super::history::AcknowledgedEntries;
 use super::marks;
@@ -24,7 +25,7 @@ use super::sums::{self, QueryResults};
 use super::timing::Misses;
 use super::verdict::Verdict;
 use super::violation::{Invariant, Violation};
-use crate::case::{Act, Case};
+use crate::case::{Act, Case, EVENT_WINDOW};
 use crate::cluster::{
     check_one_node, encryption_config, gauge, id, join, name, report_seeds, tagged_full_with,
     zone_tag,
@@ -138,7 +139,7 @@ impl<'a> Run<'a> {
         let mut config = CoreConfig::default();
         let tombstone = case.tombstone().unwrap_or(config.swim.tombstone);
         config.swim = Arc::new(swim::Config { tombstone, ..(*config.swim).clone() });
-        config.events.window = WINDOW;
+        config.events.window = EVENT_WINDOW;
         let mut world = World::new(case.nodes, case.seed, case.links.clone(), move |start| {
             let name_of = host_names.borrow()[start.node as usize];
             let config = CoreConfig { spread: carry.for_host(start.node), ..config.clone() };
@@ -263,7 +264,7 @@ impl<'a> Run<'a> {
             self.next_action += 1;
             self.act(&entry.act)?;
         }
-        self.send_stream_events(now);
+        self.send_stream_events(now)?;
         let next_event = self.streams.iter().map(|stream| stream.0).min();
         let next_act =
             self.case.script.get(self.next_action).map(|e| Duration::from_millis(e.at_ms));
@@ -287,6 +288,7 @@ impl<'a> Run<'a> {
         self.world.run(until - now);
         self.check_purges()?;
         self.collect_events()?;
+        self.track_joins()?;
         self.track_syncs();
         self.check_queries(now)?;
         self.run_periodic_checks(now)?;
@@ -376,7 +378,7 @@ impl<'a> Run<'a> {
                 self.clients.clock_set(*node);
             }
             // Half of the events request delivery reports, which D4 checks.
-            Act::Event { node, bytes } => self.event(*node, *bytes, bytes.is_multiple_of(2)),
+            Act::Event { node, bytes } => self.event(*node, *bytes, bytes.is_multiple_of(2))?,
             Act::Stream { ms, .. } => {
                 let now = self.world.now();
                 self.streams.push((now, now + Duration::from_millis(*ms), act.clone()));
@@ -422,7 +424,8 @@ impl<'a> Run<'a> {
             Act::Register { .. } => self.register(act),
             Act::Query { node, bytes, ms } => self.query(*node, *bytes, *ms),
             Act::Backup { node } => self.back_up_disk(*node),
-            Act::Restore { node } => self.restore_disk(*node),
+            Act::Restore { node } => self.restore_disk(*node, *node),
+            Act::Clone { node, of } => self.restore_disk(*node, *of),
             Act::Step { node } => self.advance_ring_status(*node),
             Act::Request { node, key } => self.request(*node, *key)?,
             Act::Disk { node, full } => self.world.disk(*node).set_full(*full),
@@ -467,7 +470,7 @@ impl<'a> Run<'a> {
             self.world.disk(node).set_damage_marker(&Stack::KV_DAMAGE_MARKER);
         }
         self.world.start(node);
-        self.on_process_start(node);
+        self.on_process_start(node, wipe);
         self.on_replica_start(node);
         self.purges.on_process_start(node);
         self.left.retain(|left| *left != id(name_of));

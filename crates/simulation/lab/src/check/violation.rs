@@ -31,12 +31,17 @@ invariants! {
     M10: "the members that a node has reported as up are the live members in its table",
     D1: "every delivered event was sent, with an identical payload",
     D2: "a process delivers an event at most once",
-    D3: "an event that any node has is delivered at every node that was a member when it was sent",
+    D3: "an event that any node has, or that a running node has accepted on its disk, is delivered \
+         at every node that was a member when it was sent",
     D4: "a node that is reported to have an event has delivered it",
     D5: "a node with a disk does not deliver an event again after a crash, and each event sent \
-         since a node joined is delivered or counted as missed",
+         since a node was listed is delivered or counted as missed",
     D6: "the events of one process are delivered in the order in which it sent them, except for \
          one that has been missing for seconds and is marked as late",
+    D7: "a new member, even on a copy of another node's disk, neither delivers nor counts the \
+         events that its first peer had",
+    D8: "a sender refuses an event as unconfirmed only if a window of its own events may have \
+         reached no peer",
     S1: "after the faults, all members have the endpoint state that each owner publishes, even \
          after restarts without a disk",
     H1: "after the faults, all histories are equal and no acknowledged entry is missing",

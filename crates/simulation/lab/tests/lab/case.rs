@@ -18,6 +18,7 @@ fn case_round_trips_through_json() {
         Act::Purge { node: 1, older_than_ms: 500, force: true },
         Act::Backup { node: 1 },
         Act::Restore { node: 1 },
+        Act::Clone { node: 1, of: 0 },
         Act::Heal,
     ];
     let script = acts.map(|act| Entry { at_ms: 5, act }).to_vec();

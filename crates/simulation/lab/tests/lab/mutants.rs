@@ -59,7 +59,7 @@ fn faults_across_restarts_are_caught() {
     };
     assert_eq!(violated(""), None);
     assert_eq!(violated("event delivered before it is recorded"), Some(D5));
-    assert_eq!(violated("skipped Lamport times not counted"), Some(D5));
+    assert_eq!(violated("evicted events not counted"), Some(D5));
     assert_eq!(violated("restarted process reuses its generation"), Some(S1));
 }
 

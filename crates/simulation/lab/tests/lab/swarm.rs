@@ -78,6 +78,14 @@ fn a_case_with_an_impossible_mtu_is_refused() {
 }
 
 #[test]
+fn only_cases_without_the_kv_store_clone_a_disk() {
+    let clones = |case: &Case| case.script.iter().any(|e| matches!(e.act, Act::Clone { .. }));
+    let cases: Vec<Case> = (0..600).map(generate).filter(clones).collect();
+    assert!((10..45).contains(&cases.len()), "{}", cases.len());
+    assert!(cases.iter().all(|case| !case.kv));
+}
+
+#[test]
 fn a_quarter_of_the_cases_purge() {
     let purges = |case: &Case| case.script.iter().any(|e| matches!(e.act, Act::Purge { .. }));
     let cases: Vec<Case> = (0..200).map(generate).filter(purges).collect();

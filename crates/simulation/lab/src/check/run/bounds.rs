@@ -74,7 +74,7 @@ impl Run<'_> {
         if !self.case.partial {
             let views = established
                 .iter()
-                .map(|(process, _)| (process.0, self.world.protocol(process.0).swim()));
+                .map(|process| (process.0, self.world.protocol(process.0).swim()));
             let overdue = self.pending_changes.check(now, views, &self.excuses);
             self.record_overdue(Invariant::M3, overdue)?;
         }

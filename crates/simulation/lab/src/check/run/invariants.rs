@@ -35,6 +35,7 @@ impl Run<'_> {
                 self.check_delivery(emitted.node, emitted.at, event)?;
             }
         }
+        self.track_windows(&events);
         for emitted in &events {
             self.handle_event(emitted)?;
             if let Event::Covered(id) = emitted.event {
@@ -48,7 +49,7 @@ impl Run<'_> {
             .map_err(|(node, message)| self.violation(Invariant::A1, Some(node), message))
     }
 
-    /// Checks an emitted event (D1, D2, D5, D6). A replay does not count as a delivery.
+    /// Checks an emitted event (D1, D2, D5 to D7). A replay does not count as a delivery.
     fn check_delivery(
         &mut self,
         node: u32,
@@ -64,6 +65,7 @@ impl Run<'_> {
             let peer = self.processes[node as usize].as_ref().map_or(id(node), |p| p.id);
             self.event_log.record_delivery(receiver, peer, event.id);
             self.check_delivered_once(node, event.id)?;
+            self.check_not_older(node, event.id)?;
         }
         let arrival = Arrival { receiver, id: event.id, at, is_marked: mark.is_some() || !is_up };
         let result = self.delivery_order.check(&self.event_log, arrival);
@@ -237,8 +239,8 @@ impl Run<'_> {
         self.poll_watcher(i)
     }
 
-    /// Returns the members that joined before the faults ended, with their join times.
-    pub(super) fn established_members(&self) -> Vec<(Process, Duration)> {
+    /// Returns the members that joined before the faults ended.
+    pub(super) fn established_members(&self) -> Vec<Process> {
         let established = |m: &(u32, &ProcessState)| {
             m.1.member_since.is_some_and(|since| since < self.case.calm())
         };
@@ -246,8 +248,14 @@ impl Run<'_> {
         let is_unique = |m: &(u32, &ProcessState)| !self.excuse_duplicate(m.1.id);
         self.members()
             .filter(|m| established(m) && is_unique(m))
-            .filter_map(|(i, process)| Some((self.process(i), process.member_since?)))
+            .map(|(i, _)| self.process(i))
             .collect()
+    }
+
+    /// Returns the members that have had a peer.
+    pub(super) fn joined_members(&self) -> Vec<Process> {
+        let joined = self.members().filter(|(_, process)| process.member_since.is_some());
+        joined.map(|(i, _)| self.process(i)).collect()
     }
 
     /// Returns the hosts whose process is running and not leaving.
@@ -281,17 +289,15 @@ impl Run<'_> {
         self.check_standing_query()?;
         self.check_slot_ownership()?;
         self.check_ring_status()?;
-        let members = self
-            .members()
-            .filter_map(|(i, process)| Some((self.process(i), process.member_since?)));
-        let members: Vec<_> = members.collect();
-        let histories = members.iter().map(|m| (m.0.0, self.world.protocol(m.0.0).history()));
+        let members = self.joined_members();
+        let histories = members.iter().map(|m| (m.0, self.world.protocol(m.0).history()));
         if !self.case.partial {
             self.acknowledged_entries
                 .check_converged(histories)
                 .map_err(|(node, message)| self.violation(Invariant::H1, Some(node), message))?;
         }
-        let hosts: Vec<u32> = members.iter().map(|m| m.0.0).collect();
+        let hosts: Vec<u32> = members.iter().map(|m| m.0).collect();
+        hosts.iter().try_for_each(|host| self.check_older_not_counted(*host))?;
         self.check_purges_ended(&hosts)?;
         self.check_replicas_equal(&hosts)?;
         self.event_log

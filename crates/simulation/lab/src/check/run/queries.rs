@@ -44,7 +44,7 @@ struct Asked {
     deadline: Duration,
     payload: Vec<u8>,
     /// The members that were established, if the cluster had recovered from its faults.
-    reachable: Vec<(Process, Duration)>,
+    reachable: Vec<Process>,
     /// The names of the addressed members, with their outcomes.
     outcomes: BTreeMap<String, Option<Outcome>>,
     ran_on: BTreeSet<String>,
@@ -168,7 +168,7 @@ impl Run<'_> {
                 let outcome = asked.outcomes.get(&name(self.names.borrow()[host as usize]));
                 matches!(outcome, Some(Some(Outcome::Ok(_))))
             };
-            let mut due = asked.reachable.iter().map(|m| m.0).filter(|m| self.is_member(*m));
+            let mut due = asked.reachable.iter().copied().filter(|m| self.is_member(*m));
             let message = if !asked.is_finished {
                 "has not finished a query with an outcome for each member".into()
             } else if let Some((host, _)) = due.find(|m| !has_answered(m.0)) {

@@ -1,7 +1,9 @@
 //! The invariants that apply across restarts: D5 and S1.
 
 use super::Run;
+use super::joins::NewMember;
 use crate::case::{Act, Case};
+use crate::check::events::Process;
 use crate::check::excuses::Excuse;
 use crate::check::violation::{Invariant, Violation};
 use bruit_events::EventId;
@@ -14,10 +16,16 @@ const SYNC_TIME: Duration = Duration::from_millis(500);
 /// The delivery record of all processes on one host.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskRecord {
-    /// The time at which the first process since the last loss of the disk joined the cluster.
-    member_since: Option<Duration>,
-    /// Whether the record of that join must be synced by now.
-    is_join_synced: bool,
+    /// Whether the disk was full before the node had joined, and may lack the record of the join.
+    may_lack_join: bool,
+    /// Whether the disk is a copy of another host's that no process has used yet.
+    is_clone: bool,
+    pub(super) has_had_peer: bool,
+    pub(super) new_member: Option<NewMember>,
+    /// The process, and its numbers of new and of stored events, when its window was last read.
+    pub(super) window_state: Option<(Process, u64, usize)>,
+    /// The events of the latest process that need not be on the disk yet, with their times.
+    unstored: Vec<(EventId, Duration)>,
     delivered: BTreeSet<EventId>,
     /// The deliveries whose record a fault may have erased.
     erased: BTreeMap<EventId, Excuse>,
@@ -44,18 +52,50 @@ pub(super) fn has_state(case: &Case) -> bool {
 }
 
 impl Run<'_> {
-    /// Records which joins and deliveries must be synced by now.
+    /// Records which joins, events and deliveries must be synced by now.
     pub(super) fn track_syncs(&mut self) {
         let now = self.world.now();
-        for (disk, node) in self.disks.iter_mut().zip(0..) {
+        for node in 0..self.world.len() {
+            let disk = &mut self.disks[node as usize];
             let is_slow = now < self.slow[node as usize].1;
-            if is_slow || self.world.is_paused(node) || self.progress.full_disks.contains(&node) {
+            let is_full = self.progress.full_disks.contains(&node);
+            if is_slow || self.world.is_paused(node) || is_full {
                 disk.hindered_at = now;
             }
+            if !self.world.is_up(node) {
+                continue;
+            }
             let is_synced = |at: Duration| now >= at.max(disk.hindered_at) + SYNC_TIME;
-            disk.unsynced.retain(|delivery| !is_synced(delivery.at));
-            let process = self.processes[node as usize].as_ref();
-            disk.is_join_synced |= process.and_then(|it| it.member_since).is_some_and(is_synced);
+            for delivery in disk.unsynced.extract_if(.., |delivery| is_synced(delivery.at)) {
+                self.event_log.record_synced(node, delivery.id);
+            }
+            match self.event_log.joined_at(node).filter(|at| *at < now) {
+                Some(at) => disk.may_lack_join &= !is_synced(at),
+                None => disk.may_lack_join |= is_full,
+            }
+            self.track_acceptance(node);
+        }
+    }
+
+    pub(super) fn on_event_sent(&mut self, node: u32, id: EventId) {
+        self.disks[node as usize].unstored.push((id, self.world.now()));
+    }
+
+    /// Records the accepted events of a running process. If its disk fails or hangs, a peer's
+    /// confirmation may have taken the place of the write.
+    fn track_acceptance(&mut self, node: u32) {
+        let now = self.world.now();
+        let disk = &mut self.disks[node as usize];
+        if self.progress.full_disks.contains(&node) {
+            return disk.unstored.clear();
+        }
+        let events = self.world.protocol(node).events();
+        let is_stored = |(id, at): &mut (EventId, Duration)| {
+            events.is_accepted(*id)
+                && (disk.hindered_at < *at || now >= disk.hindered_at + SYNC_TIME)
+        };
+        for (id, _) in disk.unstored.extract_if(.., is_stored) {
+            self.event_log.record_stored(id);
         }
     }
 
@@ -63,15 +103,21 @@ impl Run<'_> {
     pub(super) fn on_disk_lost(&mut self, node: u32) {
         let disk = &mut self.disks[node as usize];
         disk.erased.extend(disk.delivered.iter().map(|id| (*id, Excuse::LostDisk)));
-        disk.member_since = None;
-        disk.is_join_synced = false;
         disk.missed = 0;
+        disk.has_had_peer = false;
+        self.event_log.record_lost_disk(node);
     }
 
     /// Makes a new process publish a key that no other process on its host uses, so that S1 detects
     /// stale state.
-    pub(super) fn on_process_start(&mut self, node: u32) {
-        self.disks[node as usize].unsynced.clear();
+    pub(super) fn on_process_start(&mut self, node: u32, is_wiped: bool) {
+        let disk = &mut self.disks[node as usize];
+        disk.unsynced.clear();
+        disk.unstored.clear();
+        disk.may_lack_join = false;
+        let is_new =
+            std::mem::take(&mut disk.is_clone) || is_wiped || self.world.start_count(node) == 1;
+        disk.new_member = is_new.then(NewMember::new);
         let key = format!("process-{}", self.world.start_count(node));
         if self.world.protocol(node).state().is_some() {
             self.world.command(node, |stack, cx| {
@@ -81,17 +127,18 @@ impl Run<'_> {
     }
 
     pub(super) fn on_process_end(&mut self, node: u32) {
-        let Some(process) = &self.processes[node as usize] else { return };
-        if !self.world.is_up(node) {
+        if self.processes[node as usize].is_none() || !self.world.is_up(node) {
             return;
         }
+        self.track_join(node);
+        self.track_acceptance(node);
         let disk = &mut self.disks[node as usize];
         let unwritten = disk.unsynced.iter().filter(|delivery| delivery.was_disk_full);
         disk.erased.extend(unwritten.map(|delivery| (delivery.id, Excuse::FullDisk)));
-        // A full disk may also lack the record of the join.
-        let may_lack_join = !disk.is_join_synced && self.progress.full_disks.contains(&node);
-        if disk.member_since.is_none() && !self.excuses.grant(Excuse::FullDisk, may_lack_join) {
-            disk.member_since = process.member_since;
+        if self.event_log.joined_at(node).is_none() {
+            self.event_log.forfeit_join(node, Excuse::UnreadyJoiner);
+        } else if disk.may_lack_join {
+            self.event_log.forfeit_join(node, Excuse::FullDisk);
         }
         disk.missed += self.world.protocol(node).events().missed();
     }
@@ -102,10 +149,11 @@ impl Run<'_> {
         self.backups.insert(node, copy);
     }
 
-    /// Returns a stopped host to its backup, which loses what it has stored since.
-    pub(super) fn restore_disk(&mut self, node: u32) {
-        if let Some(backup) = self.backups.get(&node).filter(|_| !self.world.is_up(node)) {
+    /// Gives a stopped host the backup of the host `of`, so that it loses what it has stored.
+    pub(super) fn restore_disk(&mut self, node: u32, of: u32) {
+        if let Some(backup) = self.backups.get(&of).filter(|_| !self.world.is_up(node)) {
             *self.world.disk(node) = backup.clone();
+            self.disks[node as usize].is_clone = of != node;
             self.clients.disk_damaged(node);
         }
     }
@@ -134,18 +182,17 @@ impl Run<'_> {
 
     /// Checks that each member counts every undelivered event as missed (D5).
     pub(super) fn check_losses_counted(&self) -> Result<(), Violation> {
-        let live: Vec<_> = self
-            .members()
-            .filter_map(|(node, process)| Some((self.process(node), process.member_since?)))
-            .collect();
-        for &((node, _), since) in &live {
-            let disk = &self.disks[node as usize];
-            let since = disk.member_since.unwrap_or(since);
-            let lost = self.event_log.losses(since, &disk.delivered, &live);
-            let missed = disk.missed + self.world.protocol(node).events().missed();
-            if missed < lost {
-                let message =
-                    format!("did not deliver {lost} events, but counts only {missed} as missed");
+        let members = self.joined_members();
+        for &member @ (node, _) in &members {
+            let lost = self.event_log.losses(member, &members);
+            let missed =
+                self.disks[node as usize].missed + self.world.protocol(node).events().missed();
+            if missed < lost.len() as u64 {
+                let message = format!(
+                    "did not deliver {} events, such as {:?}, but counts only {missed} as missed",
+                    lost.len(),
+                    lost[0]
+                );
                 return Err(self.violation(Invariant::D5, Some(node), message));
             }
         }
