@@ -197,6 +197,7 @@ impl Builder {
                 parts.status_listener =
                     Some(Box::new(move |status| _ = status_sender.send_replace(status)));
                 parts.marks_events = marks_events;
+                parts.is_diskless = !has_disk;
                 features.install(base, parts, local, &mut extensions)
             };
             let mut missed = report_missed();

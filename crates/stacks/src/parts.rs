@@ -26,6 +26,8 @@ pub struct Parts {
     pub outage_tolerance: Option<Duration>,
     /// Whether the node also emits the events that are not new to it.
     pub marks_events: bool,
+    /// Whether the driver discards what is persisted.
+    pub is_diskless: bool,
     /// Direct messages.
     pub mailbox: Option<Box<dyn Mailbox>>,
     /// Queries.
@@ -138,6 +140,9 @@ impl Stack {
         );
         if parts.marks_events {
             stack = stack.with_event_marks();
+        }
+        if parts.is_diskless {
+            stack = stack.without_event_persistence();
         }
         if let Some(mailbox) = parts.mailbox {
             stack = stack.with_mailbox(mailbox);

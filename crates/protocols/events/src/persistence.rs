@@ -38,6 +38,8 @@ pub(crate) struct Persistence {
     is_failing: bool,
     /// Whether a caller waits for the pending changes.
     is_urgent: bool,
+    /// When the changes that no caller waits for are due.
+    due: Option<Time>,
     is_scheduled: bool,
     is_leaving: bool,
     /// The local events of earlier processes, until this one starts.
@@ -90,6 +92,24 @@ impl Persistence {
         }
     }
 
+    /// Adds the changes of the ledger to the next batch.
+    fn add_ledger(&mut self, ledger: &mut Ledger, header: Header) {
+        self.due = None;
+        for (segment, record) in ledger.take_changes() {
+            self.change(rows::segment_row(segment, &record));
+        }
+        if self.header.replace(header) != Some(header) {
+            self.change(header.row());
+        }
+        let Some(joined) = header.bounds.joined else { return };
+        let marker = joined.max(header.bounds.floor).max(ledger.gone_until()) + 1;
+        let previous = self.marker.replace(marker);
+        if previous != Some(marker) {
+            self.change((rows::marker_key(marker), Some(Vec::new())));
+            previous.into_iter().for_each(|previous| self.delete(rows::marker_key(previous)));
+        }
+    }
+
     /// Queues the changes of a failed batch again, before those that were made meanwhile.
     fn retry(&mut self, failed: BTreeMap<Key, Option<Vec<u8>>>) {
         for (key, value) in std::mem::replace(&mut self.pending, failed) {
@@ -120,6 +140,8 @@ impl Events {
         self.clock.witness_clamped(ledger.latest_time());
         self.delivery.order.skip_to(self.clock.now());
         self.persistence = Some(Box::new(Persistence {
+            // The obsolete rows must go in the batch that replaces them.
+            due: (!contents.obsolete.is_empty()).then_some(Time::ZERO),
             pending: contents.obsolete.into_iter().map(|key| (key, None)).collect(),
             header: contents.header,
             marker: contents.marker,
@@ -128,6 +150,13 @@ impl Events {
             ..Persistence::default()
         }));
         self.store.ledger = ledger;
+        self
+    }
+
+    /// Disables persistence again, for a node whose driver has no disk.
+    #[must_use]
+    pub fn without_persistence(mut self) -> Self {
+        self.persistence = None;
         self
     }
 
@@ -195,20 +224,23 @@ impl Events {
         let Some(persistence) = &mut self.persistence else {
             return self.store.ledger.clear_changes();
         };
-        if persistence.writing.is_some() {
-            return;
-        }
         let has_changes = self.store.ledger.has_changes()
             || !persistence.pending.is_empty()
             || persistence.header.is_some_and(|saved| saved != header);
-        if !has_changes && !persistence.is_urgent {
+        if has_changes || persistence.is_urgent {
+            let factor = if mutant("event ids synced late") { 20 } else { 1 };
+            persistence.due.get_or_insert(cx.now + FLUSH_DELAY * factor);
+        }
+        if persistence.writing.is_some() {
             return;
         }
-        if (persistence.is_urgent || persistence.is_leaving) && !persistence.is_failing {
+        let is_urgent = persistence.is_urgent || (has_changes && persistence.is_leaving);
+        if is_urgent && !persistence.is_failing {
             self.flush(cx);
-        } else if !std::mem::replace(&mut persistence.is_scheduled, true) {
-            let factor = if mutant("event ids synced late") { 20 } else { 1 };
-            cx.set(Timer::Persist, FLUSH_DELAY * factor);
+        } else if let Some(due) = persistence.due
+            && !std::mem::replace(&mut persistence.is_scheduled, true)
+        {
+            cx.set(Timer::Persist, due.since(cx.now));
         }
     }
 
@@ -243,21 +275,12 @@ impl Events {
         let header = self.header();
         let events = self.submitted();
         let Some(persistence) = &mut self.persistence else { return };
-        let ledger = &mut self.store.ledger;
-        for (segment, record) in ledger.take_changes() {
-            persistence.change(rows::segment_row(segment, &record));
-        }
-        if persistence.header.replace(header) != Some(header) {
-            persistence.change(header.row());
-        }
-        if let Some(joined) = header.bounds.joined {
-            let marker = joined.max(header.bounds.floor).max(ledger.gone_until()) + 1;
-            if let Some(old) = persistence.marker.filter(|old| *old != marker) {
-                persistence.delete(rows::marker_key(old));
-            }
-            if persistence.marker.replace(marker) != Some(marker) {
-                persistence.change((rows::marker_key(marker), Some(Vec::new())));
-            }
+        let has_new_bounds = persistence.header.is_none_or(|saved| saved.bounds != header.bounds);
+        if has_new_bounds
+            || persistence.is_leaving
+            || persistence.due.is_some_and(|at| at <= cx.now)
+        {
+            persistence.add_ledger(&mut self.store.ledger, header);
         }
         let changes = std::mem::take(&mut persistence.pending);
         let receipt = cx.persist(changes.clone().into_iter().collect());

@@ -9,6 +9,7 @@ use crate::id::{EventId, Stamp};
 use crate::progress::BACKLOG_AGE;
 use crate::store::StoredEvent;
 use bruit_proto::{Time, mutant};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The part of the eviction order that an event belongs to. Earlier parts are evicted first.
@@ -62,7 +63,8 @@ struct Entry {
 
 #[derive(Debug)]
 pub(crate) struct Window {
-    entries: BTreeMap<Stamp, Entry>,
+    /// Most lookups are for the greatest stamps, and the map searches each node from its start.
+    entries: BTreeMap<Reverse<Stamp>, Entry>,
     /// The Lamport time of each event.
     ltimes: BTreeMap<EventId, u64>,
     order: BTreeMap<Position, Stamp>,
@@ -102,7 +104,7 @@ impl Window {
     }
 
     pub(crate) fn get(&self, stamp: &Stamp) -> Option<&StoredEvent> {
-        self.entries.get(stamp).map(|entry| &entry.stored)
+        self.entries.get(&Reverse(*stamp)).map(|entry| &entry.stored)
     }
 
     pub(crate) fn find(&self, id: EventId) -> Option<&StoredEvent> {
@@ -117,7 +119,7 @@ impl Window {
 
     /// Iterates over the events in the order of their stamps.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &StoredEvent> {
-        self.entries.values().map(|entry| &entry.stored)
+        self.entries.values().rev().map(|entry| &entry.stored)
     }
 
     /// Returns the stamps of the events whose ids lie between two.
@@ -128,7 +130,8 @@ impl Window {
     /// Sorts events into the order in which they became available. That of restored events among
     /// the earlier ones is known only by their stamps.
     pub(crate) fn sort_by_arrival(&self, stamps: &mut [Stamp]) {
-        let position = |stamp: &Stamp| self.entries.get(stamp).map(|entry| entry.position);
+        let position =
+            |stamp: &Stamp| self.entries.get(&Reverse(*stamp)).map(|entry| entry.position);
         stamps.sort_by_cached_key(position);
         let end = |section| stamps.partition_point(|it| position(it) < Some((section, 0)));
         let (restored, arrived) = (end(Section::Restored), end(Section::Arrived));
@@ -154,14 +157,15 @@ impl Window {
         let position = (section, self.arrivals);
         self.order.insert(position, stamp);
         self.ltimes.insert(stamp.id, stamp.ltime);
-        self.entries.insert(stamp, Entry { stored, position, counts, is_unconfirmed });
+        self.entries.insert(Reverse(stamp), Entry { stored, position, counts, is_unconfirmed });
     }
 
     /// Evicts the next event, if the window is too large.
     pub(crate) fn pop_excess(&mut self) -> Option<StoredEvent> {
         while self.counted.exceeds(2, self.limit) || self.total.exceeds(4, self.limit) {
             let (_, &stamp) = self.order.range(..(Section::Overdue, 0)).next()?;
-            if !self.entries[&stamp].is_unconfirmed || mutant("unconfirmed event evicted") {
+            if !self.entries[&Reverse(stamp)].is_unconfirmed || mutant("unconfirmed event evicted")
+            {
                 return self.remove(&stamp);
             }
             self.move_to_end(stamp, Section::Overdue);
@@ -171,12 +175,13 @@ impl Window {
 
     /// Evicts the event with the lowest stamp, if its Lamport time is at most `ltime`.
     pub(crate) fn pop_until(&mut self, ltime: u64) -> Option<StoredEvent> {
-        let stamp = *self.entries.keys().next().filter(|stamp| stamp.ltime <= ltime)?;
+        let Reverse(stamp) = *self.entries.keys().next_back().filter(|it| it.0.ltime <= ltime)?;
         self.remove(&stamp)
     }
 
     fn remove(&mut self, stamp: &Stamp) -> Option<StoredEvent> {
-        let Entry { stored, position, counts, is_unconfirmed } = self.entries.remove(stamp)?;
+        let Entry { stored, position, counts, is_unconfirmed } =
+            self.entries.remove(&Reverse(*stamp))?;
         self.order.remove(&position);
         self.ltimes.remove(&stamp.id);
         self.total.remove(&stored);
@@ -191,7 +196,7 @@ impl Window {
     }
 
     fn move_to_end(&mut self, stamp: Stamp, section: Section) {
-        let Some(entry) = self.entries.get_mut(&stamp) else { return };
+        let Some(entry) = self.entries.get_mut(&Reverse(stamp)) else { return };
         if std::mem::take(&mut entry.counts) {
             self.counted.remove(&entry.stored);
         }
@@ -221,7 +226,7 @@ impl Window {
     pub(crate) fn confirm(&mut self, ltime: u64, now: Time) {
         while let Some(&stamp) = self.unconfirmed.front().filter(|stamp| stamp.ltime <= ltime) {
             self.unconfirmed.pop_front();
-            let Some(entry) = self.entries.get_mut(&stamp) else { continue };
+            let Some(entry) = self.entries.get_mut(&Reverse(stamp)) else { continue };
             entry.is_unconfirmed = false;
             self.unconfirmed_size.remove(&entry.stored);
             if entry.position.0 != Section::Arrived || entry.stored.age(now) >= BACKLOG_AGE {

@@ -145,6 +145,13 @@ impl Stack {
         self
     }
 
+    /// Spares a node without a disk the encoding of its events for one.
+    #[must_use]
+    pub(crate) fn without_event_persistence(mut self) -> Stack {
+        self.protocols.events = self.protocols.events.without_persistence();
+        self
+    }
+
     /// Adds endpoint state. The node's generation and the shared keys that it writes are persisted.
     /// `restored` is all of the node's stored rows, as passed to [`new`](Stack::new).
     ///
