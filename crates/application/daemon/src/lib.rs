@@ -321,9 +321,13 @@ async fn leave(agent: &Agent) -> Result<()> {
         warn!(target: LOG, "{LEAVE_UNCONFIRMED}");
     }
     if status.events_unconfirmed {
+        let remedy = match agent.settings().data_dir {
+            Some(dir) => format!("keep {} and start this agent again to send it", dir.display()),
+            None => "if `bruit event ls` on a member does not list it, send it again there".into(),
+        };
         let error = anyhow!(
             "no other node confirmed an event of this agent within {handover:?}, so it may be \
-             lost: if `bruit event ls` on a member does not list it, send it again there"
+             lost: {remedy}"
         );
         if !status.data_unconfirmed {
             return Err(error);

@@ -211,9 +211,7 @@ impl From<JoinError> for Problem {
 impl From<CallError> for Problem {
     fn from(error: CallError) -> Problem {
         let (status, code) = match &error {
-            CallError::NoCluster(_) | CallError::EventsUnconfirmed { .. } => {
-                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced)
-            }
+            CallError::NoCluster(_) => (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced),
             CallError::Partial(_) => (StatusCode::CONFLICT, ProblemCode::NeedsAllMembers),
             CallError::Membership(swim::Refused::Unknown(_)) => {
                 (StatusCode::NOT_FOUND, ProblemCode::UnknownMember)
@@ -270,6 +268,9 @@ impl From<CallError> for Problem {
             CallError::NotHandedOver { .. } | CallError::EventsNotHandedOver { .. } => {
                 (StatusCode::GATEWAY_TIMEOUT, ProblemCode::TooFewAcks)
             }
+            CallError::EventsUnconfirmed { .. } => {
+                (StatusCode::SERVICE_UNAVAILABLE, ProblemCode::TooManyEvents)
+            }
             CallError::TooManyEvents => (StatusCode::TOO_MANY_REQUESTS, ProblemCode::TooManyEvents),
             CallError::NotRemoved(state::NotRemoved::Unknown(_)) => {
                 (StatusCode::NOT_FOUND, ProblemCode::UnknownKey)
@@ -297,7 +298,7 @@ impl From<CallError> for Problem {
             CallError::Event(events::Refused::Joining) => {
                 "; `bruit health` shows what it waits for"
             }
-            CallError::EventsUnconfirmed { .. } => "; `bruit force-leave --dead` removes them all",
+            CallError::EventsUnconfirmed { .. } => " (`bruit force-leave --dead`)",
             CallError::Kv(kv::Refused::Full(_)) => {
                 "; `bruit kv status` shows the tombstones' share, and `bruit kv purge` removes old \
                  ones"

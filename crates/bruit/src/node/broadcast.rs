@@ -93,7 +93,10 @@ impl Obstacle {
                 let missing = stack.swim().missing_members();
                 let mut missing: Vec<Arc<str>> = missing.map(|it| it.name().into()).collect();
                 missing.sort_unstable();
-                Obstacle::Lasting(CallError::EventsUnconfirmed { missing })
+                Obstacle::Lasting(match stack.missing_contact() {
+                    Some(wait) if missing.is_empty() => CallError::NoCluster(wait),
+                    _ => CallError::EventsUnconfirmed { missing },
+                })
             }
             _ => Obstacle::Lasting(refused.into()),
         }

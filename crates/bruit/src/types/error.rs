@@ -309,8 +309,8 @@ pub enum CallError {
     /// A whole window of this node's events has reached no other member, and none is live. The node
     /// keeps those events, and accepts no more until a member returns or all are removed.
     #[error(
-        "a whole window of events waits for missing members ({}); restore contact with one, or \
-         remove them with force-leave if they are gone for good",
+        "the event is refused, because a whole window of events waits for missing members ({}); \
+         restore contact with one, or remove them with force-leave if they are gone for good",
         abridged(missing)
     )]
     EventsUnconfirmed {

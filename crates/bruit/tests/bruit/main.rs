@@ -1,5 +1,6 @@
 //! Integration tests of `bruit`.
 
+mod acceptance;
 mod aggregate;
 mod backpressure;
 mod cancellation;

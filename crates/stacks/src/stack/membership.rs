@@ -4,6 +4,7 @@ use super::{Cx, Message, PartEvent, Protocols};
 use crate::carrier::{self, Carrier, Received};
 use crate::config::Membership;
 use crate::event::Event;
+use crate::lifecycle::Phase;
 use bruit_data_structures::Seen;
 use bruit_events::Events;
 use bruit_hyparview::{self as hyparview, HyParView};
@@ -128,10 +129,14 @@ impl Protocols {
         event.into()
     }
 
-    /// Tells `events` whether the node `is_new`, and whether it has members that it cannot reach.
+    /// Tells `events` whether the node `is_new`, and whether it may have members to wait for.
     pub(crate) fn inform_events(&mut self, cx: Cx<'_, '_>, is_new: bool) {
         let is_alone = self.swim.is_empty();
-        self.events.set_missing_members(!is_alone || self.swim.missing_members().next().is_some());
+        self.events.set_missing_members(
+            !is_alone
+                || self.lifecycle.link_phase() != Phase::Member
+                || self.swim.missing_members().next().is_some(),
+        );
         if self.events.is_searching() != is_new {
             if is_alone && !is_new {
                 // The node starts a cluster, so its requests have reached none.
