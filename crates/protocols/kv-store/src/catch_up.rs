@@ -312,6 +312,13 @@ impl CatchUp {
         }
     }
 
+    /// Returns `true` if a synced peer has failed to vouch for [`PROBE_TIMEOUT`]. Its replies keep
+    /// postponing the escape, so under steady writes only a copy ends the wait.
+    pub(crate) fn must_copy(&self, now: Time) -> bool {
+        let mut synced_since = self.replies.values().filter_map(|replies| replies.synced_since);
+        self.needs_voucher() && synced_since.any(|since| now.since(since) >= PROBE_TIMEOUT)
+    }
+
     /// Chooses the replicas that one round asks, those that have not matched first.
     fn survey(&self, replicas: &Replicas, rng: &mut Rng) -> Vec<PeerId> {
         let mut peers = Vec::new();

@@ -273,11 +273,11 @@ impl Copier {
         evidence.pick_local(rng, Some(peer)).map(Action::Repair)
     }
 
-    /// Chooses one of the `donors` for a catch-up that is overdue. It does so only now and then,
-    /// because a node that is fetching cannot donate, and replicas that restart together time out
-    /// together.
-    pub(crate) fn fall_back(donors: &[PeerId], rng: &mut Rng) -> Option<PeerId> {
-        let is_due = !donors.is_empty() && rng.below(16) == 0;
+    /// Chooses one of the `donors` for a catch-up that is overdue. Unless it `must_copy`, it does so
+    /// only now and then, because a node that is fetching cannot donate, and replicas that restart
+    /// together time out together.
+    pub(crate) fn fall_back(donors: &[PeerId], must_copy: bool, rng: &mut Rng) -> Option<PeerId> {
+        let is_due = !donors.is_empty() && (rng.below(16) == 0 || must_copy);
         is_due.then(|| donors[rng.below(donors.len() as u32) as usize])
     }
 

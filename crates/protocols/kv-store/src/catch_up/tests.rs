@@ -144,3 +144,19 @@ fn which_full_copy_ends_a_catch_up_that_never_matches() {
         assert_eq!(after(story).2, expected, "{story}");
     }
 }
+
+#[test]
+fn a_copy_is_certain_once_a_synced_peer_has_long_failed_to_vouch() {
+    let at = |seconds| Time::ZERO + Duration::from_secs(seconds);
+    let mut catch_up = CatchUp::default();
+    catch_up.gate_readiness();
+    catch_up.on_reply(at(0), PeerId(1), Ranges::default(), Freshness::Stale, false);
+    assert!(!catch_up.must_copy(at(20)));
+    for seconds in [20, 30] {
+        catch_up.on_reply(at(seconds), PeerId(1), Ranges::default(), Freshness::Synced, false);
+    }
+    assert!(!catch_up.must_copy(at(34)));
+    assert!(catch_up.must_copy(at(35)));
+    catch_up.on_reply(at(35), PeerId(1), Ranges::ALL, Freshness::Synced, false);
+    assert!(!catch_up.must_copy(at(35)));
+}

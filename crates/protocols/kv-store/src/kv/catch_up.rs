@@ -68,7 +68,7 @@ impl Kv {
                 self.tunnels.send(cx, peer, Message::Probe);
             }
             let donors = self.catch_up.fallback_donors(&evidence);
-            if let Some(donor) = Copier::fall_back(&donors, cx.rng)
+            if let Some(donor) = Copier::fall_back(&donors, self.catch_up.must_copy(cx.now), cx.rng)
                 && self.shares_generation(donor)
             {
                 self.carry_out(cx, [Action::StartTransfer(donor)]);
