@@ -410,7 +410,8 @@ fn a_paused_relay_does_not_delay_its_subtree() {
 fn lost_pushes_of_endpoint_state_are_repeated() {
     let mut cluster = Cluster::idle(64, 6);
     cluster.world.set_links(world::lossy_udp(5));
-    for round in 0..150 {
+    let mut late = Vec::new();
+    for round in 0..400 {
         let writer = round % 64;
         let value = round.to_string();
         cluster
@@ -427,11 +428,16 @@ fn lost_pushes_of_endpoint_state_are_repeated() {
                 .get(bruit_sim::id(writer), "round")
                 .is_some_and(|it| *it.value == *value)
         };
-        let took = world::until(&mut cluster.world, 5 * MS, 50 * MS, |world| {
+        let took = world::until(&mut cluster.world, 5 * MS, 3 * SECOND, |world| {
             (0..64).all(|i| has_value(world.protocol(i)))
         });
-        assert!(took.is_some(), "round {round}");
+        if took.unwrap_or_else(|| panic!("round {round}")) > 50 * MS {
+            late.push(round);
+        }
     }
+    // A push is repeated only once, so one round in 800 waits for the exchange. Without the
+    // repetition, one in 40 does.
+    assert!(late.len() <= 3, "rounds {late:?}");
 }
 
 #[test]
