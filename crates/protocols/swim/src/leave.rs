@@ -56,20 +56,40 @@ impl Swim {
         self.cancel_broadcast(peer);
         self.tell_fellow_leavers(cx);
         self.send_leave(cx);
+        self.pass_on_leaves(cx);
+    }
+
+    /// Sends the recent leaves to the members that have just been pinged, if few remain. Gossip may
+    /// have missed them, and a sync cannot repair that once all who know are gone. The last member
+    /// would then declare one that has left dead.
+    fn pass_on_leaves(&self, cx: &mut Context<'_, Self>) {
+        let Some(leave) = &self.active.leave else { return };
+        if !self.native() || self.is_partial() || self.members.live_count() > REQUIRED_ACKS {
+            return;
+        }
+        let left = self.members.tombstones().filter(|member| self.has_just_left(member, cx.now));
+        let left: Vec<Update> = left.take(MAX_RESENT_LEAVES).map(|m| self.tombstone(m)).collect();
+        for &peer in &leave.unacked {
+            for tombstone in &left {
+                cx.send(peer, Message::Update(tombstone.clone()));
+            }
+        }
+    }
+
+    /// Returns whether `member` is another node whose own leave may still be in progress.
+    fn has_just_left(&self, member: &Member, now: Time) -> bool {
+        member.status == Status::Left
+            && now.since(member.since) < self.config.leave_within
+            && !member.pruned
+            && !member.is_removed_here
+            && member.id() != self.id()
     }
 
     /// Tells the members whose own leave may still be in progress, if few others remain. When a
     /// whole cluster stops at once, a member that has missed this leave would wait for the node
     /// after a restart.
     fn tell_fellow_leavers(&mut self, cx: &mut Context<'_, Self>) {
-        let has_just_left = |member: &&Member| {
-            let is_recent = cx.now.since(member.since) < self.config.leave_within;
-            member.status == Status::Left
-                && is_recent
-                && !member.pruned
-                && !member.is_removed_here
-                && member.id() != self.id()
-        };
+        let has_just_left = |member: &&Member| self.has_just_left(member, cx.now);
         let count = REQUIRED_ACKS.saturating_sub(self.members.live_count()) as usize;
         let peers: Vec<PeerId> =
             self.members.tombstones().filter(has_just_left).map(Member::id).take(count).collect();
