@@ -219,6 +219,11 @@ impl Events {
 
     /// Assigns a Lamport time to an event, which is published once this batch is saved.
     fn stamp(&mut self, cx: &mut Context<'_, Self>, mut event: UserEvent, batch: u64) {
+        if self.confirmation.take_restored_backlog() {
+            // Serials do not show that the backlog precedes this event, but receivers also wait for
+            // a skipped time.
+            self.clock.tick();
+        }
         event.stamp.ltime = self.clock.tick();
         self.save_event(cx, &event, 0);
         self.deferred.push_stamped(event, batch);
@@ -228,7 +233,7 @@ impl Events {
     pub(crate) fn publish_stamped(&mut self, cx: &mut Context<'_, Self>) {
         let working = self.persistence.as_ref().filter(|it| !it.is_failing());
         for event in self.deferred.take_stamped(working.map_or(u64::MAX, |it| it.saved_batches())) {
-            self.confirmation.on_published(event.stamp.ltime, false);
+            self.confirmation.on_published(event.stamp.ltime);
             self.counters.said += 1;
             self.receive_event(cx, Arc::new(event), Arrival::default(), Transport::Local);
         }

@@ -29,6 +29,8 @@ pub(crate) struct Confirmation {
     accepted: u64,
     /// Whether members that are not among the peers may return.
     has_missing_members: bool,
+    /// Whether an earlier process has left unconfirmed events, and this one has sent none yet.
+    has_restored_backlog: bool,
     next_request: Option<Time>,
     /// The sender of the last digest since the last request.
     heard: Option<PeerId>,
@@ -47,11 +49,20 @@ impl Confirmation {
         self.submitted += 1;
     }
 
-    pub(crate) fn on_published(&mut self, ltime: u64, is_confirmed: bool) {
+    pub(crate) fn on_published(&mut self, ltime: u64) {
         self.latest = ltime;
+    }
+
+    pub(crate) fn on_restored(&mut self, ltime: u64, is_confirmed: bool) {
+        self.latest = ltime;
+        self.has_restored_backlog = !is_confirmed;
         if is_confirmed {
             self.confirmed = ltime;
         }
+    }
+
+    pub(crate) fn take_restored_backlog(&mut self) -> bool {
+        std::mem::take(&mut self.has_restored_backlog)
     }
 }
 

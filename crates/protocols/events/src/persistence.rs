@@ -185,7 +185,7 @@ impl Events {
                     is_due: !self.store.ledger.done().contains(&stamp),
                 };
                 self.clock.witness_clamped(stamp.ltime);
-                self.confirmation.on_published(stamp.ltime, is_confirmed);
+                self.confirmation.on_restored(stamp.ltime, is_confirmed);
                 self.store.insert(stored.clone(), Section::Restored, !is_confirmed);
                 self.deliver_later(cx, stored);
             }

@@ -136,6 +136,21 @@ fn event_that_was_waiting_at_a_crash_is_delivered_after_the_restart() {
     assert_eq!(cluster.delivered(3), ALL_VERSIONS);
 }
 
+/// Another sender has used the Lamport time of the stored event.
+#[test]
+fn first_event_after_a_restart_waits_for_the_senders_backlog() {
+    let mut cluster = Cluster::with_disks(3, 1);
+    cluster.isolate(1);
+    cluster.publish(1, "v1");
+    cluster.publish(2, "other");
+    cluster.run(10);
+    cluster.restart_from_disk(1, 30);
+    cluster.net.heal();
+    cluster.publish(1, "v2");
+    cluster.run(10);
+    assert_eq!(cluster.delivered(3), ["other", "v1", "v2"]);
+}
+
 #[test]
 fn bursts_keep_their_order_under_packet_loss() {
     for seed in effort::sample(0..10) {
