@@ -310,7 +310,8 @@ pub enum CallError {
     /// keeps those events, and accepts no more until a member returns or all are removed.
     #[error(
         "the event is refused, because a whole window of events waits for missing members ({}); \
-         restore contact with one, or remove them with force-leave if they are gone for good",
+         restore contact with one, or, if they are gone for good, give those events up by removing \
+         the members with force-leave",
         abridged(missing)
     )]
     EventsUnconfirmed {
