@@ -19,6 +19,7 @@ mod kv_disks;
 mod kv_identity;
 mod kv_traffic;
 mod mass_failure;
+mod missed_events;
 mod node_checks;
 mod own_keys;
 mod partial_aggregation;
