@@ -104,10 +104,14 @@ impl Events {
         {
             return Err(Refused::Unconfirmed);
         }
+        let may_stamp = self.may_stamp(cx);
+        if may_stamp {
+            self.stamp_deferred(cx);
+        }
+        // A batch covers all submitted events, so none may start before this one is added.
         self.serial = id.serial;
         self.confirmation.on_submitted();
-        if self.may_stamp(cx) {
-            self.stamp_deferred(cx);
+        if may_stamp {
             self.stamp(cx, event, 0);
         } else {
             self.save_event(cx, &event, self.deferred.next_position());

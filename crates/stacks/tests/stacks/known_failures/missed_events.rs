@@ -58,7 +58,7 @@ fn joiner_through_a_stale_member_counts_events_from_before_its_join() {
             world.partition(&[1]);
         }
         send_burst(&mut world);
-        [0, 2].into_iter().for_each(|i| world.stop(i));
+        [0, 2].into_iter().for_each(|i| _ = world.stop(i));
         world.heal();
         world.start(JOINER);
         join(&mut world, JOINER, 1);
