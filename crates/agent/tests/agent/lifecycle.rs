@@ -95,7 +95,7 @@ fn leave_fails_while_an_event_has_reached_nobody() {
     assert_stderr(
         &machine.run("event deploy --agent a"),
         0,
-        &["until the agent reaches its cluster", "1 of the 2 nodes"],
+        &["until it reaches its cluster", "1 of the 2 nodes"],
     );
     assert_stderr(
         &machine.run("leave --agent a"),

@@ -35,18 +35,17 @@ fn missed_events_are_logged_and_streamed() {
     let start_b = || machine.start_at("b", &at_b, &["--data-dir", &machine.path("b")]).0;
     let (b, a) = (start_b(), start_a());
     machine.wait_for_status("b", "a", "alive");
-    assert_exit(&machine.bruit(&["event", "first", "--wait", "all", "--agent", "b"]), 0);
-    // This shows that `a` has recorded the event, and so has a position from which to count.
-    streams::event(&mut streams::open(&machine, FROM_START), "event");
+    let (c, _) = machine.start("c", &["--join", &at_b]);
+    machine.wait_until_ready(&["a", "b", "c"]);
     a.stop("-KILL");
     for _ in 0..5 {
-        assert_exit(&machine.bruit(&["event", "lost", "--agent", "b"]), 0);
+        assert_exit(&machine.bruit(&["event", "lost", "--wait", "2", "--agent", "c"]), 0);
     }
+    // The sender has no disk, and the restarted receiver only knows that the events exist.
+    c.stop("-TERM");
     b.stop("-TERM");
     let (_b, a) = (start_b(), start_a());
     machine.wait_for_status("b", "a", "alive");
-    // The gap becomes visible with the next event.
-    assert_exit(&machine.bruit(&["event", "next", "--wait", "all", "--agent", "b"]), 0);
     let record = streams::event(&mut streams::open(&machine, FROM_START), "missed").join("\n");
     assert!(record.contains("\"missed\":5"), "{record}");
     let log = a.stop("-TERM").1;

@@ -38,7 +38,7 @@ fn settings(machine: &Machine) -> insta::Settings {
         (r"127\.0\.0\.1:\d+", "[address]"),
         (r"user \d+, process \d+", "[caller]"),
         (
-            r#""(at_ms|started_ms|uptime_ms|since_ms|pid|median|max|rtt_us|ltime|generation|version|lag|last_comparison_ms)":\d+(\.\d+)?"#,
+            r#""(age_ms|at_ms|started_ms|uptime_ms|since_ms|pid|median|max|rtt_us|ltime|generation|version|lag|last_comparison_ms)":\d+(\.\d+)?"#,
             r#""$1":[number]"#,
         ),
         (r"(?m)^(pid|lag) +\d+", "$1  [number]"),

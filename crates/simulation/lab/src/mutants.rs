@@ -106,7 +106,7 @@ const STORED_CASES: &[&str] = &[
     include_str!("../cases/mutants/d3-offline-sender-exceeds-the-window.json"),
     include_str!("../cases/mutants/d3-sender-lags-by-a-window.json"),
     include_str!("../cases/mutants/d5-event-before-the-answer-to-a-join.json"),
-    include_str!("../cases/mutants/d5-offline-sender-restarts.json"),
+    include_str!("../cases/mutants/d3-offline-sender-restarts.json"),
     include_str!("../cases/mutants/d5-power-cut-during-the-write.json"),
     include_str!("../cases/mutants/d5-restart-of-all-without-the-senders-disk.json"),
     include_str!("../cases/mutants/d7-clone-joins.json"),

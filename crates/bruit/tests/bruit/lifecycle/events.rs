@@ -24,7 +24,7 @@ fn subscribers_get_every_event_that_is_delivered_before_a_leave_ends() {
         sleep(SETTLE).await;
         let send = async {
             let mut sent = 0;
-            while b.event("tick", "").await.is_ok() {
+            while b.queue_event(bruit::Filter::all(), "tick", "").await.is_ok() {
                 sent += 1;
                 sleep(Duration::from_millis(1)).await;
             }
