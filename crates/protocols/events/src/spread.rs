@@ -41,9 +41,9 @@ pub(crate) struct Carried {
 ///
 /// | nodes | loss | copies per node | total bytes | time to reach all nodes, ms: median, max of 100 |
 /// |---|---|---|---|---|
-/// | 64 | 0 % | 3.49 | 26,266 | 5, 8 |
-/// | 64 | 5 % | 3.49 | 26,728 | 6, 158 |
-/// | 64 | 20 % | 3.50 | 28,625 | 8, 318 |
+/// | 64 | 0 % | 3.49 | 26,271 | 5, 8 |
+/// | 64 | 5 % | 3.49 | 26,709 | 6, 157 |
+/// | 64 | 20 % | 3.49 | 28,595 | 8, 456 |
 ///
 /// Using three random targets instead of two costs 29 kB without loss, and still leaves gaps at 20%
 /// loss. The neighbour check costs a sixteenth of that and closes the gaps. Without the check, 14%
