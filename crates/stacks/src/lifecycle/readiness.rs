@@ -40,7 +40,9 @@ impl Stack {
     /// Returns all reasons why the node is not ready.
     pub fn unready(&self, now: Time) -> Vec<Unready> {
         let phase = self.lifecycle().status().phase;
-        let is_member = phase == Phase::Member;
+        // That mutant shows on a clone, whose wait for events would hide it.
+        let is_member = phase == Phase::Member
+            && !bruit_proto::mutant("stranded node resumes with its first peer");
         let is_store_ready = |kv: &bruit_kv::Kv| {
             kv.is_ready()
                 || (bruit_proto::mutant("ready before the store has caught up")
