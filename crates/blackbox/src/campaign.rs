@@ -48,6 +48,8 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
         options.rounds.unwrap_or(if options.duration.is_some() { u64::MAX } else { 1 });
     let (sender, results) = channel();
     let mut running = BTreeMap::new();
+    // Repeated at the end, which is all that a truncated log shows.
+    let mut findings = String::new();
     let mut started = 0;
     let mut total = Report::default();
     let mut passed = 0;
@@ -70,7 +72,13 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
             Ok(report) => {
                 total.merge(&report);
                 print_round(options, seed, &report);
-                if report.violations.is_empty() { passed += 1 } else { failed.push(seed) }
+                if report.violations.is_empty() {
+                    passed += 1
+                } else {
+                    failed.push(seed)
+                }
+                let headings = report.violations.iter().flat_map(|text| text.lines().take(2));
+                findings.extend(headings.map(|line| format!("seed {seed}: {line}\n")));
             }
             Err(error) => {
                 eprintln!("seed {seed}: the harness failed: {error:#}");
@@ -86,7 +94,8 @@ fn run_rounds(options: &Options) -> Result<ExitCode> {
     let seconds = start.elapsed().as_secs();
     Ok(if !failed.is_empty() {
         println!(
-            "FAILED after {seconds} s: violations in seeds {failed:?}; rounds passed: {passed}"
+            "{findings}FAILED after {seconds} s: violations in seeds {failed:?}; rounds passed: \
+             {passed}"
         );
         ExitCode::from(EXIT_VIOLATION)
     } else if !broken.is_empty() {

@@ -79,6 +79,22 @@ pub(crate) fn is_caught_up(
         .all(|node| Checker::new(history, &timeline, node).lost(&catch_up).is_empty())
 }
 
+/// The events in these windows, without the versions that a node has run and evicted. Windows fill
+/// in the order of arrival, so a returning node can hear that a version is gone which one retains.
+pub(crate) fn due_events(
+    history: &History,
+    windows: &[(Node, BTreeSet<Serial>)],
+) -> BTreeSet<Serial> {
+    let mut retained: BTreeSet<_> =
+        windows.iter().flat_map(|(_, window)| window).copied().collect();
+    for (node, window) in windows {
+        for (_, run) in runs(history, *node).filter(|(_, run)| !window.contains(&run.version)) {
+            retained.remove(&run.version);
+        }
+    }
+    retained
+}
+
 /// The nodes whose latest run is not that of this version.
 pub(crate) fn stragglers(history: &History, version: Serial) -> NodeSet {
     history

@@ -6,7 +6,7 @@ mod service;
 
 use super::events::{Request, Sender};
 use super::{Context, Load, RETRY_INTERVAL, Workload, observe_until};
-use crate::check::handlers::{Excuses, has_failed, is_caught_up, stragglers};
+use crate::check::handlers::{Excuses, due_events, has_failed, is_caught_up, stragglers};
 use crate::cluster::deploy_cursor;
 use crate::faults::Fault;
 use crate::history;
@@ -93,11 +93,9 @@ impl HandlersWorkload {
     /// Waits until the handlers have run what the windows hold, without sending anything.
     fn await_catch_up(&self, cx: &Context) {
         let retained = || {
-            cx.layout
-                .nodes
-                .iter()
-                .flat_map(|node| self.sender.retained(cx, node))
-                .collect::<BTreeSet<_>>()
+            let window = |node| (node, self.sender.retained(cx, node));
+            let windows: Vec<_> = cx.layout.nodes.iter().map(window).collect();
+            cx.history.inspect(|history| due_events(history, &windows))
         };
         let is_settled = |retained: &BTreeSet<Serial>, excuses| {
             cx.history

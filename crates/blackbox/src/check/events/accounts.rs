@@ -59,8 +59,8 @@ impl<'c, 'a> Audit<'c, 'a> {
         Audit { checker, node: account.node, account, accounts, time, absences: OnceCell::new() }
     }
 
-    /// Finds the events that the node owes. It must deliver those that a window retains, and those
-    /// that a disk or a process has unless it may miss them. It may count the others as missed.
+    /// Finds the events that the node owes. It must deliver those that a window, a disk or a process
+    /// has, unless it may miss them. It may count the others as missed.
     pub(super) fn shortfall(&self) -> Option<Shortfall<'a>> {
         let Audit { checker, node, account, .. } = *self;
         let traffic = self.sends().fold(Traffic::default(), |sum, (_, send, _)| sum.with(send));
@@ -78,7 +78,9 @@ impl<'c, 'a> Audit<'c, 'a> {
                 if is_retained && !is_replayed && !traffic.may_fill_window() {
                     unreplayed.get_or_insert(entry);
                 }
-            } else if is_retained || (is_kept && !self.may_miss(send, span)) {
+            } else if (is_retained && !self.may_be_gone(send, span))
+                || (is_kept && !self.may_miss(send, span))
+            {
                 due.push(entry);
             } else if (is_kept || checker.has_surviving_witness(send, span))
                 // The count of an earlier process has ended with it.
@@ -143,6 +145,15 @@ impl<'c, 'a> Audit<'c, 'a> {
     fn has_delivered(&self, node: Node, send: &Send) -> bool {
         let first = self.checker.first_deliveries.get(&(send.serial, node));
         first.is_some_and(|(entry, _)| entry.span.end < self.time)
+    }
+
+    /// Whether the node may have heard that an event is gone although one window retains it.
+    /// Windows fill in the order of arrival, so their oldest events differ.
+    fn may_be_gone(&self, send: &Send, span: Span) -> bool {
+        let has_evicted = |peer: &Account| {
+            self.has_delivered(peer.node, send) && !peer.retained.contains(&send.serial)
+        };
+        self.has_window_passed(span) && self.accounts.iter().any(has_evicted)
     }
 
     /// Whether the node may miss an event that was kept: a window has passed in its absence, and

@@ -53,8 +53,15 @@ fn offline() -> Builder {
 fn an_event_that_a_peer_retains_is_delivered() {
     assert_eq!(history().spread().deliver(N3, 1, 1).accounts(&[1], 0, 0), OK);
     assert_eq!(history().spread().accounts(&[1], 0, 0), LOST);
-    assert_eq!(history().isolate(N3).spread().flood(N1).accounts(&[1], 1, 0), LOST);
     assert_eq!(history().spread().accounts(&[1], 0, 1), OK, "the stream reported a gap");
+}
+
+#[test]
+fn after_a_whole_window_an_event_is_missed_only_if_a_peer_has_evicted_it() {
+    let away = history().isolate(N3).spread().flood(N1);
+    assert_eq!(away.clone().snapshot([&[1], &[1], &[]], 1, 0).violations(), LOST);
+    assert_eq!(away.clone().snapshot([&[1], &[], &[]], 1, 0).violations(), OK);
+    assert_eq!(away.snapshot([&[1], &[], &[]], 0, 0).violations(), UNCOUNTED);
 }
 
 #[test]
