@@ -28,7 +28,8 @@ pub enum Excuse {
     OldCopy,
     /// A member is unreachable, and another node confirms that or it was the only peer.
     PartitionSide,
-    /// A member is unreachable, and joined or returned without this node's knowledge.
+    /// A member is unreachable or has yet to call, and joined or returned without this node's
+    /// knowledge.
     UnknownMember,
     /// Nodes that served apart have been in contact for less than ten seconds.
     Reunion,
@@ -178,7 +179,12 @@ impl Truth {
             {
                 return Some(Excuse::Override);
             }
-            return self.excuse_reunion(node, member, now);
+            // A clone's disk does not list its source, so the source has to call.
+            let awaits_call = self.process(node).origin == Origin::Clone
+                && self.has_new_contact(node, now, |other| other == member)
+                && !self.side(node).any(|other| other != member && self.calls(other, member));
+            let unknown = awaits_call.then_some(Excuse::UnknownMember);
+            return self.excuse_reunion(node, member, now).or(unknown);
         }
         let host = self.host(node);
         let was_only_peer = host.members.len() == 1 && self.process(node).is_blank();

@@ -72,6 +72,7 @@ impl Run {
                 if !status.handover_failed {
                     self.check_job_event(node)?;
                 }
+                self.pass_on_members(node);
                 self.truth.remove_member(node, node);
                 self.truth.host_mut(node).has_left = true;
                 self.record_heard_leaves(node);
@@ -183,5 +184,18 @@ impl Run {
         }
         self.truth.host_mut(node).has_handed_over = true;
         Ok(())
+    }
+
+    /// Records the members of a leaving node that its contacts still list as live. The contacts
+    /// will lose those without a witness, even if they have never reached them.
+    fn pass_on_members(&mut self, node: u32) {
+        for heir in self.truth.contacts(node).collect::<Vec<_>>() {
+            let live = self.hosts.live_members(heir);
+            let mut members = self.truth.host(node).members.clone();
+            members.retain(|member, _| {
+                live.contains(member) && !self.truth.side(node).any(|other| other == *member)
+            });
+            self.truth.host_mut(heir).members.append(&mut members);
+        }
     }
 }

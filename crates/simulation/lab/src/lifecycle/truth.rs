@@ -334,7 +334,7 @@ impl Truth {
 
     /// Returns whether a node calls another while that is absent. Calls to dead members are
     /// datagrams, except from a node that is returning.
-    fn calls(&self, node: u32, other: u32) -> bool {
+    pub(super) fn calls(&self, node: u32, other: u32) -> bool {
         let lacks_udp = self
             .fault
             .is_some_and(|fault| fault.block == Block::Udp && [node, other].contains(&fault.node));

@@ -1,4 +1,4 @@
-//! The stored fleets. This crate's `INVARIANTS.md` describes their folders and notes.
+//! The stored fleets. This crate's `INVARIANTS.md` describes their notes.
 
 use crate::effort;
 use bruit_lab::lifecycle::fleet::Plan;
@@ -19,11 +19,10 @@ impl Stored {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test reads its input")]
-fn stored(folder: &str) -> Vec<Stored> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fleets").join(folder);
+fn regressions() -> Vec<Stored> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("fleets/regressions");
     let mut all = Vec::new();
-    // Git does not keep an empty folder.
-    for entry in folder.read_dir().into_iter().flatten() {
+    for entry in folder.read_dir().unwrap() {
         let path = entry.unwrap().path();
         let name = path.display().to_string();
         let text = std::fs::read_to_string(path).unwrap();
@@ -39,27 +38,11 @@ fn regression_fleets_pass() {
     let failure = |it: &Stored| {
         Some(format!("{}\n  bruit lab replay {}", it.plan.verify().violation?, it.name))
     };
-    let fleets = stored("regressions");
+    let fleets = regressions();
     assert!(!fleets.is_empty());
     let failures: Vec<String> =
         fleets.iter().step_by(effort::sample_or(16, 1)).filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-#[ignore = "any change of timing can make one pass"]
-fn known_failures_still_fail() {
-    for fleet in stored("known-failures") {
-        let verdict = fleet.plan.verify();
-        let Some(violation) = &verdict.violation else {
-            panic!("{} passes: move it to the regressions", fleet.name);
-        };
-        let (invariant, message) = fleet.note("fails").expect(&fleet.name);
-        let is_expected = verdict.violations().any(|it| {
-            format!("{:?}", it.invariant) == invariant && it.message.starts_with(message)
-        });
-        assert!(is_expected, "{}: {violation}", fleet.name);
-    }
 }
 
 /// Many of the bugs are races, and any change of a protocol shifts the timing. So this searches for
@@ -69,7 +52,7 @@ fn known_failures_still_fail() {
 #[ignore = "takes minutes"]
 fn regression_fleets_catch_their_mutants() {
     let mut survivors = Vec::new();
-    for fleet in stored("regressions") {
+    for fleet in regressions() {
         let Some((invariant, mutant)) = fleet.note("catches") else { continue };
         let mutant: &'static str = mutant.to_owned().leak();
         let is_caught = |offset| {
