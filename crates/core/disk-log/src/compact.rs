@@ -62,10 +62,10 @@ pub(crate) struct NextLog {
 }
 
 impl NextLog {
-    pub(crate) fn begin(medium: &mut impl Medium, magic: &[u8]) -> io::Result<NextLog> {
+    pub(crate) fn begin(medium: &mut impl Medium, head: &[u8]) -> io::Result<NextLog> {
         medium.discard();
-        medium.write_next(magic)?;
-        Ok(NextLog { length: magic.len(), unsynced: 0 })
+        medium.write_next(head)?;
+        Ok(NextLog { length: head.len(), unsynced: 0 })
     }
 
     pub(crate) fn length(&self) -> usize {

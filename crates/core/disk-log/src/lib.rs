@@ -20,6 +20,8 @@
 //!   to 64 MiB of memory.
 //! * **A torn tail** is the last record, left incomplete by a crash. It was never acknowledged, and
 //!   is dropped.
+//! * **A truncated log** is shorter than the [length](Table::record_length) in its first record,
+//!   and counts as corrupt.
 //! * **Corruption** is any other damage (`salvage.rs`), found at the start or by compaction. The
 //!   damaged records are dropped and the intact ones are kept, so the keys of a dropped record
 //!   revert to their earlier values, deleted keys included. The damaged log is set aside, and the

@@ -1,11 +1,11 @@
 //! Reads the rows of a log, in little more memory than the live rows take on disk.
 
 use crate::damage::Damage;
-use crate::log_entry::{self, Change, HEADER, MAGIC, RAISED_MAGIC, UnsupportedFormat};
+use crate::log_entry::{self, Change, HEAD, HEADER, MAGIC, RAISED_MAGIC, UnsupportedFormat};
 use crate::medium::{LogFile, Medium};
 use crate::read_buffer::ReadBuffer;
 use crate::scan::{Found, Scan};
-use bruit_proto::SortedRows;
+use bruit_proto::{SortedRows, mutant};
 use std::io;
 
 /// Changes are merged into the rows when they take an eighth of the rows' memory, or 1 MiB if that
@@ -25,7 +25,7 @@ pub(crate) struct Contents {
     pub(crate) rows: SortedRows,
     /// Whether the log has format 2.
     pub(crate) is_raised: bool,
-    /// The offset of the first record.
+    /// The offset of the first record after the head.
     pub(crate) start: usize,
     /// The length of the log without a torn tail.
     pub(crate) length: usize,
@@ -45,8 +45,9 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
     let mut prefix = [0; 64];
     let read = medium.read(file, 0, &mut prefix)?;
     log_entry::check_format(&prefix[..read])?;
-    let mut found =
-        Contents { start: log_entry::start(&prefix[..read]), length, ..Contents::default() };
+    let recorded = log_entry::recorded_length(&prefix[..read]);
+    let start = if recorded.is_some() { HEAD } else { log_entry::start(&prefix[..read]) };
+    let mut found = Contents { start, length, ..Contents::default() };
     found.is_raised = prefix.starts_with(RAISED_MAGIC);
     if !(found.is_raised || prefix.starts_with(MAGIC)) || found.start > length {
         Damage::add(&mut found.damage, "an invalid log header", 0, length.min(MAGIC.len()));
@@ -74,6 +75,14 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
         }
     }
     drop(scan);
+    if let Some(recorded) = recorded.filter(|recorded| found.length < *recorded)
+        && !mutant("truncated log passes as torn")
+    {
+        // What remains of the last record is not a torn append.
+        found.damage = found.damage.filter(|damage| damage.good < found.length);
+        Damage::add(&mut found.damage, "a missing end", found.length, recorded - found.length);
+        found.corrupt = true;
+    }
     (found.rows, found.live) = load.finish(medium, file, length)?;
     Ok(found)
 }

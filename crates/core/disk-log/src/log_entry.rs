@@ -27,6 +27,8 @@ pub(crate) const TAG: usize = 10;
 /// The size of a start record: header, position tag, an empty key, the kind of change, and an
 /// offset.
 pub(crate) const START_RECORD: usize = HEADER + TAG + 2 + 8;
+/// The end of the *head*: the magic, and a start record or a length record of the same size.
+pub(crate) const HEAD: usize = MAGIC.len() + START_RECORD;
 pub(crate) const DELETE: u8 = 0;
 pub(crate) const VALUE: u8 = 1;
 /// The kind of change of a start record. Versions that do not know it refuse the log instead of
@@ -111,9 +113,29 @@ pub(crate) fn start_record(start: usize) -> Vec<u8> {
 pub(crate) fn start(prefix: &[u8]) -> usize {
     let stated = |record: &[u8]| {
         let start = usize::try_from(u64::from_le_bytes(*record.last_chunk()?)).ok()?;
-        (start >= MAGIC.len() + START_RECORD && record == start_record(start)).then_some(start)
+        (start >= HEAD && record == start_record(start)).then_some(start)
     };
-    prefix.get(MAGIC.len()..MAGIC.len() + START_RECORD).and_then(stated).unwrap_or(MAGIC.len())
+    prefix.get(MAGIC.len()..HEAD).and_then(stated).unwrap_or(MAGIC.len())
+}
+
+/// Builds the record that follows the magic in a log that has at least `length` bytes. Like a
+/// position tag, it deletes a key that does not exist.
+pub(crate) fn length_record(length: usize) -> Vec<u8> {
+    let [a, b, c, d, e, f, ..] = (length as u64).to_le_bytes();
+    record(MAGIC.len(), &[8, 0xff, 0xb8, a, b, c, d, e, f, DELETE])
+}
+
+/// Returns the length that a log with these first bytes must have, if it has a length record. One
+/// that was copied while it was being overwritten demands only the head.
+pub(crate) fn recorded_length(prefix: &[u8]) -> Option<usize> {
+    const NUMBER: usize = HEADER + TAG + 3;
+    let record = prefix.get(MAGIC.len()..HEAD)?;
+    if record[HEADER..NUMBER] != length_record(0)[HEADER..NUMBER] {
+        return None;
+    }
+    let bytes = record[NUMBER..START_RECORD - 1].iter();
+    let length = bytes.rfold(0, |length, byte| length << 8 | usize::from(*byte));
+    Some(if record == length_record(length) { length } else { HEAD })
 }
 
 /// Encodes the changes of a batch.

@@ -3,7 +3,7 @@ mod reclaim;
 use crate::compact::{Compaction, NextLog, Sink};
 use crate::damage::Damage;
 use crate::load::{self, Contents};
-use crate::log_entry::{self, MAGIC, MAX_RECORD, RAISED_MAGIC, START_RECORD};
+use crate::log_entry::{self, HEAD, MAGIC, MAX_RECORD, RAISED_MAGIC};
 use crate::medium::{LogFile, Medium, Memory};
 use bruit_proto::{Batch, Rng, SortedRows};
 use std::collections::{BTreeMap, VecDeque};
@@ -27,7 +27,8 @@ const REQUIRED_SPACE: usize = 1 << 20;
 pub struct Options {
     /// The key of a row, with an empty value, that the table adds whenever acknowledged records may
     /// have been lost. The row is written atomically with the repair and stays until the caller
-    /// deletes it. A torn tail does not add it.
+    /// deletes it. A torn tail does not add it. Such a log also
+    /// [records its length](Table::record_length).
     pub damage_marker: Option<Vec<u8>>,
     /// Whether to hold back space for [`Table::reclaim`]: the size of the largest record plus a
     /// quarter of the log, the latter between 64 KiB and 8 MiB. The reserve also shows that a log
@@ -43,7 +44,8 @@ pub struct Table<M> {
     options: Options,
     /// The first bytes of the log, and of any that replaces it.
     magic: &'static [u8],
-    /// The offset of the first record. It follows the magic, unless the log was compacted in place.
+    /// The offset of the first record. It follows the magic and any length record, unless the log
+    /// was compacted in place.
     start: usize,
     /// The offset at which the log ends.
     length: usize,
@@ -127,15 +129,16 @@ impl<M: Medium> Table<M> {
         // After a process crash the last record may be in the page cache only, and the caller is
         // about to treat it as durable.
         let is_durable = log.is_some() && medium.sync().is_ok();
+        let lacks_length = log.is_some() && options.damage_marker.is_some() && start < HEAD;
         let mut table = Table {
             medium,
             options,
             magic: if is_raised { RAISED_MAGIC } else { MAGIC },
             start,
             length: intact,
-            // Compaction adds the position tags that recovery depends on, and removes a hole that
-            // earlier versions refuse.
-            compact_at: if untagged || start > MAGIC.len() {
+            // Compaction adds the position tags and the length that recovery depends on, and removes
+            // a hole that earlier versions refuse.
+            compact_at: if untagged || lacks_length || start > HEAD {
                 0
             } else {
                 MIN_COMPACTION_SIZE.max(2 * live)
@@ -172,8 +175,8 @@ impl<M: Medium> Table<M> {
             _ => _ = self.ensure_writable(),
         }
         if self.repair.is_none() {
-            if self.start > MAGIC.len() {
-                let _ = self.medium.punch_hole(MAGIC.len() + START_RECORD..self.start);
+            if self.start > HEAD {
+                let _ = self.medium.punch_hole(HEAD..self.start);
             }
             let _ = self.fill_reserve(0);
         }
@@ -204,6 +207,23 @@ impl<M: Medium> Table<M> {
         self.medium.overwrite(0, RAISED_MAGIC)?;
         self.magic = RAISED_MAGIC;
         Ok(())
+    }
+
+    /// Writes the log's length into its head, so that a shorter copy counts as corrupt. Each
+    /// compaction does so too. Call this before a clean stop.
+    ///
+    /// The length is in the log itself, because a copy of a directory in use can pair one file with
+    /// a later state of another. If the write fails, the earlier length still holds.
+    pub fn record_length(&mut self) {
+        if self.start == HEAD && self.repair.is_none() {
+            let _ = self.medium.overwrite(MAGIC.len(), &log_entry::length_record(self.length));
+        }
+    }
+
+    /// Returns the first bytes of a log that replaces this one.
+    fn head(&self) -> Vec<u8> {
+        let length = self.options.damage_marker.as_ref().map(|_| log_entry::length_record(HEAD));
+        [self.magic, &length.unwrap_or_default()].concat()
     }
 
     /// Makes the next [steps](Table::step) compact the log, whatever its size. A running compaction
@@ -335,9 +355,10 @@ impl<M: Medium> Table<M> {
             Some(running) => running,
             None => {
                 self.appended = 0;
+                let head = self.head();
                 Box::new((
                     Compaction::new(self.start..self.length),
-                    NextLog::begin(&mut self.medium, self.magic)?,
+                    NextLog::begin(&mut self.medium, &head)?,
                 ))
             }
         };
@@ -374,8 +395,9 @@ impl<M: Medium> Table<M> {
     /// Replaces the log by a copy of its intact records. Returns the name of the old log, if that
     /// was set aside.
     fn rebuild(&mut self, repair: Repair, set_aside: bool) -> io::Result<String> {
+        let head = self.head();
         let mut copy = || {
-            let mut next = NextLog::begin(&mut self.medium, self.magic)?;
+            let mut next = NextLog::begin(&mut self.medium, &head)?;
             let damage = Compaction::copy(repair.source, self.start).run(
                 &mut self.medium,
                 &mut next,
@@ -386,7 +408,6 @@ impl<M: Medium> Table<M> {
                 self.replace(next, repair.corrupt || new.is_some(), set_aside || new.is_some())?;
             self.damage =
                 new.map(|damage| Damage { aside: aside.clone(), ..damage }).or(self.damage.take());
-            self.repair = None;
             Ok(aside)
         };
         copy().inspect_err(|_| self.medium.discard())
@@ -400,9 +421,13 @@ impl<M: Medium> Table<M> {
         self.medium.sync_next()?;
         let aside = if set_aside { self.medium.set_aside()? } else { String::new() };
         self.medium.replace()?;
-        self.start = MAGIC.len();
+        self.start = self.head().len();
         self.length = next.length();
         self.largest = self.largest.min(self.length);
+        self.repair = None;
+        if self.length > HEAD {
+            self.record_length();
+        }
         Ok(aside)
     }
 

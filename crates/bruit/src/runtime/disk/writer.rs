@@ -53,6 +53,7 @@ impl<M: Medium> LogWriter<M> {
                 let _ = self.done.blocking_send(outcome);
             }
         }
+        self.table.record_length();
     }
 
     /// Writes batches, and reports any failure to the watchers of the disk.

@@ -22,7 +22,7 @@
 use super::{Table, encode};
 use crate::compact::{Compaction, Sink};
 use crate::index::Index;
-use crate::log_entry::{CHUNK, HEADER, MAGIC, START_RECORD, TAG, record, start_record};
+use crate::log_entry::{CHUNK, HEAD, HEADER, MAGIC, TAG, record, start_record};
 use crate::medium::Medium;
 use bruit_proto::{Batch, mix};
 use std::io;
@@ -213,6 +213,6 @@ impl<M: Medium> Sink<M> for Tail {
         // reported as failed.
         self.start = at;
         medium.overwrite(MAGIC.len(), &start_record(at))?;
-        medium.punch_hole(MAGIC.len() + START_RECORD..at)
+        medium.punch_hole(HEAD..at)
     }
 }
