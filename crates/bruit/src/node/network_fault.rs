@@ -28,6 +28,8 @@ pub enum NetworkFaultKind {
     NoInboundConnections,
     /// The machine has no address in an [advertised network](crate::Builder::advertise_network).
     NoAddress,
+    /// Members have answered only through other members for a minute.
+    NoDirectPath,
 }
 
 /// A fault that keeps a node from exchanging data with members that it still considers alive. Its
@@ -94,6 +96,12 @@ impl fmt::Display for NetworkFault {
                  large values and direct messages do not get through; if it is behind NAT or a \
                  firewall, forward TCP and UDP to {advertised}, or use a VPN"
             ),
+            NetworkFaultKind::NoDirectPath => write!(
+                f,
+                "for over a minute, probes of {peers} have been answered only through other \
+                 members, so queries and acknowledgements from there fail; allow UDP and TCP in \
+                 both directions between {advertised} and {peers}"
+            ),
             NetworkFaultKind::NoAddress => write!(
                 f,
                 "this node is waiting for its host to have an address in {}; bring that network \
@@ -144,21 +152,15 @@ impl Node {
                     // One or two unreachable peers among many are more likely at fault than this
                     // node.
                     let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
-                    if peers.is_empty() {
-                        let peers = swim.tcp_only_members();
-                        if peers.is_empty() {
-                            // The fault may also be that member's, so it does not affect readiness.
-                            (
-                                NetworkFaultKind::NoInboundConnections,
-                                false,
-                                vec![swim.failed_visitor()?],
-                            )
-                        } else {
-                            (NetworkFaultKind::UdpBlocked, false, peers)
-                        }
-                    } else {
-                        (NetworkFaultKind::TcpBlocked, is_local, peers)
-                    }
+                    // The other faults may also be a member's, so they do not affect readiness.
+                    let visitor = Vec::from_iter(swim.failed_visitor());
+                    let faults = [
+                        (NetworkFaultKind::TcpBlocked, is_local, peers),
+                        (NetworkFaultKind::UdpBlocked, false, swim.tcp_only_members()),
+                        (NetworkFaultKind::NoDirectPath, false, swim.relayed_members()),
+                        (NetworkFaultKind::NoInboundConnections, false, visitor),
+                    ];
+                    faults.into_iter().find(|(.., peers)| !peers.is_empty())?
                 }
             };
             let peers =

@@ -76,7 +76,7 @@ impl Swim {
             let is_catch_up = false;
             self.start_probe(cx, is_catch_up);
         }
-        // Extension: also ping the members that have lately answered only over TCP.
+        // Extension: also ping the members that have lately answered only over TCP or a helper.
         self.ping_watched(cx);
     }
 

@@ -52,7 +52,7 @@ pub(crate) struct Reachability {
     check_seq: Option<u32>,
     /// The address checks since the last ack.
     checks: u8,
-    /// Whether the last failed probe got a nack, or a response to its TCP connection.
+    /// Whether the last failed probe got a nack, or a refusal of its TCP connection.
     pub(crate) got_response: bool,
 }
 
@@ -129,7 +129,7 @@ impl Swim {
     }
 
     /// Returns whether the network demonstrably worked during the last failed probe: a helper
-    /// answered, or the target's host accepted or refused the connection. For a node that has lost
+    /// answered, or the target's host refused the connection. For a node that has lost
     /// all peers, this distinguishes their crash from its own isolation.
     pub fn last_failure_was_remote(&self) -> bool {
         self.active.reachability.got_response

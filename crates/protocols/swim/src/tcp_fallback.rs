@@ -7,19 +7,37 @@
 //! * The stack is told of the peer, so that its other protocols can catch up too
 //!   ([`Swim::take_tcp_answer`]).
 //! * The peer is pinged by datagram in every period until it answers, which distinguishes a
-//!   firewall from packet loss.
+//!   firewall from packet loss. So is a peer that has answered only through a helper.
 
 use crate::sync::IDLE_TIMEOUT;
 use crate::{Message, Status, Swim};
-use bruit_proto::{Class, Context, Origin, PeerId, Peers, StreamId, mutant};
+use bruit_proto::{Class, Context, Duration, Origin, PeerId, Peers, StreamId, mutant};
 
-/// The maximum number of peers that are pinged in every period.
+/// The maximum number of peers that are pinged in every period, for each [`Detour`].
 const MAX_WATCHED: usize = 3;
 /// The consecutive unanswered pings that establish a fault. With 30 % packet loss, 20 have a chance
 /// of about 1e-6.
 const MIN_UNANSWERED: u32 = 20;
 /// The direct pings that a probe has sent by the time that it is answered over TCP.
 const PINGS_PER_PROBE: u32 = 2;
+
+/// A peer that answers only through helpers for this long is reported.
+const MIN_RELAYED_TIME: Duration = Duration::from_secs(60);
+
+/// How a peer has answered a probe whose direct pings were lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detour {
+    Tcp,
+    Helper,
+}
+
+/// A peer that has answered a probe by a detour.
+struct Watched {
+    peer: PeerId,
+    detour: Detour,
+    /// The pings by datagram that it has not answered since.
+    unanswered: u32,
+}
 
 /// A probe that was answered over TCP, and not by datagram before that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +56,25 @@ pub(crate) struct TcpFallback {
     answer: Option<TcpAnswer>,
     /// The last answer whose digest differed, until a sync with its sender has ended.
     unsynced: Option<TcpAnswer>,
-    /// The peers that have answered a probe over TCP, each with the number of datagram pings that
-    /// it has not answered since.
-    watched: Vec<(PeerId, u32)>,
+    watched: Vec<Watched>,
+}
+
+impl TcpFallback {
+    /// Counts `pings` that `peer` has left unanswered. One answer over TCP shows that only datagrams
+    /// are lost, however later probes are answered.
+    fn watch(&mut self, peer: PeerId, detour: Detour, pings: u32) {
+        let has_room = self.watched.iter().filter(|it| it.detour == detour).count() < MAX_WATCHED;
+        match self.watched.iter_mut().find(|it| it.peer == peer) {
+            Some(watched) => {
+                watched.unanswered = watched.unanswered.saturating_add(pings);
+                if detour == Detour::Tcp && has_room {
+                    watched.detour = detour;
+                }
+            }
+            None if has_room => self.watched.push(Watched { peer, detour, unanswered: pings }),
+            None => {}
+        }
+    }
 }
 
 bruit_data_structures::idle!(TcpFallback {
@@ -66,19 +100,31 @@ impl Swim {
     /// Returns up to three members that answer probes over TCP, but have answered none of many
     /// pings by datagram.
     pub fn tcp_only_members(&self) -> Vec<PeerId> {
+        self.silent_members(Detour::Tcp, MIN_UNANSWERED)
+    }
+
+    /// Returns up to three live members that have answered only through others for a minute.
+    pub fn relayed_members(&self) -> Vec<PeerId> {
+        let periods = MIN_RELAYED_TIME.div_duration_f32(self.probe_interval());
+        self.silent_members(Detour::Helper, periods as u32)
+    }
+
+    fn silent_members(&self, detour: Detour, min_unanswered: u32) -> Vec<PeerId> {
         // While probes fail, this node may be cut off altogether.
-        let is_established = |(peer, unanswered): &&(PeerId, u32)| {
-            *unanswered >= MIN_UNANSWERED
+        let is_established = |it: &&Watched| {
+            it.detour == detour
+                && it.unanswered >= min_unanswered
                 && self.probe.unanswered == 0
-                && self.members.status(*peer) == Some(Status::Alive)
+                && self.members.status(it.peer) == Some(Status::Alive)
         };
-        self.active
-            .tcp_fallback
-            .watched
-            .iter()
-            .filter(is_established)
-            .map(|(peer, _)| *peer)
-            .collect()
+        self.active.tcp_fallback.watched.iter().filter(is_established).map(|it| it.peer).collect()
+    }
+
+    /// Handles a probe of `peer` that a helper has answered.
+    pub(crate) fn on_relayed_answer(&mut self, peer: PeerId) {
+        if self.native() && !mutant("relayed answers hide a broken path") {
+            self.active.tcp_fallback.watch(peer, Detour::Helper, 1);
+        }
     }
 
     pub(crate) fn catches_up_over_tcp(&self) -> bool {
@@ -129,12 +175,7 @@ impl Swim {
         if !self.native() {
             return;
         }
-        let watched = &mut self.active.tcp_fallback.watched;
-        match watched.iter().position(|(other, _)| *other == peer) {
-            Some(i) => watched[i].1 = watched[i].1.saturating_add(PINGS_PER_PROBE),
-            None if watched.len() < MAX_WATCHED => watched.push((peer, PINGS_PER_PROBE)),
-            None => {}
-        }
+        self.active.tcp_fallback.watch(peer, Detour::Tcp, PINGS_PER_PROBE);
         if !self.catches_up_over_tcp() {
             return;
         }
@@ -175,10 +216,10 @@ impl Swim {
         }
     }
 
-    /// Stops watching a peer that has answered by datagram, or not even over TCP.
+    /// Stops watching a peer that has answered by datagram, or not even by a detour.
     pub(crate) fn unwatch(&mut self, peer: PeerId) {
         if let Some(active) = self.active.get_mut() {
-            active.tcp_fallback.watched.retain(|(other, _)| *other != peer);
+            active.tcp_fallback.watched.retain(|it| it.peer != peer);
         }
     }
 
@@ -188,10 +229,12 @@ impl Swim {
             return;
         }
         let mut watched = std::mem::take(&mut self.active.tcp_fallback.watched);
-        watched.retain(|(peer, _)| self.contains(*peer));
+        watched.retain(|it| self.contains(it.peer));
         // A second ping to the target of the probe would share its packet.
         let probed = self.probe.target();
-        for (peer, unanswered) in watched.iter_mut().filter(|(peer, _)| Some(*peer) != probed) {
+        for Watched { peer, unanswered, .. } in
+            watched.iter_mut().filter(|it| Some(it.peer) != probed)
+        {
             *unanswered = unanswered.saturating_add(1);
             let seq = self.next_seq();
             self.send_ping(cx, *peer, seq);
@@ -202,7 +245,8 @@ impl Swim {
     /// Sends a suspect its suspicion over TCP, if datagrams are unlikely to reach it or to bring
     /// its refutation back.
     pub(crate) fn last_call_over_tcp(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        let is_watched = self.active.tcp_fallback.watched.iter().any(|(other, _)| *other == peer);
+        let mut watched = self.active.tcp_fallback.watched.iter();
+        let is_watched = watched.any(|it| it.peer == peer && it.detour == Detour::Tcp);
         if !self.catches_up_over_tcp()
             || !(is_watched || self.active.reachability.lacks_datagram_acks())
         {

@@ -96,6 +96,8 @@ impl Swim {
             self.active.reachability.on_tcp_ack(target);
             self.on_tcp_answer(cx, target, stream, digest);
             cx.report(target, "probe over UDP", "no answer, although the peer answers over TCP");
+        } else if from.peer != Some(target) {
+            self.on_relayed_answer(target);
         }
         self.end_isolation(cx);
         if !probe.is_catch_up {

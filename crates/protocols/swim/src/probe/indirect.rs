@@ -7,7 +7,7 @@ use super::{ActiveProbe, Probe};
 use crate::suspicion_log::{ProbeAction, ProbeStep, step};
 use crate::{Message, Swim, Timer};
 use bruit_proto::{
-    Class, CloseReason, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time,
+    Class, CloseReason, Context, Duration, Origin, PeerId, StreamEvent, StreamId, Time, mutant,
 };
 
 /// The paths on which a probe has tried to reach its target, and their results.
@@ -21,8 +21,9 @@ pub(super) struct Indirect {
     /// The stream of the ping over TCP, until it fails.
     pub(super) stream: Option<StreamId>,
     stream_failed: bool,
-    /// Whether the target's host accepted or refused the connection.
-    host_responded: bool,
+    /// Whether the target's host refused the connection. That it was accepted proves nothing,
+    /// because a proxy on this host may accept every connection.
+    was_refused: bool,
     /// The steps taken, for the suspicion log.
     pub(super) steps: Vec<ProbeStep>,
 }
@@ -47,8 +48,8 @@ impl Indirect {
     }
 
     fn on_stream(&mut self, now: Time, event: StreamEvent) {
-        self.host_responded |=
-            matches!(event, StreamEvent::Opened | StreamEvent::Closed(CloseReason::Refused));
+        self.was_refused |= event == StreamEvent::Closed(CloseReason::Refused)
+            || (event == StreamEvent::Opened && mutant("accepted connection proves the network"));
         if event != StreamEvent::Opened {
             self.fail_stream(now);
         }
@@ -73,7 +74,7 @@ impl Indirect {
 
     /// Returns whether a helper or the target's host responded, so that the local network works.
     pub(super) fn got_response(&self) -> bool {
-        self.host_responded || !self.nacks.is_empty()
+        self.was_refused || !self.nacks.is_empty()
     }
 
     /// Returns whether helpers were asked, and at least half of them have sent no nack.
@@ -266,6 +267,7 @@ mod tests {
         let table = [
             ("all failed", phase(3, 3), late, true, true),
             ("stream open", phase(3, 3), StreamEvent::Opened, false, true),
+            ("stream accepted only", phase(3, 0), StreamEvent::Opened, false, false),
             ("nack missing", phase(3, 2), late, false, true),
             ("no helpers, refused", phase(0, 0), refused, false, true),
             ("silence", phase(3, 0), late, false, false),

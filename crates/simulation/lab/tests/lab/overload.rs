@@ -115,10 +115,7 @@ fn peers_that_were_paused_leave_no_slowdown_behind() {
     (0..2).for_each(|i| world.pause(i, Duration::from_secs(14)));
     world.run(Duration::from_secs(15));
     let swim = world.protocol(2).swim();
-    assert_eq!(
-        (swim.slowdown(), swim.is_isolated(), swim.last_failure_was_remote()),
-        (1.0, false, true)
-    );
+    assert_eq!((swim.slowdown(), swim.is_isolated()), (1.0, false));
 }
 
 /// A round trip of two seconds is twice the probe period.
