@@ -6,7 +6,7 @@
 use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
 use crate::stack::shared::path;
-use crate::stack::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+use crate::stack::{AGGREGATE_KEY, DISK_KEY, KV_KEY, PROTOCOLS_KEY};
 use crate::{Protocols, Stack};
 use bruit_state::{Key, PROCESS_MARKER_KEY, REVISION_KEY, REVISION_MARKER_KEY};
 
@@ -27,7 +27,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
         _ if key.is_shared() => is_claim(key),
         _ if bruit_state::is_key_list(key, value) => true,
         REVISION_MARKER_KEY | PROCESS_MARKER_KEY => true,
-        KV_KEY | AGGREGATE_KEY => value == "1",
+        KV_KEY | DISK_KEY | AGGREGATE_KEY => value == "1",
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
         ring_membership::KEY => {

@@ -108,7 +108,7 @@ pub struct Config {
     /// system has just chosen.
     pub may_be_seed: bool,
     /// The number of nodes, including this one, that must have met before they form a new cluster.
-    /// Manual bootstrap ignores it.
+    /// With exactly 1, a seed whose name has no address need not answer. Manual bootstrap ignores it.
     pub bootstrap_expect: u32,
     /// Who creates a cluster.
     pub bootstrap: Bootstrap,
@@ -237,7 +237,7 @@ impl Lifecycle {
 
     /// Returns whether every seed has been resolved, and is this node or a live member.
     pub(crate) fn has_reached_seeds(&self) -> bool {
-        self.seeds.is_resolved() && !self.seeds.has_missing()
+        !self.seeds.awaits_lookup() && !self.seeds.has_missing()
     }
 
     /// Returns whether the node is searching, or has no peer yet and was told to join a cluster.

@@ -53,7 +53,7 @@ impl RecordedRemovals {
             protocols.change_state(cx, |state, cx| state.drop_if_retired(cx, peer));
         }
         // Membership shows a stopped member and a removed one alike as left.
-        if entry.what != Operation::Leave && protocols.awaits_side_of(peer) {
+        if entry.what != Operation::Leave && protocols.has_diverged_from(peer) {
             protocols.change_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
         }
         let Some(member) =
@@ -165,9 +165,9 @@ impl Protocols {
         }
     }
 
-    /// Returns whether the store waits for the end of a divergence in which `peer` has a side.
-    fn awaits_side_of(&self, peer: PeerId) -> bool {
-        self.kv().is_some_and(|kv| kv.diverged_sides().concat().contains(&peer))
+    /// Returns whether the store has diverged from `peer`.
+    fn has_diverged_from(&self, peer: PeerId) -> bool {
+        self.kv().is_some_and(|kv| kv.diverged_members().contains(&peer))
     }
 
     fn last_entry_about(&self, name: &str) -> Option<&Entry> {
@@ -185,13 +185,14 @@ impl Stack {
     pub fn force_leave(&mut self, cx: Cx<'_, '_>, name: &str, prune: bool) -> Result<(), Refused> {
         let result = self.protocols.call_swim(cx, |swim, cx| swim.force_leave(cx, name, prune));
         self.drain(cx);
+        let peer = PeerId::named(name);
         match result {
             Err(Refused::Unknown(_)) if prune && self.has_left(name) => {}
+            Err(Refused::Unknown(_)) if self.has_diverged_from(peer) => {}
             result => result?,
         }
         self.give_up_silent_seeds(cx);
-        let peer = PeerId::named(name);
-        if self.awaits_side_of(peer) {
+        if self.has_diverged_from(peer) {
             self.in_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
         }
         if prune {

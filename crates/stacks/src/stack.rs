@@ -23,7 +23,7 @@ pub(crate) mod shared;
 mod turn;
 
 pub use alarm::Alarm;
-pub(crate) use announcements::{AGGREGATE_KEY, KV_KEY, PROTOCOLS_KEY};
+pub(crate) use announcements::{AGGREGATE_KEY, DISK_KEY, KV_KEY, PROTOCOLS_KEY};
 pub use setup::{Listener, Mailbox, Watcher};
 
 use crate::arrival::Arrivals;

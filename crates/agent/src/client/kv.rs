@@ -15,7 +15,7 @@ use crate::output;
 use crate::text::sanitize_json;
 use acks::Acks;
 use bruit::kv::MAX_VALUE;
-use bruit_api::kv::{Change, Entry, MergePreview, Page};
+use bruit_api::kv::{Change, Entry, MergePreview, Page, ReplicaStatus};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
 use serde::de::DeserializeOwned;
@@ -56,6 +56,7 @@ pub(super) async fn run(
         KvCommand::Put { key, value, ttl, options } => {
             let change = Change::put(key, &value_from(value)?, *ttl);
             let mut done = change_all(agent, vec![change], options, format).await?;
+            warn_if_stale(agent, "the write may replace a value that it has not received").await;
             done["key"] = key.as_str().into();
             if text { print::kv::written(&decode(&done)?) } else { output::json(&done) }
         }
@@ -94,6 +95,7 @@ pub(super) async fn run(
                 }
             })
             .await?;
+            warn_if_stale(agent, "the export may lack recent writes").await;
             if is_empty && !prefix.is_empty() {
                 eprintln!(
                     "bruit: warning: no key has the prefix {prefix:?}; to save all keys, run \
@@ -138,6 +140,14 @@ pub(super) async fn run(
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Warns of `risk` if the agent's replica may be stale. A token that may not ask gets no warning.
+async fn warn_if_stale(agent: Option<&str>, risk: &str) {
+    let status = call(agent, &Request::get("/v1/database")).await.and_then(|body| decode(&body));
+    if let Ok(ReplicaStatus { stale: Some(cause), .. }) = status {
+        eprintln!("bruit: warning: the agent is {}, so {risk}", print::sanitize(&cause));
+    }
 }
 
 /// Says what a merge would do. No agent takes a GET request for the merge itself.

@@ -225,11 +225,16 @@ pub struct ReplicaStatus {
     pub ready: bool,
     /// The reason that the replica is not synced, and the remedy.
     pub reason: Option<String>,
+    /// Why the replica may lack writes that other members have, in words that follow "the agent
+    /// is": it is cut off, catching up or diverged, its repair has stalled, or a replica is dead.
+    /// Absent if none applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stale: Option<String>,
     /// Progress of the running transfer.
     #[cfg_attr(test, schemars(range(min = 0, max = 1)))]
     pub progress: Option<f64>,
-    /// The estimated number of entries that this replica was missing in its last anti-entropy
-    /// round.
+    /// The estimated number of entries that this replica lacks, from its largest difference from a
+    /// peer.
     pub lag: u64,
     /// The time since this replica last matched a peer, in milliseconds.
     pub last_comparison_ms: Option<u64>,
@@ -266,8 +271,8 @@ pub struct ReplicaStatus {
     /// The conflicting members: they hold an independently created database, or have diverged.
     /// Nothing is replicated to or from them until a merge.
     pub apart: Vec<String>,
-    /// The members of `apart` that hold another part of this database, because one part was purged
-    /// without the other.
+    /// The members that hold another part of this database, because one part was purged without the
+    /// other. Those that run are in `apart` too.
     pub diverged: Vec<String>,
     /// Always empty, because any two databases can be merged.
     pub unmergeable: Vec<String>,

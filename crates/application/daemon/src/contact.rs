@@ -30,6 +30,7 @@ pub(super) struct Report {
     is_partial: bool,
     /// Whether the agent knows no other member, and the name of a seed does not exist.
     is_alone_without_seed: bool,
+    has_unknown_seed: bool,
 }
 
 impl Report {
@@ -52,6 +53,7 @@ impl Report {
                 is_isolated: swim.is_isolated(),
                 is_partial: swim.is_partial(),
                 is_alone_without_seed: stack.is_alone_without_seed(),
+                has_unknown_seed: stack.lifecycle().has_unknown_seed(),
             }
         };
         agent.node.handle().inspect(read).await
@@ -73,8 +75,8 @@ impl Report {
                 }
                 format!(
                     "the name of a seed ({}) does not exist, so the agent has formed a cluster of \
-                     its own; check `join` and DNS, and set `bootstrap` to `manual` to prevent \
-                     this",
+                     its own; check `join` and DNS, and remove `bootstrap_expect = 1` to \
+                     prevent this",
                     seeds()
                 )
             }));
@@ -111,6 +113,13 @@ impl Report {
                 };
                 format!("{cause}; {}", remedy(agent, &self.removal_remedy()).await?)
             }
+            Wait::Lookup if self.has_unknown_seed => format!(
+                "{NOT_FOUND}: the name of a seed ({}) has no address; check `join` and \
+                 DNS{WITHOUT_SEED}; if that name lists only ready agents and no cluster is \
+                 running, {}set `bootstrap_expect = 1`",
+                seeds(),
+                if self.is_partial { "" } else { "run `bruit init --force` on one agent, or " }
+            ),
             Wait::Lookup => {
                 format!(
                     "{NOT_FOUND}: the lookup of a seed ({}) has not succeeded; check \

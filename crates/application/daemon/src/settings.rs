@@ -6,7 +6,7 @@
     reason = "all setting parsers share one signature, and some of them resize the vector"
 )]
 
-mod address;
+pub(crate) mod address;
 mod advice;
 pub mod document;
 mod fault;

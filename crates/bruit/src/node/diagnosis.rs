@@ -23,8 +23,8 @@ impl Node {
     /// has evidence of one. A seed that is only silent is no such evidence.
     ///
     /// [`wait_for_cluster`](Node::wait_for_cluster) and the agent's health checks report the same
-    /// diagnosis. This method also finds an [unknown seed](Obstacle::UnknownSeed) and a [split
-    /// cluster](Obstacle::SplitByKey), which fail no wait by themselves.
+    /// diagnosis. This method also finds a [split cluster](Obstacle::SplitByKey), which fails no
+    /// wait by itself.
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.

@@ -105,6 +105,9 @@ impl Node {
             (Some(obstacle), Some(Wait::Seeds | Wait::Members | Wait::Init)) => {
                 Some(Wait::Blocked(obstacle))
             }
+            (Some(obstacle @ Obstacle::UnknownSeed), Some(Wait::Lookup)) => {
+                Some(Wait::Blocked(obstacle))
+            }
             (None, Some(Wait::Init)) if self.names.has_unresolved() => Some(Wait::Lookup),
             (_, wait) => wait,
         })

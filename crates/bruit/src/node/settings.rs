@@ -77,7 +77,8 @@ impl Builder {
     /// [data directory](Builder::data_dir), this applies whenever all nodes have stopped.
     ///
     /// So list only seeds that start with the cluster, or use a DNS name that lists the running
-    /// nodes. To start although a seed is down, call [`Node::init`] with `force`.
+    /// nodes, whether or not they are ready: a name without an address has not answered either. To
+    /// start although a seed is down, call [`Node::init`] with `force`.
     pub fn seeds<S: Into<String>>(mut self, seeds: impl IntoIterator<Item = S>) -> Builder {
         for text in seeds {
             self.seeds.extend(address::seeds(&text.into()));
@@ -109,6 +110,10 @@ impl Builder {
     /// This keeps a node that has lost its disk from starting a second cluster while it cannot
     /// reach the first. It requires full membership. It adds to the rule that a first start needs
     /// [every seed](Builder::seeds), and does not replace it.
+    ///
+    /// The value 1 makes one exception to that rule: a seed whose name has no address need not
+    /// answer. Use it if the name lists only nodes that are ready. A node that starts before its
+    /// running cluster is in DNS then forms a second one.
     pub fn bootstrap_expect(mut self, nodes: u32) -> Builder {
         self.bootstrap_expect = nodes;
         self

@@ -374,10 +374,11 @@ pub enum CallError {
     /// failed. It is not rolled back.
     #[cfg(feature = "kv")]
     #[error(
-        "write applied, but only {} of {wanted} nodes acknowledged it: a disk is full, a node is \
-         unreachable, or the cluster has fewer replicas (a node with a data directory counts only \
-         those that have one); it is not rolled back",
-        written.durability.nodes()
+        "write applied, but only {} of {wanted} nodes acknowledged it{}: a disk is full, a node is \
+         unreachable, or the cluster has fewer replicas (those with a data directory count first, \
+         and alone if the writer has one); it is not rolled back",
+        if written.durability.nodes() < *wanted { written.durability.nodes() } else { written.durability.disks },
+        if written.durability.nodes() < *wanted { "" } else { " from a disk" }
     )]
     TooFewAcks {
         /// The write's version, and the number of nodes that have stored it.

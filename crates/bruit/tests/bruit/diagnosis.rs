@@ -99,7 +99,8 @@ fn the_name_of_a_member_is_taken_which_ends_the_wait() {
 fn a_silent_seed_is_not_blamed_on_a_caller_with_another_key() {
     for_each_seed([1], async |network| {
         network.host("a");
-        let b = start(&network, "b", node("b", Some("1")).seeds(["a", "missing"])).await;
+        let b = node("b", Some("1")).seeds(["a", "missing"]).bootstrap_expect(1);
+        let b = start(&network, "b", b).await;
         let _caller = start(&network, "c", node("c", Some("2")).seeds(["b"])).await;
         assert_fails(&b, Wait::Seeds, "has not answered; check that it is running").await;
         assert_eq!(b.obstacle().await, Ok(None));
@@ -113,8 +114,11 @@ fn a_failed_lookup_differs_from_a_name_that_does_not_exist() {
         assert_fails(&b, Wait::Lookup, "has not been resolved").await;
 
         let c = start(&network, "c", node("c", None)).await;
-        c.wait_for_cluster(WAIT).await.unwrap();
-        assert_eq!(c.obstacle().await, Ok(Some(Obstacle::UnknownSeed)));
+        assert_fails(&c, Wait::Blocked(Obstacle::UnknownSeed), "does not exist").await;
+
+        let d = start(&network, "d", node("d", None).bootstrap_expect(1)).await;
+        d.wait_for_cluster(WAIT).await.unwrap();
+        assert_eq!(d.obstacle().await, Ok(Some(Obstacle::UnknownSeed)));
     });
 }
 
@@ -239,8 +243,7 @@ fn a_node_that_expects_others_reports_its_unknown_seed() {
     for_each_seed([1], async |network| {
         let log = capture_log();
         let b = start(&network, "b", node("b", None).bootstrap_expect(2)).await;
-        assert_fails(&b, Wait::Nodes { met: 1, expected: 2 }, "1 of the 2").await;
-        assert_eq!(b.obstacle().await, Ok(Some(Obstacle::UnknownSeed)));
+        assert_fails(&b, Wait::Blocked(Obstacle::UnknownSeed), "does not exist").await;
         assert!(log().contains("cannot resolve a seed; retrying seed=\"a:7946\""), "{}", log());
     });
 }

@@ -103,8 +103,8 @@ impl<S> Difference<S> {
 
 /// The known differences between a replica and its peers.
 ///
-/// A difference has a subject `S`: an item that the replica lacks or, while no item is known, the
-/// peer whose checksum differs. It ages only when a peer confirms it, and only evidence about the
+/// A difference has a subject `S`: an item that the replica lacks, or the peer whose checksum
+/// differs. It ages only when a peer confirms it, and only evidence about the
 /// same subject closes it. So neither silence nor a stream of short-lived differences causes a
 /// stall, and success with other items or other peers does not hide one.
 #[derive(Debug)]
@@ -143,25 +143,6 @@ impl<S: Copy + Ord> Stalls<S> {
                     self.open.insert(at, difference);
                 }
                 Err(_) => {}
-            }
-        }
-    }
-
-    /// Replaces the difference in `whole` with the `parts` that explain it. They keep its age,
-    /// because locating a difference does not repair it.
-    pub fn refine(&mut self, now: Time, peer: PeerId, whole: S, parts: &[S]) {
-        let mut age = Duration::ZERO;
-        if let Ok(at) = self.position(whole)
-            && self.open[at].is_current(now)
-        {
-            self.open[at].confirm(now, peer);
-            age = self.open[at].age;
-        }
-        self.close(whole);
-        self.observe(now, peer, parts);
-        for &part in parts {
-            if let Ok(at) = self.position(part) {
-                self.open[at].age = self.open[at].age.max(age);
             }
         }
     }
@@ -219,6 +200,16 @@ impl<S: Copy + Ord> Stalls<S> {
         self.position(subject).is_ok()
     }
 
+    /// Returns the subjects of the open differences in order, each with its age.
+    pub fn ages(&self) -> impl Iterator<Item = (S, Duration)> {
+        self.open.iter().map(|difference| (difference.subject, difference.age))
+    }
+
+    /// Closes the differences that no peer has confirmed for a long time.
+    pub fn expire(&mut self, now: Time) {
+        self.prune(|difference| difference.is_current(now));
+    }
+
     /// Returns whether no difference is open.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty()
@@ -235,7 +226,7 @@ impl<S: Copy + Ord> Stalls<S> {
         if self.is_empty() || now < self.next_recheck {
             return None;
         }
-        self.prune(|difference| difference.is_current(now));
+        self.expire(now);
         // Without the time since its last confirmation, a new difference could expire unchecked.
         let age = |open: &Difference<S>| open.age + now.since(open.confirmed_at);
         let due = self.open.iter_mut().filter(|open| age(open) >= interval);
@@ -306,9 +297,8 @@ mod tests {
 
     #[test]
     fn only_evidence_about_the_same_subject_or_peer_ends_a_stall() {
-        let inputs: [fn(&mut Stalls<u32>, u32, PeerId); 4] = [
+        let inputs: [fn(&mut Stalls<u32>, u32, PeerId); 3] = [
             |stalls, subject, _| stalls.close(subject),
-            |stalls, subject, peer| stalls.refine(at(45), peer, subject, &[]),
             |stalls, _, peer| stalls.on_progress(at(45), peer),
             |stalls, _, peer| stalls.retain_peers(|other| other != peer),
         ];

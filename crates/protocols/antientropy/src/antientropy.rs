@@ -1,11 +1,10 @@
 use crate::config::Config;
 use crate::fetch::FetchState;
-use crate::findings::Findings;
-use crate::message::{Flow, Message};
+use crate::message::Message;
 use crate::outbox::{Destination, Outbox};
 use crate::pace::Pace;
 use crate::part::Part;
-use crate::session::{Coverage, Session};
+use crate::session::Session;
 use crate::sketching::PartialSketch;
 use bruit_data_structures::{Invalid, Ledger, Transfers};
 use bruit_proto::{
@@ -107,7 +106,6 @@ pub struct AntiEntropy<L: Ledger> {
     pub(crate) fetching: Option<FetchState>,
     pub(crate) is_busy_elsewhere: bool,
     pub(crate) transfers: Transfers,
-    pub(crate) findings: Findings,
     pub(crate) counters: Counters,
 }
 
@@ -136,7 +134,6 @@ where
             fetching,
             is_busy_elsewhere: false,
             transfers: Transfers::default(),
-            findings: Findings::default(),
             counters,
         })
     }
@@ -160,30 +157,6 @@ where
     /// the [`Config::streams`] in each direction.
     pub fn queued(&self) -> usize {
         self.sessions.iter().map(Session::queued).sum()
-    }
-
-    /// Starts an exchange that runs entirely on an outbound stream, unless one to `peer` is open.
-    pub fn begin_on_stream(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self.sessions.iter().any(|session| session.is_outbound && session.peer == Some(peer)) {
-            return;
-        }
-        let Some(at) = self.open(cx, peer) else {
-            self.counters.crowded += 1;
-            return;
-        };
-        self.sessions[at].coverage = Coverage::Sought;
-        self.counters.begun += 1;
-        let flow = Flow::of(self.config.exchange);
-        let to = Destination::Stream(self.sessions[at].stream);
-        self.with_outbox(cx, to, |this, out| this.send_sketch(out, flow));
-    }
-
-    /// Starts a Merkle exchange that only fetches items. It needs no stream to find a large
-    /// difference, but sends more than a sketch.
-    pub fn pull_by_datagram(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.counters.begun += 1;
-        let flow = Flow { pushes: false, pulls: true };
-        self.with_outbox(cx, Destination::Peer(peer), |this, out| this.begin_merkle(out, flow));
     }
 
     /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has
@@ -236,16 +209,6 @@ where
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        self.findings.missing.clear();
-        // A peer that only fetches shows nothing about the items that are missing here.
-        self.findings.is_located = matches!(
-            message,
-            Message::Item(_)
-                | Message::Items(_)
-                | Message::KeysRequest { .. }
-                | Message::Busy
-                | Message::List { flow: Flow { pushes: true, .. }, .. }
-        );
         match (message, from.path.stream()) {
             (Message::Item(item), _) => self.on_item(cx, item),
             (message, Some(stream)) => {

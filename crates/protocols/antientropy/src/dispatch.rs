@@ -90,6 +90,12 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
             Message::ListRequest { flow, order, span } => {
                 self.send_list(out, flow.reversed(), order, span)
             }
+            // A pull must not end without any version of a key that has just been written again.
+            Message::ItemRequest { version }
+                if self.is_answering(out.to) && self.ledger.get(version).is_none() =>
+            {
+                self.on_keys_request(out, &[L::key_hash(version.key)])
+            }
             Message::ItemRequest { version } => self.on_item_request(out, version),
             Message::ListAck { flow, since } => self.on_list_ack(out, flow.reversed(), since),
             Message::OlderChecksum { flow, before, checksum } => {

@@ -6,6 +6,7 @@
 use crate::antientropy::{AntiEntropy, Event, Timer};
 use crate::message::Message;
 use crate::outbox::StreamOutput;
+use crate::session::Purpose;
 use crate::sketching::total_checksum;
 use bruit_data_structures::{Ledger, Position, Span};
 use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
@@ -60,7 +61,7 @@ where
         let mut fetching = FetchState { donor, ..self.fetching.unwrap_or(new) };
         fetching.made_progress = false;
         fetching.stream = None;
-        if let Some(at) = self.open(cx, donor) {
+        if let Some(at) = self.open(cx, donor, Purpose::Bulk) {
             cx.label(self.sessions[at].stream, "bootstrap");
             let session = &mut self.sessions[at];
             session.add(StreamOutput {

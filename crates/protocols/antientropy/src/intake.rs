@@ -6,7 +6,8 @@
 //! * Items travel on a stream only once they are requested there. A sender that has found a
 //!   difference *offers* a sample of it, and a request for half of the sample accepts all.
 //! * A node is *busy* while it awaits items on one stream. It then requests none on the others, and
-//!   takes part only in comparisons that a single packet resolves.
+//!   takes part only in comparisons that a single packet resolves. It still answers a
+//!   [pull](crate::pull), in which it fetches nothing.
 //! * During a large comparison, a node starts no other. Two that have crossed both continue: their
 //!   ends do not agree on which came first, so each would abandon the other's.
 //! * A stream keeps other peers waiting only if it [counts](Transfers). One with a stuck peer
@@ -160,6 +161,9 @@ where
     /// the peer gets `Busy`, so that it does not take the silence for a fault. A stream
     /// without progress is no such assurance, and neither is another comparison.
     pub(crate) fn decline_if_busy(&self, out: &mut Outbox<'_, '_, L>) -> bool {
+        if self.is_answering(out.to) {
+            return false;
+        }
         let has_progress = |it: &Session<L>| self.transfers.received_for(it.stream).is_some();
         if self.is_busy_elsewhere || self.sources_beside(out.to).any(has_progress) {
             out.send(Message::Busy);

@@ -120,12 +120,6 @@ where
         (versions, span.from)
     }
 
-    /// Requests an item that is missing or outdated locally.
-    pub(crate) fn request_item(&mut self, out: &mut Outbox<'_, '_, L>, version: Version<L::Key>) {
-        self.findings.missing.push(L::key_hash(version.key));
-        out.send(Message::ItemRequest { version });
-    }
-
     /// Sends the items that the peer lacks in `span`. If the budget runs out, asks the peer to list
     /// the rest of the span again.
     pub(crate) fn send_items(

@@ -56,7 +56,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
             for version in &listed {
                 // `has` is also true if the local version is a later one.
                 if !self.ledger.has(*version) {
-                    self.request_item(out, *version);
+                    out.send(Message::ItemRequest { version: *version });
                 }
             }
         }

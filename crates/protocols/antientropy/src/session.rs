@@ -2,6 +2,7 @@ use crate::config::Config;
 use crate::intake::Offer;
 use crate::message::Message;
 use crate::outbox::{MAX_STREAM_BYTES, StreamOutput};
+use crate::pull::Coverage;
 use crate::wire::{MAX_ITEMS, PIECE_SIZE};
 use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::{PeerId, Reader, Room, StreamId, Time, Wire};
@@ -26,15 +27,15 @@ enum Stage {
     Closed,
 }
 
-/// Whether a session fetches all that the local node lacks of the peer's items.
+/// What a session is for. Each purpose has a limit of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Coverage {
-    /// It carries only a part of an exchange, or has left requests to another session.
-    Partial,
-    /// It carries a whole exchange, which has not found the differing items yet.
-    Sought,
-    /// That exchange has found them.
-    Located,
+pub(crate) enum Purpose {
+    /// It carries the bulk data of any exchanges and transfers.
+    Bulk,
+    /// It carries a [pull](crate::pull) of the local node.
+    Pull(Coverage),
+    /// It answers the peer's pull.
+    Answer,
 }
 
 /// A sync session on one stream. The two sides take turns sending until one has nothing left to
@@ -75,7 +76,7 @@ pub(crate) struct Session<L: Ledger> {
     pub(crate) awaits_items: bool,
     /// Whether the session has carried a sketch, and its comparison has not reached the items yet.
     pub(crate) is_comparing: bool,
-    pub(crate) coverage: Coverage,
+    pub(crate) purpose: Purpose,
     donation: Option<Donation>,
     /// The reassembly buffer for the large item being received.
     reassembly: Vec<u8>,
@@ -128,6 +129,7 @@ where
         stream: StreamId,
         peer: Option<PeerId>,
         is_outbound: bool,
+        purpose: Purpose,
         started: Time,
     ) -> Self {
         let stage = if is_outbound { Stage::Connecting } else { Stage::Receiving };
@@ -148,7 +150,7 @@ where
             offer: Offer::new(),
             awaits_items: false,
             is_comparing: false,
-            coverage: Coverage::Partial,
+            purpose,
             donation: None,
             reassembly: Vec::new(),
             sent: 0,
@@ -156,9 +158,17 @@ where
         }
     }
 
-    /// Returns `true` if data queued now will be sent without waiting for the peer.
+    /// Returns `true` if the session takes further data, and sends it without waiting for the peer.
     pub(crate) fn can_send(&self) -> bool {
-        matches!(self.stage, Stage::Connecting | Stage::Sending) && !self.peer_finished
+        matches!(self.stage, Stage::Connecting | Stage::Sending)
+            && !self.peer_finished
+            && self.purpose == Purpose::Bulk
+    }
+
+    pub(crate) fn on_located(&mut self) {
+        if self.purpose == Purpose::Pull(Coverage::Sought) {
+            self.purpose = Purpose::Pull(Coverage::Located);
+        }
     }
 
     pub(crate) fn has_connected(&self) -> bool {
@@ -211,10 +221,11 @@ where
                 }
             }
             Stage::Connecting | Stage::Sending if !has_sent => {
+                let Session { stream, peer, is_outbound, started, .. } = *self;
                 *self = Session {
                     peer_finished: true,
                     stage: Stage::Sending,
-                    ..Session::new(self.stream, self.peer, self.is_outbound, self.started)
+                    ..Session::new(stream, peer, is_outbound, Purpose::Bulk, started)
                 };
             }
             _ => {}
@@ -262,8 +273,10 @@ where
 
     /// Drops the queued requests for items.
     pub(crate) fn withdraw_requests(&mut self) {
-        if self.messages.iter().any(Message::is_request) {
-            self.coverage = Coverage::Partial;
+        if let Purpose::Pull(coverage) = &mut self.purpose
+            && self.messages.iter().any(Message::is_request)
+        {
+            *coverage = Coverage::Partial;
         }
         self.messages.retain(|message| !message.is_request());
         self.queued_bytes = self.messages.iter().map(Wire::size).sum();

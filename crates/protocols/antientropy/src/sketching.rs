@@ -96,7 +96,7 @@ where
         if mine == theirs {
             self.counters.equal += 1;
             self.pace.agreed(theirs.prints);
-            return;
+            return self.on_located(out);
         }
         let Some(sketch) = self.ledger.iblt() else {
             return self.descend(out, flow, Part::ALL);
@@ -133,7 +133,7 @@ where
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
         if out.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
-            if self.has_earlier_comparison(out.to) {
+            if self.has_earlier_comparison(out.to) && !self.is_answering(out.to) {
                 return;
             }
             out.by_stream();
@@ -282,8 +282,7 @@ where
         flow: Flow,
         difference: Difference<L::Key>,
     ) {
-        self.findings.is_located = true;
-        self.findings.missing.extend(&difference.missing_here);
+        self.on_located(out);
         let order = Order::KeyHash;
         let per_message = (self.config.packet - 4) / 8;
         if difference.missing_here.len() > per_message {

@@ -4,9 +4,11 @@
 use crate::antientropy::{AntiEntropy, Timer};
 use crate::message::Message;
 use crate::outbox::{Destination, StreamOutput};
-use crate::session::{Coverage, Session};
-use bruit_data_structures::{Ledger, Version};
-use bruit_proto::{Class, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
+use crate::pull::MAX_ANSWERED_PULLS;
+use crate::session::{Purpose, Session};
+use bruit_data_structures::{Ledger, StallCause, Version};
+use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
+use std::mem::discriminant;
 
 /// The idle timeout of a stream. Peers reply immediately, and the node allows for a slow link.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,6 +47,15 @@ where
     /// Returns `true` if a session is running on this stream.
     pub fn has_stream(&self, stream: StreamId) -> bool {
         self.sessions.iter().any(|session| session.stream == stream)
+    }
+
+    /// Returns the peer and the cause if closing for `reason` fails a session that is outbound or
+    /// awaits items. Call it before the event is handled.
+    pub fn failure(&self, stream: StreamId, reason: CloseReason) -> Option<(PeerId, StallCause)> {
+        let session = self.sessions.iter().find(|session| {
+            session.stream == stream && (session.is_outbound || session.awaits_items)
+        })?;
+        session.peer.zip(StallCause::of_stream(session.has_connected(), reason))
     }
 
     /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by
@@ -95,27 +106,37 @@ where
             .sessions
             .iter()
             .position(|session| session.peer == Some(peer) && session.can_send());
-        let at = at.or_else(|| self.open(cx, peer));
+        let at = at.or_else(|| self.open(cx, peer, Purpose::Bulk));
         at.map(|at| &mut self.sessions[at])
     }
 
     /// Opens a stream and returns the index of its session, or `None` at the stream limit.
-    pub(crate) fn open(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<usize> {
-        if !self.has_room(Some(peer), true) {
+    pub(crate) fn open(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        peer: PeerId,
+        purpose: Purpose,
+    ) -> Option<usize> {
+        if !self.has_room(Some(peer), true, purpose) {
             return None;
         }
         let stream = cx.open(peer, Class::Bulk, IDLE_TIMEOUT);
         cx.label(stream, "anti-entropy");
         self.counters.opened += 1;
-        self.add_session(Session::new(stream, Some(peer), true, cx.now));
+        self.add_session(Session::new(stream, Some(peer), true, purpose, cx.now));
         Some(self.sessions.len() - 1)
     }
 
     /// Returns `true` if another session with `peer` may start in this direction. Stuck peers get
     /// only half of the streams, because each holds its own until it times out.
-    fn has_room(&self, peer: Option<PeerId>, is_outbound: bool) -> bool {
+    fn has_room(&self, peer: Option<PeerId>, is_outbound: bool, purpose: Purpose) -> bool {
+        let sessions = self.sessions.iter().filter(|it| {
+            it.is_outbound == is_outbound && discriminant(&it.purpose) == discriminant(&purpose)
+        });
+        if purpose == Purpose::Answer {
+            return sessions.count() < MAX_ANSWERED_PULLS;
+        }
         let is_stuck = |peer: Option<PeerId>| peer.is_some_and(|it| self.transfers.is_stuck(it));
-        let sessions = self.sessions.iter().filter(|session| session.is_outbound == is_outbound);
         let stuck = sessions.clone().filter(|session| is_stuck(session.peer)).count();
         sessions.count() < self.config.streams
             && (!is_stuck(peer) || stuck < self.config.streams.div_ceil(2))
@@ -129,7 +150,13 @@ where
     }
 
     /// Returns `true` if the stream has a session, admitting a new inbound one if there is room.
-    fn admit_stream(&mut self, cx: &mut Context<'_, Self>, from: Origin, stream: StreamId) -> bool {
+    fn admit_stream(
+        &mut self,
+        cx: &mut Context<'_, Self>,
+        from: Origin,
+        stream: StreamId,
+        purpose: Purpose,
+    ) -> bool {
         if self.has_stream(stream) {
             return true;
         }
@@ -140,10 +167,10 @@ where
             }
             is_kept
         });
-        let room = self.has_room(from.peer, false);
+        let room = self.has_room(from.peer, false, purpose);
         if room {
             self.counters.answered += 1;
-            self.add_session(Session::new(stream, from.peer, false, cx.now));
+            self.add_session(Session::new(stream, from.peer, false, purpose, cx.now));
         } else {
             self.counters.refused += 1;
             cx.reply(from.path, Message::EndOfStream);
@@ -160,7 +187,8 @@ where
         stream: StreamId,
         message: Message<L::Key, L::Item>,
     ) {
-        if !self.admit_stream(cx, from, stream) {
+        let purpose = if message.is_pull() { Purpose::Answer } else { Purpose::Bulk };
+        if !self.admit_stream(cx, from, stream, purpose) {
             return;
         }
         let Some(session) = self.sessions.iter_mut().find(|session| session.stream == stream)
@@ -168,10 +196,15 @@ where
             return;
         };
         match message {
+            // The limit on answers does not allow for the memory that receiving takes.
+            Message::Items(_) | Message::Piece { .. } if session.purpose == Purpose::Answer => {
+                return cx.reject(from, "items from a peer that only pulls");
+            }
             // Items may arrive without an offer.
             Message::Items(_) | Message::Piece { .. } => session.awaits_items = true,
             Message::Cells { .. } => session.is_comparing = true,
             Message::ItemRequest { .. } => session.on_request(),
+            _ if message.locates_items() => session.on_located(),
             _ => {}
         }
         match message {
@@ -219,18 +252,7 @@ where
                 cx.wake(stream);
             }
             Message::Busy => {}
-            message => {
-                self.on_packet(cx, from, message);
-                self.note_coverage(stream);
-            }
-        }
-    }
-
-    fn note_coverage(&mut self, stream: StreamId) {
-        for session in self.sessions.iter_mut().filter(|session| session.stream == stream) {
-            if self.findings.is_located && session.coverage == Coverage::Sought {
-                session.coverage = Coverage::Located;
-            }
+            message => self.on_packet(cx, from, message),
         }
     }
 

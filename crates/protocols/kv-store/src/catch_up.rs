@@ -5,7 +5,8 @@
 //!
 //! Replicas that restart together lack the same writes, so their matches prove nothing. One that is
 //! still catching up therefore says so in its reply to a probe. Announced apart from the checksums,
-//! its readiness would make an old match count. A restarted replica then also needs one of these:
+//! its readiness would make an old match count. A replica that has restarted or
+//! [been away](crate::absence) then also needs one of these:
 //!
 //! 1. A synced peer *vouches* for it: it has matched such peers' replies, or has copied one. The
 //!    replica searches for such a peer at random.
@@ -15,7 +16,7 @@
 //!    data. Without this escape, one mute member would block a restart of the whole cluster.
 //!
 //! It gives up only on peers that are mute or [stuck](Transfers). With any other that has replied
-//! without matching, it first completes a repair. That also holds if all its vouchers have
+//! without matching, it first completes a pull. That also holds if all its vouchers have
 //! restarted with it, because they may have given up on a peer that it can reach.
 
 #[cfg(test)]
@@ -35,14 +36,14 @@ const WITNESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the other replicas leave it to the coordinators to ask everyone. It includes their
 /// escape.
 const COORDINATOR_TIME: Duration = PROBE_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// The longest interval between the rounds of a search. They slow down, because a whole site may be
-/// probing over the link that brings its data.
+/// The longest interval between the rounds of a search or during a repair. They slow down, because a
+/// whole site may be probing over the link that brings its data.
 const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 /// The maximum number of replicas that one round asks. Their replies fit in a socket buffer.
 const MAX_SURVEYED: usize = 256;
 
-/// The interval between the attempts at a repair with peers that have not matched. They decline
-/// while they are busy.
+/// The interval between the attempts at a pull from peers that have not matched. One is incomplete
+/// if this replica is busy.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a replica reports about itself in the reply to a probe.
@@ -100,6 +101,8 @@ pub(crate) struct CatchUp {
     /// Whether the node is unready until it has caught up. Set at startup only, so that a serving
     /// node stays in service.
     gates_readiness: bool,
+    /// Whether the node has restarted or been away, as its peers may have too.
+    follows_absence: bool,
     /// The ranges that have matched a synced peer.
     vouched: Ranges,
     /// Whether a peer has replied that it is catching up too.
@@ -109,8 +112,14 @@ pub(crate) struct CatchUp {
 }
 
 impl CatchUp {
+    /// Returns the catch-up of a running replica that has been away.
+    pub(crate) fn after_absence() -> CatchUp {
+        CatchUp { follows_absence: true, ..CatchUp::default() }
+    }
+
     pub(crate) fn gate_readiness(&mut self) {
         self.gates_readiness = true;
+        self.follows_absence = true;
     }
 
     pub(crate) fn gates_readiness(&self) -> bool {
@@ -118,7 +127,7 @@ impl CatchUp {
     }
 
     pub(crate) fn needs_voucher(&self) -> bool {
-        self.gates_readiness
+        self.follows_absence
             && !self.vouched.is_all()
             && !mutant("restarted replicas vouch for each other")
     }
@@ -132,7 +141,19 @@ impl CatchUp {
         &self.witnesses
     }
 
-    /// Replaces the witnesses that are gone. Returns the first, if there was none before.
+    /// Returns the witnesses that have not replied, and the peers that have replied and still differ.
+    pub(crate) fn unmatched(&self) -> impl Iterator<Item = PeerId> {
+        let silent = self.witnesses.iter().filter(|peer| !self.replies.contains_key(peer));
+        silent.copied().chain(self.differing())
+    }
+
+    fn differing(&self) -> impl Iterator<Item = PeerId> {
+        let differs = |replies: &Replies| !replies.matched.is_all() && !replies.is_repaired;
+        self.replies.iter().filter(move |(_, replies)| differs(replies)).map(|(peer, _)| *peer)
+    }
+
+    /// Replaces the witnesses that are gone. Returns the first to fetch from, if there was none
+    /// before. The peers of a running replica that returns start repairs by themselves.
     pub(crate) fn choose_witnesses(
         &mut self,
         now: Time,
@@ -149,7 +170,8 @@ impl CatchUp {
             self.probing_since = None;
         }
         self.witnesses.extend(new);
-        if had_none { self.witnesses.first().copied() } else { None }
+        let has_returned = self.follows_absence && !self.gates_readiness;
+        self.witnesses.first().copied().filter(|_| had_none && !has_returned)
     }
 
     /// Handles the reply to a probe. Returns `true` if the search has just found the peer to fetch
@@ -218,7 +240,7 @@ impl CatchUp {
         if is_first_turn || evidence.is_repairing || is_joining {
             self.waited_at = now;
         }
-        if is_first_turn || (evidence.is_repairing && self.is_searching()) {
+        if is_first_turn || evidence.is_repairing {
             self.repaired_at = now;
         }
         let has_enough = self.witnesses.len() == WITNESSES || !evidence.expects_members;
@@ -269,7 +291,8 @@ impl CatchUp {
         rng: &mut Rng,
     ) -> Vec<PeerId> {
         let Evidence { now, replicas, .. } = *evidence;
-        let backoff = if self.is_searching() { self.age(now) / 4 } else { Duration::ZERO };
+        let is_slow = self.is_searching() || evidence.awaits_data;
+        let backoff = if is_slow { self.age(now) / 4 } else { Duration::ZERO };
         self.next_probe = now + backoff.clamp(PROBE_INTERVAL, MAX_SEARCH_INTERVAL).max(round_trip);
         self.replies.retain(|peer, _| replicas.is_readable(*peer));
         let mut peers = self.witnesses.clone();
@@ -333,15 +356,13 @@ impl CatchUp {
     fn unrepaired(&self, evidence: &Evidence<'_>) -> Vec<PeerId> {
         let is_running = |replies: &Replies| replies.synced_since.is_some() && !replies.was_stale;
         let trusts_vouchers = !self.needs_voucher() && self.replies.values().any(is_running);
-        if !self.gates_readiness || trusts_vouchers {
+        if !self.follows_absence || trusts_vouchers {
             return Vec::new();
         }
-        let differing =
-            self.replies.iter().filter(|(_, it)| !it.matched.is_all() && !it.is_repaired);
         let is_reachable = |peer: &PeerId| {
             evidence.replicas.is_readable(*peer) && !evidence.transfers.is_stuck(*peer)
         };
-        differing.map(|(peer, _)| *peer).filter(is_reachable).collect()
+        self.differing().filter(is_reachable).collect()
     }
 
     fn survey_delay(&self, evidence: &Evidence<'_>) -> Duration {

@@ -11,10 +11,14 @@ use crate::message::Message;
 use crate::table::Table;
 use bruit_antientropy::{self as antientropy, Part};
 use bruit_data_structures::{Ledger, Order, Span};
-use bruit_proto::{Duration, Time};
+use bruit_proto::{Duration, PeerId, Time, mutant};
+use std::collections::BTreeMap;
 
 /// The interval between probes.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A peer's lead counts for this long after the comparison that has shown it.
+const LEAD_LIFETIME: Duration = Duration::from_secs(15);
 
 pub(crate) type Repair = antientropy::Message<KeyHash, Item>;
 
@@ -77,48 +81,90 @@ pub(crate) fn is_matching_check(table: &Table, message: &Repair) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct Comparisons {
     succeeded_at: Option<Time>,
-    lag: u64,
+    leads: BTreeMap<PeerId, Lead>,
+}
+
+/// What a peer had that this replica lacked.
+#[derive(Debug)]
+struct Lead {
+    entries: u64,
+    /// The peer's checksum.
+    checksum: u64,
+    /// When the peer last showed that it differs.
+    confirmed_at: Time,
 }
 
 impl Comparisons {
-    pub(crate) fn lag(&self) -> u64 {
-        self.lag
+    /// Returns the largest number of entries that a peer has, and `table` lacks.
+    pub(crate) fn lag(&self, table: &Table) -> u64 {
+        let open = self.leads.values().filter(|lead| lead.checksum != table.checksum());
+        open.map(|lead| lead.entries).max().unwrap_or(0)
     }
 
     pub(crate) fn succeeded_at(&self) -> Option<Time> {
         self.succeeded_at
     }
 
-    pub(crate) fn on_success(&mut self, now: Time) {
+    /// Handles the end of a catch-up or of a full transfer.
+    pub(crate) fn on_caught_up(&mut self, now: Time) {
         self.succeeded_at = Some(now);
-        self.lag = 0;
+        self.leads.clear();
     }
 
-    /// Updates the lag from a peer's anti-entropy message. Returns `true` if the message shows that
-    /// both replicas are identical.
-    pub(crate) fn observe(&mut self, table: &Table, message: &Repair, now: Time) -> bool {
+    pub(crate) fn on_match(&mut self, now: Time, peer: PeerId) {
+        self.succeeded_at = Some(now);
+        self.forget(peer);
+        if mutant("any match resets the lag") {
+            self.leads.clear();
+        }
+    }
+
+    pub(crate) fn forget(&mut self, peer: PeerId) {
+        self.leads.remove(&peer);
+    }
+
+    /// Handles a probe of `peer` that has not matched.
+    pub(crate) fn on_mismatch(&mut self, now: Time, peer: PeerId) {
+        self.leads.entry(peer).and_modify(|lead| lead.confirmed_at = now);
+    }
+
+    pub(crate) fn expire(&mut self, now: Time) {
+        self.leads.retain(|_, lead| now < lead.confirmed_at + LEAD_LIFETIME);
+    }
+
+    /// Updates the lead of `peer` from its anti-entropy message. Returns `true` if the message shows
+    /// that both replicas are identical.
+    pub(crate) fn observe(
+        &mut self,
+        now: Time,
+        table: &Table,
+        peer: PeerId,
+        message: &Repair,
+    ) -> bool {
         let mine = || Ledger::checksum(table, Order::KeyHash, Span::ALL);
-        let is_equal = match message {
-            Repair::Checksum { checksum, .. } => *checksum == mine().prints,
-            Repair::Sketch { checksum, counts, .. } => {
+        let (theirs, lacking) = match message {
+            Repair::Sketch { checksum, counts, .. } if *checksum != mine() => {
                 let count = mine().count;
                 let differing =
                     table.iblt().map_or(0, |sketch| sketch.estimate(count, counts, checksum.count));
                 // differing = lacking here + lacking there, and the difference of the counts is
                 // lacking here - lacking there.
-                let lacking = differing.saturating_add(checksum.count).saturating_sub(count) / 2;
-                self.lag = lacking.max(checksum.count.saturating_sub(count));
-                *checksum == mine()
+                (checksum, differing.saturating_add(checksum.count).saturating_sub(count) / 2)
             }
             Repair::Cells { checksum, .. } => {
-                self.lag = self.lag.max(checksum.count.saturating_sub(mine().count));
-                false
+                (checksum, self.leads.get(&peer).map_or(0, |lead| lead.entries))
             }
-            _ => false,
+            _ => {
+                let is_equal =
+                    matches!(message, Repair::Sketch { .. }) || is_matching_check(table, message);
+                if is_equal {
+                    self.on_match(now, peer);
+                }
+                return is_equal;
+            }
         };
-        if is_equal {
-            self.on_success(now);
-        }
-        is_equal
+        let entries = lacking.max(theirs.count.saturating_sub(mine().count));
+        self.leads.insert(peer, Lead { entries, checksum: theirs.prints, confirmed_at: now });
+        false
     }
 }

@@ -295,7 +295,7 @@ impl Copier {
         }
         // A small difference may consist of large values.
         let may_request = match message {
-            Repair::Sketch { .. } => true,
+            Repair::Sketch { .. } => !message.is_pull(),
             Repair::List { .. } => from.path.stream().is_some(),
             _ => false,
         };

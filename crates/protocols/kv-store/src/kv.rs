@@ -1,6 +1,7 @@
 //! The replica state machine. A *turn* handles one input: it starts with `expire` and ends with
 //! `flush`.
 
+mod absence;
 mod acks;
 mod adopt;
 mod catch_up;
@@ -56,6 +57,7 @@ use self::progress::Progress;
 use self::purge::Scan;
 use self::purger::Purger;
 use self::survey::CheckedGenerations;
+use crate::absence::Absences;
 use crate::catch_up::CatchUp;
 use crate::changes::Cursor;
 use crate::compare::Comparisons;
@@ -71,7 +73,6 @@ use crate::purge::PurgeStage;
 use crate::replicas::{Accept, Outlook, Replicas};
 use crate::saver::Saver;
 use crate::shared::LastWrite;
-use crate::sides::Sides;
 use crate::sync::{Degradation, Input, SyncMachine, SyncState};
 use crate::table::Table;
 use crate::tunnels::{TunnelSink, Tunnels};
@@ -140,6 +141,7 @@ pub struct Kv {
     saver: Saver,
     expiry: Expiry,
     downtime: Downtime,
+    absences: Absences,
 
     discovery: Discovery,
     contacts: Contacts,
@@ -157,7 +159,8 @@ pub struct Kv {
     checked: CheckedGenerations,
     surveyed: SurveyedHorizon,
     protection: Protection,
-    sides: Sides,
+    /// Whether this node needs a copy, and waits because its peers have diverged.
+    is_between_sides: bool,
     /// The last purge that this process has started.
     purger: Option<Purger>,
     /// The writes to shared keys that wait for the replica to settle in a generation.
@@ -240,10 +243,11 @@ impl Kv {
             surveyed: SurveyedHorizon::default(),
             purger: None,
             protection: Protection::default(),
-            sides: Sides::default(),
+            is_between_sides: false,
             deferred_writes: BTreeMap::new(),
             expiry: Expiry::default(),
             downtime: Downtime::default(),
+            absences: Absences::default(),
             dissemination: Dissemination::default(),
             acks: Acks::default(),
             disks: disks::Disks::default(),
@@ -407,6 +411,7 @@ impl Protocol for Kv {
         self.schedule.reported.cursor = self.table().cursor();
         self.sync.start(cx.now);
         self.protection.start(cx.now);
+        self.absences.start(cx.now);
         if self.state().is_readable() {
             self.release_entries();
         }
@@ -499,6 +504,7 @@ impl Protocol for Kv {
         self.expire(cx);
         self.copier.on_activity(cx.now);
         self.expiry.on_pause(cx.now, lost);
+        self.on_resumed(cx, lost);
         self.in_repair(cx, |repair, cx| repair.on_pause(cx, lost));
         self.flush(cx);
     }

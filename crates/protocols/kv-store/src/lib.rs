@@ -14,7 +14,8 @@
 //!    The operator can replace old tombstones with a horizon (`purge`), which starts a
 //!    [`Generation`] that the other replicas adopt whenever they return (`follow`).
 //! 5. **A replica serves only a complete copy.** [`SyncState`] changes on evidence, never on a
-//!    timeout (`sync`, driven by `discovery`, `transfer` and `catch_up`).
+//!    timeout (`sync`, driven by `discovery`, `transfer` and `catch_up`). One that has been away
+//!    catches up as after a restart (`absence`).
 //! 6. **A leaving node hands its data over** first (`handover`).
 //! 7. **Independently created databases** stay separate until the operator merges them (`meeting`),
 //!    unless one is young and yields to the other (`merge`). Data flows only between nodes that
@@ -27,6 +28,7 @@
 //! The store is not linearizable: one of two concurrent writes is lost, and there are no locks,
 //! elections or unique names.
 
+mod absence;
 mod admission;
 mod catch_up;
 mod changes;

@@ -37,6 +37,16 @@ pub enum Message {
         /// The sender's generation, once either side has been purged.
         progress: Option<Box<GenerationProgress>>,
     },
+    /// Precedes the first handshake with a peer that has just appeared.
+    Absence {
+        /// For how long the sender's process had run without the receiver.
+        millis: u64,
+    },
+    /// Precedes the answer of a node without a disk to a peer that has no replica yet.
+    StoppedDisks {
+        /// Members that have a disk, and are not running.
+        members: Vec<PeerId>,
+    },
 
     /// Writes that travel down the broadcast tree.
     Update {
@@ -192,6 +202,8 @@ impl Notation for Message {
     fn kind(&self) -> &'static str {
         match self {
             Message::Handshake { .. } => "kv.handshake",
+            Message::Absence { .. } => "kv.absence",
+            Message::StoppedDisks { .. } => "kv.stopped-disks",
             Message::Update { .. } => "kv.update",
             Message::UpdateNotice { .. } => "kv.update-notice",
             Message::UpdatePiece(_) => "kv.update-piece",

@@ -24,7 +24,7 @@ pub struct GenerationProgress {
 pub(crate) struct Stance {
     /// It drops no value for an earlier horizon.
     pub(crate) protected_until: Wall,
-    /// Whether it has diverged from any live replica.
+    /// Whether it has diverged from any member, even a stopped one.
     pub(crate) is_divided: bool,
     pub(crate) refusals: Vec<Refusal>,
 }
@@ -56,7 +56,7 @@ impl PeerGeneration {
         &self.progress.stance.refusals
     }
 
-    /// Returns `true` if the peer has diverged from some live replica.
+    /// Returns `true` if the peer has diverged from some member.
     pub(crate) fn is_divided(&self) -> bool {
         self.progress.stance.is_divided
     }

@@ -10,6 +10,7 @@
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
 //! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
 //! | `p` | the wall time of the last comparison that protects the replica from purges, or zero. Each [`Refusal`] follows |
+//! | `r` | the [`Rivals`], if there are any: the id of each, and that of its generation |
 //! | `c` | a timestamp above all that the clock has issued |
 //! | `t` | node time at the last batch, in milliseconds |
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated. Downtime that is not reported yet follows, if there is any |
@@ -21,6 +22,7 @@ use crate::generation::{Refusal, StoredGeneration};
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
+use crate::sides::Rivals;
 use crate::table::{RowId, Table};
 use crate::unsaved::DirtyKey;
 use bruit_data_structures::{Hlc, Ledger, Order, Span};
@@ -45,6 +47,7 @@ const LOST: u8 = b'l';
 const MERGING: u8 = b'm';
 const MERGED_AT: u8 = b'x';
 const PROTECTION: u8 = b'p';
+const RIVALS: u8 = b'r';
 const CLOCK: u8 = b'c';
 const ORIGIN: u8 = b'o';
 const TIME: u8 = b't';
@@ -82,6 +85,8 @@ pub(crate) struct Saver {
     compared_at: Wall,
     /// `None` while the log needs no row for them.
     refusals: Option<Vec<Refusal>>,
+    /// `None` while the log has no row for them.
+    rivals: Option<Rivals>,
     metadata_changed: bool,
     /// Whether the generation has changed since it was last put in a batch.
     generation_changed: bool,
@@ -155,6 +160,7 @@ impl Saver {
                     saver.refusals =
                         Some(std::iter::from_fn(|| Refusal::decode(&mut input).ok()).collect());
                 }
+                Some(&RIVALS) => saver.rivals = Some(Rivals::from_row(&value)),
                 Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
                 Some(&TIME) => time = input.u64().ok(),
                 Some(&STATUS) => {
@@ -245,6 +251,15 @@ impl Saver {
 
     pub(crate) fn set_refusals(&mut self, refusals: Vec<Refusal>) {
         self.refusals = Some(refusals);
+        self.metadata_changed = true;
+    }
+
+    pub(crate) fn rivals(&self) -> Rivals {
+        self.rivals.clone().unwrap_or_default()
+    }
+
+    pub(crate) fn set_rivals(&mut self, rivals: Rivals) {
+        self.rivals = Some(rivals);
         self.metadata_changed = true;
     }
 
@@ -380,6 +395,7 @@ impl Saver {
                 let time = self.compared_at.0.to_be_bytes().to_vec();
                 batch.push((vec![PROTECTION], Some(self.refusals().iter().fold(time, encoded))));
             }
+            batch.extend(self.rivals.iter().map(|rivals| (vec![RIVALS], rivals.to_row())));
             let mut row = encoded(Vec::new(), &origin);
             if let Some(admission) = self.admission {
                 admission.encode(&mut row);

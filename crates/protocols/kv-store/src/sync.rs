@@ -5,7 +5,7 @@
 //!                   | a member has data                                    v
 //!                   +---------> Bootstrapping --- verified transfer ---> Synced
 //!  damaged log, out of room --> Degraded -------- verified transfer ------>|
-//!  restart, merge, large gap -> CatchingUp ------ matching checksums ----->|
+//!  restart, absence, merge ---> CatchingUp ------ matching checksums ----->|
 //! ```
 //!
 //! No [`Input`] stands for a timeout: a replica becomes synced through evidence or through the
@@ -82,7 +82,7 @@ pub struct SyncStatus {
     pub awaiting: Option<Awaiting>,
     /// Progress of the running transfer, in thousandths.
     pub progress: Option<u16>,
-    /// An estimate of the entries that this replica lacked at the last comparison.
+    /// An estimate of the entries that this replica lacks, from its largest difference from a peer.
     pub lag: u64,
     /// Time since its checksum last matched a peer's, or since its last verified transfer.
     pub last_comparison: Option<Duration>,

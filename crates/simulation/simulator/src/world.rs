@@ -387,6 +387,16 @@ where
         }
     }
 
+    /// Wakes host `i` like a virtual machine whose kernel has not noticed that it was frozen. Its
+    /// wall clock is right, but no time has passed for its node.
+    pub fn thaw(&mut self, i: u32) {
+        let host = &mut self.hosts[i as usize];
+        if let Some(suspended_at) = host.suspended_at {
+            host.clock.restart(self.shared.now, suspended_at.0);
+            self.wake(i);
+        }
+    }
+
     /// Changes the port of host `i`, so that its next process has a different address.
     pub fn move_to(&mut self, i: u32, port: u16) {
         self.shared.network.ports[i as usize] = port;

@@ -20,7 +20,7 @@ impl Stack {
         }
         let me: Arc<str> = self.swim().me().record.name().into();
         self.protocols.lifecycle.config = config;
-        self.protocols.lifecycle.seeds.expect_lookup(config.has_seeds);
+        self.protocols.lifecycle.seeds.configure(&config);
         self.features.lifecycle.listener = Some(listener);
         if config.records_join {
             self.features.lifecycle.departing.add_join(me);

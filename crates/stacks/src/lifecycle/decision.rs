@@ -38,7 +38,7 @@ pub(super) struct Evidence {
 pub(super) struct SeedEvidence {
     /// The first lookup is running.
     pub(super) is_pending: bool,
-    /// A lookup is running or has failed.
+    /// A lookup is running, has failed, or has found no address.
     pub(super) is_unresolved: bool,
     /// A seed is not a live member.
     pub(super) has_missing: bool,

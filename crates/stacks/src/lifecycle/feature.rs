@@ -2,10 +2,12 @@
 //! status.
 
 use super::departure::Departing;
+use super::link::Link;
 use super::probes::examine_seed;
 use super::{InitListener, Lifecycle, Listener, Phase, Status, earliest};
 use crate::Event;
 use crate::stack::{Cx, Protocols};
+use bruit_kv::Kv;
 use bruit_proto::{Change, Peers, mutant};
 
 #[derive(Default)]
@@ -14,6 +16,8 @@ pub(crate) struct LifecycleFeature {
     pub(super) listener: Option<Listener>,
     pub(super) init_listener: Option<InitListener>,
     has_started: bool,
+    /// Whether the node has lost contact with every member that it had.
+    is_isolated: bool,
 }
 
 impl LifecycleFeature {
@@ -77,6 +81,12 @@ impl LifecycleFeature {
         }
         let is_confirmed = protocols.lifecycle().link.phase() == Phase::Member;
         protocols.swim.set_confirmed(is_confirmed || mutant("death without a witness is stored"));
+        let swim = protocols.swim();
+        let is_isolated = matches!(protocols.lifecycle().link, Link::CutOff(..))
+            && (swim.is_empty() || swim.is_isolated());
+        if std::mem::replace(&mut self.is_isolated, is_isolated) && !is_isolated {
+            protocols.change_kv(cx, Kv::on_reconnected);
+        }
         let is_new = !protocols.lifecycle().link.knows_cluster();
         protocols.inform_events(cx, is_new);
         let link = &protocols.lifecycle().link;

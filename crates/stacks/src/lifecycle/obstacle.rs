@@ -71,8 +71,8 @@ pub enum Obstacle {
         /// The address of this node.
         bound: SocketAddr,
     },
-    /// The name of a seed does not exist, and this node knows no other member. That does not keep
-    /// it from forming a new cluster, since a name may get its first address only afterwards.
+    /// The name of a seed does not exist, and this node knows no other member. It forms a new
+    /// cluster only if its `bootstrap_expect` is set to 1.
     #[error("the name of a seed does not exist; check the seeds and DNS")]
     UnknownSeed,
     /// This node is in contact with a part of its cluster, and another part encrypts with a key

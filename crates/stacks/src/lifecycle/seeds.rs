@@ -1,8 +1,9 @@
 //! Tracks which of a node's seeds are live members.
 
+use super::Config;
 use super::decision::SeedEvidence;
 use super::message::{ClusterStatus, FULL_CLEARANCE};
-use bruit_proto::{Change, PeerId, Peers};
+use bruit_proto::{Change, PeerId, Peers, mutant};
 use bruit_swim::{Member, Status, Swim};
 use std::net::SocketAddr;
 
@@ -87,6 +88,8 @@ pub(super) struct Seeds {
     has_failed: bool,
     /// Whether a name does not exist, so that a node may appear behind it.
     has_vacant_name: bool,
+    /// Whether such a name counts as a seed that has answered.
+    accepts_vacant_name: bool,
     has_own_name: bool,
     /// Whether [`Seeds::take_identified`] has a new result.
     has_new_members: bool,
@@ -97,8 +100,10 @@ fn family(address: SocketAddr) -> usize {
 }
 
 impl Seeds {
-    pub(super) fn expect_lookup(&mut self, is_expected: bool) {
-        self.is_pending = is_expected;
+    pub(super) fn configure(&mut self, config: &Config) {
+        self.is_pending = config.has_seeds;
+        self.accepts_vacant_name =
+            config.bootstrap_expect == 1 || mutant("name without an address has answered");
     }
 
     /// Replaces the configured seeds.
@@ -278,7 +283,7 @@ impl Seeds {
     pub(super) fn evidence(&self) -> SeedEvidence {
         SeedEvidence {
             is_pending: self.is_pending,
-            is_unresolved: !self.is_resolved(),
+            is_unresolved: self.awaits_lookup(),
             has_missing: self.has_missing(),
             are_silent: !self.are_all_found() && self.consulted().next().is_none(),
             are_searching: self.clearance() < FULL_CLEARANCE,
@@ -287,6 +292,11 @@ impl Seeds {
 
     pub(super) fn is_resolved(&self) -> bool {
         !self.is_pending && !self.has_failed
+    }
+
+    /// Returns whether a lookup may yet lead to a seed that has to answer.
+    pub(super) fn awaits_lookup(&self) -> bool {
+        !self.is_resolved() || (self.has_vacant_name && !self.accepts_vacant_name)
     }
 
     pub(super) fn has_vacant_name(&self) -> bool {

@@ -66,8 +66,8 @@ pub enum Wait {
     /// seconds.
     #[error("it has just started, and listens for members that know it")]
     Listening,
-    /// The lookup of a seed has failed or is still running. Repair name resolution, or restart the
-    /// node without that seed.
+    /// The lookup of a seed is still running, has failed, or has found no address. Repair name
+    /// resolution, or restart the node without that seed.
     #[error("a seed has not been resolved")]
     Lookup,
     /// A seed has not answered. Start it, or restart the node without that seed. If no cluster is

@@ -7,7 +7,7 @@
 
 use super::{Cx, Protocols};
 use crate::participants::{Capability, Participants};
-use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol};
+use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol, Time};
 use bruit_state::{self as state, REVISION_KEY, REVISION_MARKER_KEY};
 use bruit_wire::REVISION;
 use std::collections::BTreeSet;
@@ -16,11 +16,14 @@ use std::collections::BTreeSet;
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
 pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
+/// The key under which it announces that its store has a disk.
+pub(crate) const DISK_KEY: &str = "bruit.disk";
 
 /// The wire revision of 0.7.0, the oldest release that can share a cluster with this one.
 const OLDEST_REVISION: u8 = 7;
 
-const KEYS: [&str; 5] = [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, REVISION_KEY, REVISION_MARKER_KEY];
+const KEYS: [&str; 6] =
+    [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, DISK_KEY, REVISION_KEY, REVISION_MARKER_KEY];
 
 /// A protocol whose peers are the members that announce it.
 #[derive(Clone, Copy)]
@@ -50,6 +53,10 @@ impl Protocols {
             .into_iter()
             .filter_map(|protocol| self.participants(protocol).capability().cloned())
             .collect();
+        if self.kv().is_some_and(|kv| kv.has_disk()) {
+            // Ahead of the store, so that no peer takes this node for a replica without a disk.
+            capabilities.insert(0, (DISK_KEY, "1".into()));
+        }
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol. A node
             // without one uses an unlisted key, so that its state shows only the application's
@@ -93,8 +100,34 @@ impl Protocols {
         };
         self.invalidate_outlook();
         self.update_arrival(peer, cx.now);
+        self.update_disk(peer, matches!(event, state::Event::Removed(_)));
         self.update_participation(cx, peer);
         self.update_outdated(peer);
+    }
+
+    /// Tells the store whether a member has a disk. One that has restarted keeps it until the new
+    /// process has announced the store without one.
+    fn update_disk(&mut self, peer: PeerId, is_removed: bool) {
+        let Some(state) = self.state().filter(|_| peer != self.swim.me().id()) else { return };
+        let announces = |key| state.get(peer, key).is_some_and(|held| &*held.value == "1");
+        let has_disk = announces(DISK_KEY);
+        if (has_disk || is_removed || announces(KV_KEY) || self.knows_capabilities(peer))
+            && let Some(kv) = self.kv.get_mut()
+        {
+            kv.set_has_disk(peer, has_disk);
+        }
+    }
+
+    /// Tells the store which members are listed as dead or left, if its next write depends on that.
+    pub(super) fn list_stopped_members(&mut self, now: Time) {
+        if !self.kv().is_some_and(|kv| kv.needs_stopped_members(now)) {
+            return;
+        }
+        let left = self.left_members().into_iter().map(|name| PeerId::named(&name));
+        let stopped = self.swim.missing_members().map(|member| member.id()).chain(left).collect();
+        if let Some(kv) = self.kv.get_mut() {
+            kv.set_stopped_members(now, &stopped);
+        }
     }
 
     /// Adds a member to the protocols that it runs, and removes it from the others.

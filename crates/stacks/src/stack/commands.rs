@@ -57,6 +57,7 @@ impl Stack {
         cx: Cx<'_, '_>,
         f: impl FnOnce(&mut Kv, &mut Context<'_, Kv>) -> T,
     ) -> Option<T> {
+        self.protocols.list_stopped_members(cx.now);
         self.command(cx, |protocols, cx| protocols.call_kv(cx, f))
     }
 

@@ -2,8 +2,8 @@
 
 use crate::cluster::world::{self, Hosts, until};
 use crate::cluster::{MS, SECOND};
-use bruit_proto::Duration;
-use bruit_sim::{PathFault, World};
+use bruit_proto::{Duration, plant};
+use bruit_sim::{PathFault, World, name};
 use bruit_stacks::Stack;
 use bruit_stacks::kv::{self, Ack, Mutation, SyncState};
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
@@ -82,6 +82,57 @@ fn a_writer_with_a_disk_counts_only_disks() {
     assert_eq!(cluster.put(0, 2).0, (2, 0, true));
     assert_eq!(cluster.put(0, 3).0, (2, 0, false));
     assert_eq!(cluster.put(3, 4).0, (2, 2, true));
+}
+
+#[test]
+fn a_writer_without_a_disk_needs_the_listed_disks_until_they_are_pruned() {
+    let mut cluster = Cluster::new(5, 2, 1);
+    for nodes in [1, 2, 3] {
+        let ((disks, memories, is_done), _) = cluster.put(4, nodes);
+        assert!(is_done && disks >= nodes.min(2) && disks + memories >= nodes, "{nodes}");
+    }
+    cluster.world.kill(0);
+    assert!(cluster.leave(1, false).0);
+    cluster.world.run(30 * SECOND);
+    cluster.world.stop(1);
+    assert_eq!(cluster.put(4, 2).0, (0, 3, false));
+    plant("memory counts while disks are down");
+    assert!(cluster.put(4, 2).0.2);
+    plant("");
+
+    for (pruned, is_done) in [(0, false), (1, true)] {
+        cluster.world.command(2, |stack, cx| stack.force_leave(cx, &name(pruned), true)).unwrap();
+        cluster.world.run(5 * SECOND);
+        assert_eq!(cluster.put(4, 2).0.2, is_done);
+    }
+}
+
+#[test]
+fn a_disk_that_stopped_hours_ago_still_counts_after_a_rolling_restart() {
+    for (mutant, has_left) in [("", false), ("", true), ("joiner forgets stopped disks", false)] {
+        plant(mutant);
+        let mut cluster = Cluster::new(3, 1, 1);
+        assert!(cluster.put(2, 2).0.2 && (!has_left || cluster.leave(0, false).0));
+        cluster.world.run(SECOND);
+        cluster.world.kill(0);
+        cluster.world.run(7_200 * SECOND);
+        for (restarted, seed) in [(1, 2), (2, 1)] {
+            cluster.world.stop(restarted);
+            cluster.world.wipe(restarted);
+            world::start_all(&mut cluster.world, restarted..restarted + 1, seed);
+            cluster.world.run(10 * SECOND);
+        }
+        assert_eq!(cluster.put(2, 2).0.2, !mutant.is_empty(), "left: {has_left}");
+        cluster.world.command(1, |stack, cx| stack.force_leave(cx, &name(0), true)).unwrap();
+        cluster.world.run(5 * SECOND);
+        assert!(cluster.put(2, 2).0.2, "left: {has_left}");
+    }
+}
+
+#[test]
+fn a_writer_without_a_disk_asks_the_few_disks_of_a_large_cluster_at_once() {
+    let (copies, took) = Cluster::new(60, 3, 2).put(59, 3);
+    assert!(copies.0 == 3 && copies.2 && took < 150 * MS, "{copies:?} after {took:?}");
 }
 
 #[test]

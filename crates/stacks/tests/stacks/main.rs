@@ -1,8 +1,10 @@
 //! Integration tests of `bruit-stacks`.
 
+mod absence;
 mod agent_world;
 mod arrival;
 mod blocked_udp;
+mod broken_contact;
 mod carrier;
 mod cluster;
 mod cold_start;

@@ -286,6 +286,22 @@ fn busy_cluster_with_loss_suspends_and_crashes_stays_healthy() {
     }
 }
 
+/// The key `hot` keeps a range from ever matching, and each crash makes streams fail.
+#[test]
+fn large_busy_cluster_stays_healthy_beside_a_crashing_member() {
+    let mut world = cluster(effort::sample_or(12, 30), 1, Setup::Default);
+    world.set_links(bruit_sim::Links { floor_us: 200_000, ..lossy_udp(0) });
+    for second in 0..150 {
+        match second % 20 {
+            5 => world.kill(4),
+            8 => start(&mut world, 4),
+            _ => {}
+        }
+        busy_second(&mut world);
+        assert_healthy(&mut world);
+    }
+}
+
 #[test]
 fn refusals_by_a_busy_peer_under_steady_events_are_not_a_stall() {
     let mut world = cluster(2, 1, Setup::Default);

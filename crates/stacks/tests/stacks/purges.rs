@@ -3,6 +3,7 @@
 use crate::agent_world::{cluster, delete, finds, is_ready, kv, put};
 use crate::cluster::world::{self, Hosts, until};
 use crate::cluster::{MS, SECOND};
+use bruit_proto::{Duration, plant};
 use bruit_sim::{World, id, name};
 use bruit_stacks::Stack;
 use bruit_stacks::history::Operation;
@@ -92,12 +93,27 @@ fn force_leave_during_a_purge_keeps_a_key_deleted() {
     }));
 }
 
-/// The nodes that [`with_resumed_machines`] freezes.
+/// The nodes that [`with_resumed_machines`] suspends.
 const STALE: [u32; 2] = [2, 3];
 
-/// Returns four nodes. The [`STALE`] ones were frozen while the others deleted and purged the key
-/// `deleted`, and their monotonic clocks have missed two hours of that time.
+/// Returns four nodes. The [`STALE`] ones were suspended for a minute, in which the others' wall clocks
+/// skipped two hours, and the key `deleted` was purged. They are therefore still protected.
 fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<Stack> {
+    let mut world = with_suspended_machines(bootstrap, 30 * SECOND);
+    for i in STALE {
+        world.wake(i);
+        if restarts_agents {
+            world.stop(i);
+            start(&mut world, i);
+        }
+    }
+    world.run(60 * SECOND);
+    put(&mut world, 0, "new", None);
+    world
+}
+
+/// Returns those nodes before they resume. The others have run for `span` without them.
+fn with_suspended_machines(bootstrap: Bootstrap, span: Duration) -> World<Stack> {
     let mut world = Hosts::encrypted(5, 1).build(move |process| {
         let mut config = lifecycle::Config::default();
         config.has_seeds = process.index != 0;
@@ -119,20 +135,11 @@ fn with_resumed_machines(bootstrap: Bootstrap, restarts_agents: bool) -> World<S
     for i in STALE {
         world.suspend(i);
     }
-    world.run(30 * SECOND);
+    world.run(span);
     delete(&mut world, 0, "deleted");
     skip_two_hours(&mut world);
     start_purge(&mut world, true);
     finish_purge(&mut world);
-    for i in STALE {
-        world.wake(i);
-        if restarts_agents {
-            world.stop(i);
-            start(&mut world, i);
-        }
-    }
-    world.run(60 * SECOND);
-    put(&mut world, 0, "new", None);
     world
 }
 
@@ -196,9 +203,20 @@ fn assert_serve(world: &mut World<Stack>, nodes: &[u32], keys: &[&str]) {
     }
 }
 
-/// This is the exception to the guarantee on deletes, and its remedy.
 #[test]
-fn resumed_machines_stay_ready_with_a_deleted_key_unless_their_agents_restart() {
+fn frozen_machines_follow_the_purge_that_they_have_missed() {
+    for (mutant, keys) in [("", &[][..]), ("freeze is ignored", &["deleted"])] {
+        plant(mutant);
+        let mut world = with_suspended_machines(Bootstrap::Manual, 600 * SECOND);
+        for i in STALE {
+            world.thaw(i);
+        }
+        assert_serve(&mut world, &STALE, keys);
+    }
+}
+
+#[test]
+fn protected_machines_stay_ready_with_a_deleted_key_unless_their_agents_restart() {
     assert_serve(&mut with_resumed_machines(Bootstrap::Manual, true), &STALE, &["new"]);
     assert_serve(&mut with_resumed_machines(Bootstrap::Manual, false), &STALE, &["deleted"]);
 }
@@ -270,13 +288,27 @@ fn stopping_the_current_side_does_not_end_the_wait() {
 }
 
 #[test]
-fn an_agent_that_sees_only_one_side_copies_it() {
+fn neither_a_restart_nor_a_new_agent_picks_the_side_that_still_runs() {
     let mut world = with_waiting_agent();
-    for i in STALE {
-        terminate(&mut world, i);
+    terminate(&mut world, 0);
+    for i in [1, 2, 3] {
+        world.kill(i);
     }
-    world.run(30 * SECOND);
-    start(&mut world, 4);
-    assert_serve(&mut world, &[4], &["new"]);
+    for i in [1, 2, 3] {
+        world.start(i);
+    }
+    world::start(&mut world, 4);
     assert_waits(&mut world, 1);
+    assert_waits(&mut world, 4);
+    assert_eq!(kv(&world, 2).diverged_members(), [id(0)]);
+    force_leave(&mut world, 3, 0);
+    assert_serve(&mut world, &[1, 2, 3, 4], &["deleted"]);
+}
+
+#[test]
+fn mutant_that_forgets_a_stopped_side_gives_a_copy() {
+    let mut world = with_waiting_agent();
+    plant("divergence is not stored");
+    terminate(&mut world, 0);
+    assert_serve(&mut world, &[1], &["deleted"]);
 }

@@ -52,12 +52,11 @@ fn suspended_node_revives_no_expired_or_deleted_key() {
 }
 
 #[test]
-fn mutant_that_ignores_a_suspend_revives_a_deleted_key() {
+fn mutant_that_ignores_a_suspend_serves_an_expired_key() {
     plant("suspend is not downtime");
-    let mut world = after_long_suspend();
+    let world = after_long_suspend();
     plant("");
-    world.run(45 * SECOND);
-    assert!(minutes_left(&world, 0, "revoked").is_some());
+    assert!(minutes_left(&world, LAPTOP, "expired").is_some());
 }
 
 /// The length of a suspend comes from the hardware clock, which may be wrong.

@@ -150,6 +150,8 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
             "reason",
             sanitize(reason.split_once(": ").map_or(reason, |(_, reason)| reason))
         );
+    } else if let Some(cause) = &status.stale {
+        println!("{:<12} {}", "stale", sanitize(cause));
     }
     println!(
         "{:<12} {}",

@@ -15,7 +15,7 @@ impl From<InvalidAddress> for Invalid {
 }
 
 /// Parses a host as an IP address. Returns `None` for a host name.
-pub(super) fn ip(host: &str) -> Option<IpAddr> {
+pub(crate) fn ip(host: &str) -> Option<IpAddr> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     bare.split('%').next()?.parse().ok()
 }

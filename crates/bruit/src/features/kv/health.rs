@@ -11,8 +11,8 @@ pub struct Verdicts {
     pub kv_synced: bool,
     /// The store uses less than 90 % of its limit.
     pub space: bool,
-    /// No member has another database or is too old to follow a purge, and the replica holds no
-    /// writes that a merge or purge has discarded.
+    /// No member has another database, has diverged or is too old to follow a purge, and the replica
+    /// holds no writes that a merge or purge has discarded.
     pub no_split_brain: bool,
 }
 
@@ -24,6 +24,7 @@ impl Verdicts {
             kv_synced: kv.sync_status(now).ready,
             space: has_space(kv.table().bytes(), kv.max()),
             no_split_brain: kv.conflicting_peers().next().is_none()
+                && kv.diverged_members().is_empty()
                 && kv.outdated_peers().next().is_none()
                 && kv.lost().len() == 0,
         })

@@ -34,7 +34,7 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     );
     page.gauge(
         "kv_lag_entries",
-        "Estimated entries that this replica was missing in its last anti-entropy round.",
+        "Estimated entries that this replica lacks, from its largest difference from a peer.",
         sync.lag,
     );
     let now = Duration::from_millis(node.handle().platform().wall_clock().0);

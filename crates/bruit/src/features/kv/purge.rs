@@ -107,7 +107,7 @@ pub struct Tombstones {
     /// until they are upgraded.
     pub outdated_peers: Vec<PeerId>,
     /// The members with a part of this database that was purged without this one, or the other way
-    /// round. Both parts keep serving until you [merge](Database::merge) them, or empty one.
+    /// round, including stopped ones. Both parts keep serving until you [merge](Database::merge) them, or empty one.
     pub diverged_peers: Vec<PeerId>,
 }
 
@@ -122,7 +122,7 @@ impl Tombstones {
             generation: generation.id(),
             following: kv.is_following(),
             outdated_peers: kv.outdated_peers().collect(),
-            diverged_peers: kv.diverged_peers().collect(),
+            diverged_peers: kv.diverged_members(),
         }
     }
 }

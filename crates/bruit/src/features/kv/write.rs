@@ -163,7 +163,8 @@ impl Write {
     }
 
     /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
-    /// A node with a data directory counts only the nodes that have one.
+    /// A node with a data directory counts only the nodes that have one. Any other also counts
+    /// memory, but needs as many disks as the members have, including dead and left ones.
     pub fn wait_for_acks(mut self, nodes: u32, within: Duration) -> Write {
         self.ack = Some(Ack { nodes, within });
         self

@@ -153,10 +153,10 @@ fn stuck_peers_leave_streams_for_the_others() {
         for peer in (2..=5).map(PeerId) {
             node.transfers_mut().watch(StreamId(u64::MAX), peer);
             node.transfers_mut().on_closed(StreamId(u64::MAX), CloseReason::Late);
-            node.begin_on_stream(cx, peer);
+            node.pull(cx, peer);
         }
         assert_eq!(node.counters().opened, 2);
-        node.begin_on_stream(cx, PeerId(6));
+        node.pull(cx, PeerId(6));
         assert_eq!(node.counters().opened, 3);
     });
 }
@@ -178,9 +178,9 @@ fn stream_without_progress_is_not_announced_as_arriving_data() {
 }
 
 #[test]
-fn exchange_on_a_stream_is_a_repair_unless_a_side_is_busy() {
+fn pull_is_complete_unless_the_node_that_fetches_is_busy() {
     for (busy_site, missing) in
-        [(None, 3), (None, 300), (Some(1), 3), (Some(1), 300), (Some(2), 300)]
+        [(None, 0), (None, 3), (None, 300), (Some(1), 3), (Some(1), 300), (Some(2), 300)]
     {
         let mut net = texts(2, &Config { every: 100_000 * SECOND, ..config_for(Compare::Sketch) });
         for (site, count) in [(1, 1_000), (2, 1_000 + missing)] {
@@ -191,17 +191,17 @@ fn exchange_on_a_stream_is_a_repair_unless_a_side_is_busy() {
                 }
             });
         }
-        net.turn(1, |node, cx| node.begin_on_stream(cx, PeerId(2)));
+        net.turn(1, |node, cx| node.pull(cx, PeerId(2)));
         let stream = StreamId(1);
         let mut repaired = None;
         for _ in 0..100_000 {
             if !net.site(1).has_stream(stream) {
                 break;
             }
-            repaired = net.site(1).repaired(stream, CloseReason::Done);
+            repaired = net.site(1).pulled_from(stream, CloseReason::Done);
             net.run(Duration::from_micros(50));
         }
-        assert_eq!(repaired.is_some(), busy_site.is_none(), "{busy_site:?}, {missing}");
+        assert_eq!(repaired.is_some(), busy_site != Some(1), "{busy_site:?}, {missing}");
         assert_eq!(repaired.is_some(), net.site(1).ledger().len() == net.site(2).ledger().len());
     }
 }

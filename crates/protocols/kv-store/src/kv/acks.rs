@@ -69,6 +69,8 @@ pub(super) struct PendingWrite {
     durability: Durability,
     /// The number of copies to wait for, including the local one.
     wanted: u32,
+    /// How many of them must be on the disks of peers, because this node has none.
+    wanted_disks: u32,
     /// The versions of each request.
     requests: Vec<Vec<KeyVersion>>,
     /// The requests that each peer has answered.
@@ -97,6 +99,7 @@ impl PendingWrite {
             is_persisted: false,
             durability: Durability::default(),
             wanted: ack.nodes,
+            wanted_disks: 0,
             requests,
             answered: BTreeMap::new(),
             has_asked: false,
@@ -107,14 +110,19 @@ impl PendingWrite {
         }
     }
 
+    pub(super) fn with_disks(self, wanted_disks: u32) -> PendingWrite {
+        PendingWrite { wanted_disks, ..self }
+    }
+
     fn is_done(&self) -> bool {
-        self.is_persisted && self.durability.nodes() >= self.wanted
+        self.is_persisted && self.missing_acks() == 0
     }
 
     /// Returns the number of peers that must still acknowledge the write.
     fn missing_acks(&self) -> u32 {
         let awaited_locally = if self.is_persisted { 0 } else { 1 };
-        self.wanted.saturating_sub(self.durability.nodes() + awaited_locally)
+        let copies = self.wanted.saturating_sub(self.durability.nodes() + awaited_locally);
+        copies.max(self.wanted_disks.saturating_sub(self.durability.disks))
     }
 
     fn next_timeout(&self) -> Time {
@@ -396,6 +404,7 @@ impl Kv {
     pub fn cancel_acks(&mut self, cx: &mut Context<'_, Self>, id: u32) {
         if let Some(write) = self.acks.writes.iter_mut().find(|write| write.id == id) {
             write.wanted = 1;
+            write.wanted_disks = 0;
             self.flush(cx);
         }
     }

@@ -17,6 +17,11 @@ impl Kv {
         self.replicas.readable().next().is_none() && self.replicas.knows_all_members()
     }
 
+    /// Returns the peers whose data a replica that is catching up has yet to match or fetch.
+    pub fn unmatched_peers(&self) -> Vec<PeerId> {
+        self.catch_up.unmatched().filter(|peer| self.replicas.is_readable(*peer)).collect()
+    }
+
     pub(super) fn catch_up_evidence<'a>(
         &self,
         cx: Cx<'_, '_>,
@@ -56,7 +61,7 @@ impl Kv {
         }
         let evidence = self.catch_up_evidence(cx, &self.replicas, self.repair.transfers());
         if self.catch_up.is_complete(&evidence) {
-            self.comparisons.on_success(cx.now);
+            self.comparisons.on_caught_up(cx.now);
             self.apply(cx, Input::CaughtUp);
             return None;
         }
@@ -79,7 +84,7 @@ impl Kv {
             }
         }
         for peer in unrepaired {
-            self.in_repair(cx, |repair, cx| repair.begin_on_stream(cx, peer));
+            self.in_repair(cx, |repair, cx| repair.pull(cx, peer));
         }
         Some(self.catch_up.next_probe())
     }
@@ -116,7 +121,7 @@ impl Kv {
             self.catch_up_with(cx, peer);
         }
         self.on_handover_match(cx, peer, matching);
-        self.note_probe_reply(cx, peer, matching);
+        self.note_probe_reply(cx.now, peer, matching);
         if self.protection.on_reply(cx.now, peer) {
             self.saver.on_compared(cx.wall);
         }

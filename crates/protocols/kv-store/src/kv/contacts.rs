@@ -125,6 +125,7 @@ impl Kv {
     }
 
     pub(super) fn on_peer_up(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+        self.absences.on_peer_up(cx.now, peer);
         self.discovery.reset_backoff();
         self.copier.on_peer_up(&self.evidence(cx), peer);
         if self.is_large_cluster(cx) {
@@ -138,6 +139,8 @@ impl Kv {
     pub(super) fn on_peer_gone(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.replicas.remove(peer);
         self.disks.forget(peer);
+        self.absences.on_peer_lost(cx.now, peer);
+        self.comparisons.forget(peer);
         self.generations.remove(&peer);
         self.review_sides(cx);
         self.follower.request_review();
@@ -189,7 +192,7 @@ impl Kv {
         match message {
             Message::Repair(check) if compare::is_matching_check(self.table(), &check) => {
                 if self.state().is_readable() {
-                    self.comparisons.on_success(cx.now);
+                    self.comparisons.on_match(cx.now, peer);
                     self.saver.set_unreplicated_writes(false);
                 }
                 self.in_repair(cx, |repair, cx| repair.on_message(cx, from, check));
@@ -262,7 +265,7 @@ impl Kv {
         };
         is_undecided
             || self.awaits_admission()
-            || self.is_between_sides()
+            || self.is_between_sides
             || self.is_handover_stalled(ESCALATION_DELAY)
             || self.conflicting_peers().next().is_some()
     }

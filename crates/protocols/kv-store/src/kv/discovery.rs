@@ -262,7 +262,7 @@ impl Kv {
     pub(super) fn send_handshake(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
         self.contacts.add(peer);
         self.tunnels.expect_answer(peer, cx.now);
-        self.tunnels.send(cx, peer, self.handshake_request(cx, peer));
+        self.send_after_report(cx, peer, self.handshake_request(cx, peer));
     }
 
     /// Handles a peer's handshake, and returns the answer if there is one.
@@ -273,10 +273,7 @@ impl Kv {
         theirs: &Origin,
         is_request: bool,
     ) -> Option<Message> {
-        if self.leaves_side_to_operator() {
-            self.sides.on_handshake(peer, theirs, self.generations.get(&peer));
-            self.review_sides(cx);
-        }
+        self.review_sides(cx);
         let claim = theirs.claim();
         if is_request && claim == Claim::Database && self.state() == SyncState::Discovering {
             // Only a reply takes this node's start time into account.
@@ -285,6 +282,7 @@ impl Kv {
         }
         self.contacts.add(peer);
         self.classify(cx, peer, theirs, claim);
+        self.review_rival(peer, theirs);
         self.advance_admission();
         if !theirs.whole
             && theirs.id == self.discovery.origin.id
@@ -319,7 +317,7 @@ impl Kv {
             Claim::NoDatabase { is_declining: false, data_exists: false, .. } => Role::New,
             Claim::NoDatabase { .. } => Role::Unsettled,
             // Without a replica, the node neither copies a side nor relays writes between them.
-            Claim::Database if self.sides.is_waiting() => Role::Unsettled,
+            Claim::Database if self.is_between_sides => Role::Unsettled,
             Claim::Database if is_new && is_foreign => Role::Unsettled,
             Claim::Database if is_new && (theirs.filled || (theirs.whole && !is_discovering)) => {
                 self.adopt_database(cx, theirs, false)
@@ -494,7 +492,7 @@ impl Kv {
             } else if self.contacts.contains(peer) {
                 let origin = self.advertised_origin(cx.now, peer);
                 let is_request = announcement == Announcement::Change;
-                self.tunnels.send(cx, peer, self.handshake(cx, peer, origin, is_request));
+                self.send_after_report(cx, peer, self.handshake(cx, peer, origin, is_request));
             }
         }
     }

@@ -1,24 +1,37 @@
 //! Finds the replicas that have a disk.
 //!
 //! A node with a disk counts only disks, for [acknowledgements](super::acks) and for its
-//! [handover](super::handover). Each acknowledgement says whether its sender has one. Once a node
-//! has met a replica without a disk, it asks the others in large batches, because three servers
-//! among a thousand workers would otherwise not be found in time.
+//! [handover](super::handover). A node without one needs acknowledgements from the members that have
+//! announced a disk, even if they have stopped. A joiner does not get the announcements of members
+//! that stopped long ago, so its peers report those.
+//!
+//! 0.8.0 announces none, but each acknowledgement says whether its sender has one. Once a node with
+//! a disk has met a replica without one, it therefore asks the others in large batches, because
+//! three servers among a thousand workers would otherwise not be found in time.
 
 use super::{Cx, Kv};
 use crate::message::Message;
 use crate::replicas::choose;
-use bruit_proto::{Duration, PeerId, Time};
-use std::collections::BTreeSet;
+use bruit_proto::{Duration, PeerId, Time, mutant};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of replicas that are asked at once, and the minimum time between two batches. A
 /// thousand are asked within half a second, with one small packet each.
 const BATCH_SIZE: usize = 256;
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of stopped members with a disk that a node reports, and keeps from reports.
+const MAX_REPORTED: usize = 32;
+/// The minimum time between two searches for the reported members, which read the whole history.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The live replicas whose last acknowledgement came from a disk, and from memory.
 #[derive(Debug, Default)]
 pub(super) struct Disks {
+    /// The members that have announced a disk, whether or not they are live.
+    announced: BTreeSet<PeerId>,
+    /// The members that have one according to a peer, and whether they are still listed.
+    reported: BTreeMap<PeerId, bool>,
+    next_review: Time,
+    /// The live replicas whose last acknowledgement came from a disk, and from memory.
     with_disk: BTreeSet<PeerId>,
     without_disk: BTreeSet<PeerId>,
     next_batch: Time,
@@ -45,6 +58,75 @@ impl Disks {
 }
 
 impl Kv {
+    /// Returns `true` if this replica has a disk.
+    pub fn has_disk(&self) -> bool {
+        self.config.disk
+    }
+
+    /// Sets whether another member runs the store with a disk. That holds until it is pruned or
+    /// forgotten.
+    pub fn set_has_disk(&mut self, member: PeerId, has_disk: bool) {
+        self.disks.reported.remove(&member);
+        if has_disk {
+            self.disks.announced.insert(member);
+        } else {
+            self.disks.announced.remove(&member);
+        }
+    }
+
+    /// Returns the other members that [have a disk](Kv::set_has_disk).
+    pub fn members_with_disk(&self) -> impl Iterator<Item = PeerId> {
+        let listed = self.disks.reported.iter().filter(|(_, is_listed)| **is_listed);
+        self.disks.announced.iter().chain(listed.map(|(member, _)| member)).copied()
+    }
+
+    /// Returns `true` if [`set_stopped_members`](Kv::set_stopped_members) should precede a write.
+    pub fn needs_stopped_members(&self, now: Time) -> bool {
+        !self.disks.reported.is_empty() && now >= self.disks.next_review
+    }
+
+    /// Sets which members are listed as dead or left. A peer's report of a disk counts only for those.
+    pub fn set_stopped_members(&mut self, now: Time, stopped: &BTreeSet<PeerId>) {
+        self.disks.next_review = now + REVIEW_INTERVAL;
+        for (member, is_listed) in &mut self.disks.reported {
+            *is_listed = stopped.contains(member);
+        }
+    }
+
+    /// Returns the message that tells a peer without a replica of the stopped members with a disk.
+    pub(super) fn stopped_disks_report(&self, cx: Cx<'_, '_>, peer: PeerId) -> Option<Message> {
+        let Disks { announced, reported, .. } = &self.disks;
+        if self.config.disk
+            || self.replicas.is_readable(peer)
+            || mutant("joiner forgets stopped disks")
+        {
+            return None;
+        }
+        let stopped =
+            announced.iter().chain(reported.keys()).filter(|it| !cx.peers.is_member(**it));
+        let members: Vec<PeerId> = stopped.copied().take(MAX_REPORTED).collect();
+        (!members.is_empty()).then_some(Message::StoppedDisks { members })
+    }
+
+    pub(super) fn on_stopped_disks(&mut self, now: Time, members: &[PeerId]) {
+        let Disks { announced, reported, next_review, .. } = &mut self.disks;
+        for member in members.iter().filter(|it| !self.config.disk && !announced.contains(it)) {
+            if reported.len() < MAX_REPORTED {
+                reported.entry(*member).or_default();
+            }
+        }
+        *next_review = now;
+    }
+
+    /// Returns how many of `nodes` acknowledgements must come from the disks of other members, in
+    /// place of the local one.
+    pub fn disks_needed(&self, nodes: u32) -> u32 {
+        if self.config.disk || mutant("memory counts while disks are down") {
+            return 0;
+        }
+        self.members_with_disk().take(nodes as usize).count() as u32
+    }
+
     /// Returns `true` if this node has a disk, and knows of a replica that has none.
     fn must_find_disks(&self) -> bool {
         self.config.disk && !self.disks.without_disk.is_empty()
@@ -52,10 +134,12 @@ impl Kv {
 
     /// Returns those of the `peers` that this node should ask before the others.
     pub(super) fn preferred_disks(&self, peers: &[PeerId]) -> Vec<PeerId> {
-        if !self.must_find_disks() {
+        let Disks { announced, with_disk, .. } = &self.disks;
+        if !self.must_find_disks() && (self.config.disk || announced.is_empty()) {
             return Vec::new();
         }
-        peers.iter().copied().filter(|peer| self.disks.with_disk.contains(peer)).collect()
+        let has_disk = |peer: &PeerId| with_disk.contains(peer) || announced.contains(peer);
+        peers.iter().copied().filter(has_disk).collect()
     }
 
     /// Sends a barrier to a batch of the replicas that have not answered one yet.

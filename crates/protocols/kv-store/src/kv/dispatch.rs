@@ -11,7 +11,7 @@ use crate::peer_generations::GenerationProgress;
 use crate::replicas::Role;
 use crate::sync::SyncState;
 use crate::tunnels::TUNNEL_PATH;
-use bruit_proto::{Origin, PeerId, Protocol};
+use bruit_proto::{Duration, Origin, PeerId, Protocol};
 
 /// Why a peer has sent an anti-entropy message.
 #[derive(Clone, Copy, PartialEq)]
@@ -99,6 +99,10 @@ impl Kv {
                 self.on_lifetime(cx.now, answer);
             }
             (Message::Verifying, Some(peer)) => self.expiry.on_peer_verifying(peer),
+            (Message::Absence { millis }, Some(peer)) if cx.peers.is_member(peer) => {
+                self.absences.on_report(cx.now, peer, Duration::from_millis(millis))
+            }
+            (Message::StoppedDisks { members }, Some(_)) => self.on_stopped_disks(cx.now, &members),
             (Message::Survey { id, horizon }, Some(peer)) => self.on_survey(cx, peer, id, horizon),
             (Message::Report(report), Some(peer)) => {
                 if let Some(purger) = &mut self.purger {
@@ -174,18 +178,26 @@ impl Kv {
             }
             return;
         };
+        if self.postpones_handshake(cx, peer, origin) {
+            return;
+        }
+        let absence = self.absence_report(peer);
         let answer = if self.note_generation(cx, peer, origin, progress) {
             self.on_handshake(cx, peer, origin, is_request)
         } else {
             Some(self.handshake_request(cx, peer))
         };
+        let reports = answer.is_some().then(|| [absence, self.stopped_disks_report(cx, peer)]);
         // The answer takes the way of the request, so that an answer by datagram proves both
         // directions.
-        match answer {
-            Some(answer) if from.path == TUNNEL_PATH => self.tunnels.send(cx, peer, answer),
-            Some(answer) => cx.send(peer, answer),
-            None => {}
+        for message in reports.into_iter().flatten().flatten().chain(answer) {
+            if from.path == TUNNEL_PATH {
+                self.tunnels.send(cx, peer, message);
+            } else {
+                cx.send(peer, message);
+            }
         }
+        self.absences.on_handshake(peer);
         if self.replicas.role(peer).is_some() {
             self.release(cx, peer);
         }
@@ -237,7 +249,9 @@ impl Kv {
             self.answer_probe(cx, peer);
             return;
         }
-        if readable.is_some() && self.comparisons.observe(self.repair.ledger(), &message, cx.now) {
+        if let Some(peer) = readable
+            && self.comparisons.observe(cx.now, self.repair.ledger(), peer, &message)
+        {
             self.saver.set_unreplicated_writes(false);
         }
         match (self.copier.allowance(&self.evidence(cx), from, &message), peer) {
@@ -250,7 +264,7 @@ impl Kv {
             _ => self.repair.set_busy(true),
         }
         if let Some(peer) = readable {
-            self.note_checksum(cx.now, peer, &message);
+            self.note_comparison(cx.now, peer, &message);
         }
         match &message {
             Repair::TransferRequest { .. }
@@ -284,8 +298,5 @@ impl Kv {
         self.table_mut().set_receiving_copy(is_copy);
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
         self.table_mut().set_receiving_copy(false);
-        if let Some(peer) = readable {
-            self.note_findings(cx.now, peer);
-        }
     }
 }

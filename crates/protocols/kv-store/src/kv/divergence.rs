@@ -7,10 +7,13 @@ use crate::compare;
 use crate::divergence::{Evidence, Review};
 use crate::generation::{MAX_REFUSALS, Refusal, Source};
 use crate::key_hash::KeyHash;
+use crate::origin::{Claim, Origin};
 use crate::protection::{self, Candidate};
-use crate::sides::{self, Sides};
+use crate::replicas::Role;
+use crate::sides::{self, Rivals};
 use crate::sync::SyncState;
 use bruit_proto::{Context, PeerId, Time, Wall, mutant};
+use std::collections::BTreeMap;
 
 impl Kv {
     /// Returns the [conflicting peers](Kv::conflicting_peers) that have another part of this
@@ -25,39 +28,84 @@ impl Kv {
         })
     }
 
-    /// Returns the complete replicas of each side, while this node
-    /// [waits for the end of their divergence](crate::Awaiting::EndOfDivergence). This includes
-    /// those that have stopped since it met them.
-    pub fn diverged_sides(&self) -> Vec<Vec<PeerId>> {
-        let sides = self.sides.is_waiting().then(|| self.sides.by_generation());
-        sides.unwrap_or_default().into_values().collect()
+    /// Returns the members that this replica has [diverged](Kv::diverged_peers) from, including those
+    /// that have stopped since. It gives no copy of its data while there are any.
+    pub fn diverged_members(&self) -> Vec<PeerId> {
+        self.saver.rivals().members().collect()
     }
 
-    /// Reports that the operator has removed a member, which then no longer counts for its
-    /// [side](Kv::diverged_sides).
+    /// Returns the live, complete replicas of each side, while this node
+    /// [waits for the end of their divergence](crate::Awaiting::EndOfDivergence).
+    pub fn diverged_sides(&self) -> Vec<Vec<PeerId>> {
+        let mut sides = BTreeMap::<_, Vec<_>>::new();
+        for (peer, known) in self.generations.iter().filter(|_| self.is_between_sides) {
+            if known.progress.is_readable {
+                sides.entry(known.source().generation).or_default().push(*peer);
+            }
+        }
+        sides.into_values().collect()
+    }
+
+    /// Reports that the operator has removed a member, which then no longer counts as
+    /// [diverged](Kv::diverged_members).
     pub fn on_member_removed(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        self.sides.remove(peer);
-        self.review_sides(cx);
+        if self.diverged_peers().all(|live| live != peer) {
+            self.change_rivals(|rivals| rivals.remove(peer));
+        }
         self.poll(cx);
     }
 
-    pub(super) fn leaves_side_to_operator(&self) -> bool {
-        !self.state().is_readable() && !mutant("empty agent takes a side")
+    pub(super) fn change_rivals(&mut self, change: impl FnOnce(&mut Rivals)) {
+        let before = self.saver.rivals();
+        let mut rivals = before.clone();
+        change(&mut rivals);
+        if rivals.is_empty() != before.is_empty() {
+            self.discovery.announce();
+        }
+        if rivals != before {
+            self.saver.set_rivals(rivals);
+        }
+    }
+
+    /// Updates the rivals once the handshake of `peer` has given it a role.
+    pub(super) fn review_rival(&mut self, peer: PeerId, theirs: &Origin) {
+        let known = self.generations.get(&peer);
+        let is_complete = known.map_or(theirs.whole, |known| known.progress.is_readable);
+        let generation = known.map_or(0, |known| known.source().generation);
+        let has_left_side = match (theirs.claim(), self.replicas.role(peer)) {
+            (Claim::NoDatabase { is_declining: true, .. }, _) => return,
+            (_, Some(Role::Replica { .. })) => true,
+            _ => !is_complete,
+        };
+        if has_left_side {
+            self.change_rivals(|rivals| rivals.remove(peer));
+        } else if self.state().is_readable() && self.diverged_peers().any(|live| live == peer) {
+            self.change_rivals(|rivals| rivals.add(peer, generation));
+        }
+    }
+
+    /// Returns `true` if this replica belongs to one of several sides.
+    pub(super) fn is_divided(&self) -> bool {
+        let has_rivals = !self.saver.rivals().is_empty() && !mutant("divergence is not stored");
+        (has_rivals && self.state().is_readable()) || self.diverged_peers().next().is_some()
+    }
+
+    /// Returns `true` if `peer` would take a side by copying this replica.
+    pub(super) fn withholds_copy_from(&self, peer: PeerId) -> bool {
+        let is_complete = self.generations.get(&peer).is_some_and(|it| it.progress.is_readable);
+        self.is_divided() && !is_complete && !mutant("empty agent takes a side")
     }
 
     /// Starts or ends the wait for the end of a divergence. Either changes the role of every peer.
     pub(super) fn review_sides(&mut self, cx: Cx<'_, '_>) {
-        let was_waiting = self.sides.is_waiting();
-        if self.leaves_side_to_operator() {
-            self.sides.decide(sides::are_divided(&self.generations));
-        } else {
-            self.sides = Sides::default();
-        }
-        if self.sides.is_waiting() == was_waiting {
+        let must_wait = !self.state().is_readable()
+            && sides::are_divided(&self.generations)
+            && !mutant("empty agent takes a side");
+        if std::mem::replace(&mut self.is_between_sides, must_wait) == must_wait {
             return;
         }
         self.discovery.announce();
-        if self.sides.is_waiting() {
+        if must_wait {
             self.replicas.clear();
             self.abort_transfer();
             if self.follower.source().is_some() {
@@ -132,10 +180,5 @@ impl Kv {
         let heard = self.generations.values().filter(|known| known.received_at >= since).count();
         (self.replicas.knows_all_members() && heard >= self.replicas.len())
             || now >= since + ANNOUNCEMENT_GRACE
-    }
-
-    /// Returns `true` if this node needs a copy, and its peers have diverged.
-    pub(super) fn is_between_sides(&self) -> bool {
-        self.leaves_side_to_operator() && sides::are_divided(&self.generations)
     }
 }

@@ -15,7 +15,8 @@
 //!   locally from those for which it gets no answer.
 //!
 //! Once a replica has caught up while no member was missing, nobody can have collected a tombstone
-//! that it needed. From then on a greater age affects none of its values.
+//! that it needed. From then on a greater age affects none of its values, unless it has been
+//! [frozen](super::absence).
 
 use super::{Cx, Kv};
 use crate::replicas::WITNESSES;
@@ -75,15 +76,21 @@ impl Kv {
         self.table_mut().distrust_deadlines(now);
     }
 
+    /// Returns `true` if a peer has reported an age that is far greater than the local one.
+    pub(super) fn has_missed_time(&self, now: Time, theirs: u64) -> bool {
+        theirs.saturating_sub(self.database_age(now)) > TOLERANCE_MS
+    }
+
     /// Compares the age of the database with the one that a replica has reported.
     pub(super) fn compare_age(&mut self, cx: Cx<'_, '_>, peer: PeerId, theirs: u64) {
         let mine = self.database_age(cx.now);
         let unreported = self.saver.unreported_downtime().min(mine.saturating_sub(theirs));
         self.saver.set_unreported_downtime(unreported);
-        let missed = theirs.saturating_sub(mine);
-        if missed <= TOLERANCE_MS {
-            return;
+        if !self.has_missed_time(cx.now, theirs) {
+            return self.absences.on_same_age(cx.now);
         }
+        let missed = theirs - mine;
+        self.detect_freeze(cx, peer, Duration::from_millis(missed));
         self.downtime.missed += missed;
         self.downtime.deducted_at = None;
         self.table_mut().doubt_inherited(missed);

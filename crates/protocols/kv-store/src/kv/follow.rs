@@ -12,6 +12,7 @@ use crate::meeting::Join;
 use crate::message::{Message, Report};
 use crate::origin::Origin;
 use crate::peer_generations::PeerGeneration;
+use crate::sides::Rivals;
 use crate::sync::Input;
 use crate::table::SCAN_STEP;
 use bruit_data_structures::{Hlc, Ledger, Order, Span};
@@ -79,7 +80,7 @@ impl Kv {
             || (is_wanted
                 && known.origin.id == self.id()
                 && self.replicas.is_readable(peer)
-                && !self.is_between_sides());
+                && !self.is_between_sides);
         is_offered
             && (known.join == Some(Join::Unite) || !refuses(self.saver.refusals(), known.source()))
     }
@@ -340,6 +341,13 @@ impl Kv {
 
     fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool, database: Option<Origin>) {
         let is_partial = has_copied && self.copier.has_overflowed();
+        let own = Part { origin: &self.own_origin(cx.now), generation: self.generation() };
+        let target = self.table().target_generation();
+        let (is_merge, entered) = (target.is_merged_from(own), target.id());
+        self.change_rivals(|rivals| match is_merge {
+            true => *rivals = Rivals::default(),
+            false => rivals.remove_side(entered),
+        });
         self.table_mut().commit_transition();
         self.table_mut().set_partial(is_partial);
         if let Some(origin) = database {

@@ -52,7 +52,7 @@ impl Kv {
         let own = self.generation();
         let known = self.generations.get(&peer);
         known.map_or(!own.is_purged(), |known| known.source().generation == own.id())
-            && !self.is_between_sides()
+            && !self.is_between_sides
     }
 
     /// Returns the readable peers, if all of them have yet to follow this node's generation. Until
@@ -88,7 +88,7 @@ impl Kv {
             stance: Stance {
                 protected_until: self.protection.until(cx.now, self.saver.compared_at()),
                 refusals: self.saver.refusals().to_vec(),
-                is_divided: self.diverged_peers().next().is_some(),
+                is_divided: self.is_divided(),
             },
         };
         Message::Handshake { origin, is_request, progress: Some(Box::new(progress)) }

@@ -1,52 +1,42 @@
-//! Watches whether anti-entropy closes the differences that it finds.
+//! Watches whether repair closes the difference from each peer.
 //!
-//! Checksums always differ under load, so a mismatch counts only until an exchange gets as far as
-//! individual entries. From then on, each replica watches the entries that it lacks.
+//! A difference begins when a peer's checksum differs. It ends when a probe matches or a pull from
+//! that peer finishes, and its age starts again whenever a transfer advances. Which side lacks data
+//! cannot be known over a broken path, so the keys play no part.
 
 use super::{Cx, Kv};
 use crate::compare::{self, Ranges, Repair};
-use crate::message::Message;
-use crate::table::Table;
-use bruit_antientropy::Flow;
-use bruit_data_structures::{Ledger, Order, Recheck, Span, Stall, StallCause, Stalls};
+use bruit_data_structures::{Stall, StallCause, Stalls};
 use bruit_proto::{CloseReason, Duration, PeerId, StreamId, Time, mutant};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
+/// The interval at which each watched peer is probed, and one is pulled from.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// A difference of this age has outlasted the timeout of a peer's stream. The replica then opens
-/// one itself, which either passes a one-way firewall or shows what is wrong with the path.
-const OWN_STREAM_AFTER: Duration = Duration::from_secs(15);
-/// The largest surplus that is searched by datagram. Its lists take about 150 bytes for each entry.
-const MAX_SEARCHED_SURPLUS: u64 = 500;
-/// The interval between such searches, which keeps them below 3 kB/s.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
+/// A difference of this age has outlasted the timeout of a peer's stream. The replica then pulls,
+/// which ends the difference in a busy store, passes a one-way firewall, or shows what is wrong with
+/// the path.
+const PULL_AFTER: Duration = Duration::from_secs(15);
+/// A busy store differs from every peer, so only this many are watched. Each then has its pull
+/// before its difference counts as stalled. As many again are watched if their streams have failed.
+const MAX_WATCHED: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
-    /// The peer's checksum differs, and no entry is known to explain it.
+    /// The peer's checksum differs.
     Checksum(PeerId),
-    /// A peer has a later version of a key than the one with the fingerprint `held`.
-    Entry { key_hash: u64, held: u64 },
     /// The peers are in another generation. Nothing is compared until the later one is copied.
     Generation,
-}
-
-impl Subject {
-    fn entry(table: &Table, key_hash: u64) -> Subject {
-        let held = Ledger::checksum(table, Order::KeyHash, Span::of_key_hash(key_hash)).prints;
-        Subject::Entry { key_hash, held }
-    }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     stalls: Stalls<Subject>,
-    /// The recheck that waits for the reply to a probe.
-    probed: Option<Recheck<Subject>>,
-    /// The readable replicas whose sketch has shown a surplus that may hide entries of their own.
-    behind: BTreeSet<PeerId>,
-    /// The earliest time of the next search for such entries.
-    next_search: Time,
+    /// The ranges that have matched each watched peer since its difference began.
+    matched: BTreeMap<PeerId, Ranges>,
+    next_recheck: Time,
+    last_pulled: PeerId,
+    /// A peer that has just refused a stream. It may be restarting, so it does not wait for its turn.
+    refused_by: Option<PeerId>,
     /// Whether the copy of a later generation was stalled at the last review.
     is_copy_stalled: bool,
 }
@@ -55,60 +45,70 @@ impl Progress {
     pub(super) fn is_copy_stalled(&self) -> bool {
         self.is_copy_stalled
     }
+
+    /// Opens the difference from `peer`, unless `limit` are open. Only probes age it.
+    fn watch(&mut self, now: Time, peer: PeerId, limit: usize) {
+        let subject = Subject::Checksum(peer);
+        if !self.stalls.contains(subject) && self.stalls.ages().count() < limit {
+            self.matched.remove(&peer);
+            self.stalls.observe(now, peer, &[subject]);
+        }
+    }
+
+    fn watched(&self) -> impl Iterator<Item = (PeerId, Duration)> {
+        self.stalls.ages().filter_map(|(subject, age)| match subject {
+            Subject::Checksum(peer) => Some((peer, age)),
+            Subject::Generation => None,
+        })
+    }
+
+    /// Returns the peer whose turn it is to be pulled from.
+    fn next_pull(&mut self) -> Option<PeerId> {
+        let due = self.watched().filter(|(_, age)| *age >= PULL_AFTER).map(|(peer, _)| peer);
+        self.last_pulled = due.min_by_key(|peer| *peer <= self.last_pulled)?;
+        Some(self.last_pulled)
+    }
 }
 
 impl Kv {
     /// Returns the differences from other replicas that repair is failing to close.
     pub fn stall(&self, now: Time) -> Option<Stall> {
         let stalls = &self.progress.stalls;
+        // Unless a stream has failed, a pull has only been postponed for other data.
+        let has_failed = stalls.has_failure() || self.is_over_capacity();
         // Only a follower can tell whether its copy is stalled, or merely long.
         let is_copy_failing = self.follower.is_copying()
-            || stalls.has_failure()
             || self.generations.values().any(|known| known.progress.is_stalled);
-        let mut stall =
-            stalls.stall_among(now, |subject| subject != Subject::Generation || is_copy_failing)?;
+        let mut stall = stalls.stall_among(now, |subject| {
+            has_failed || (subject == Subject::Generation && is_copy_failing)
+        })?;
         if self.is_over_capacity() {
             stall.cause = Some(StallCause::Full);
         }
         Some(stall)
     }
 
-    /// Notes a readable replica's checksum, if `message` has one.
-    pub(super) fn note_checksum(&mut self, now: Time, peer: PeerId, message: &Repair) {
-        let mine = || Ledger::checksum(self.repair.ledger(), Order::KeyHash, Span::ALL);
-        let may_lack = match message {
-            Repair::Checksum { flow, checksum, .. } if flow.pushes => *checksum != mine().prints,
-            // A peer that accounts for most of the difference watches its own transfer.
-            Repair::Sketch { checksum, .. } => {
-                let surplus = mine().count.saturating_sub(checksum.count);
-                let is_behind = surplus / 2 > self.comparisons.lag();
-                if is_behind && surplus <= MAX_SEARCHED_SURPLUS {
-                    self.progress.behind.insert(peer);
-                }
-                *checksum != mine() && !is_behind
+    /// Notes what a readable replica's message shows about its difference from this one.
+    pub(super) fn note_comparison(&mut self, now: Time, peer: PeerId, message: &Repair) {
+        let theirs = match message {
+            Repair::Checksum { checksum, .. } => *checksum,
+            Repair::Sketch { checksum, .. } => checksum.prints,
+            // The peer is receiving a transfer. That is no assurance about a path that has failed.
+            Repair::Busy if !self.repair.transfers().is_stuck(peer) => {
+                return self.progress.stalls.on_progress(now, peer);
             }
             _ => return,
         };
-        if may_lack {
-            self.progress.stalls.observe(now, peer, &[Subject::Checksum(peer)]);
+        if theirs == self.table().checksum() {
+            self.close_difference(peer);
         } else {
-            self.progress.stalls.close(Subject::Checksum(peer));
+            self.progress.watch(now, peer, MAX_WATCHED);
         }
     }
 
-    /// Notes what anti-entropy has found in a readable replica's message.
-    pub(super) fn note_findings(&mut self, now: Time, peer: PeerId) {
-        let findings = self.repair.take_findings();
-        if self.is_over_capacity() {
-            return;
-        }
-        let missing: Vec<Subject> =
-            findings.missing.iter().map(|hash| Subject::entry(self.table(), *hash)).collect();
-        if findings.is_located {
-            self.progress.stalls.refine(now, peer, Subject::Checksum(peer), &missing);
-        } else {
-            self.progress.stalls.observe(now, peer, &missing);
-        }
+    pub(super) fn close_difference(&mut self, peer: PeerId) {
+        self.progress.stalls.close(Subject::Checksum(peer));
+        self.comparisons.forget(peer);
     }
 
     /// Counts the bulk data that has arrived as progress, unless there is no room for it.
@@ -128,30 +128,26 @@ impl Kv {
         }
     }
 
-    pub(super) fn note_stream_end(&mut self, stream: StreamId, reason: CloseReason) {
+    pub(super) fn note_stream_end(&mut self, now: Time, stream: StreamId, reason: CloseReason) {
         if let Some((peer, cause)) = self.repair.failure(stream, reason) {
+            self.progress.watch(now, peer, 2 * MAX_WATCHED);
             self.progress.stalls.on_failure(peer, cause);
+            if reason == CloseReason::Refused {
+                self.progress.refused_by = Some(peer);
+            }
         }
     }
 
-    /// Handles a stream with `peer` that has failed. If it lacks many entries, no sketch
-    /// can show whether it also has some that this replica lacks, so datagrams have to find them.
-    pub(super) fn look_behind_surplus(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        let progress = &mut self.progress;
-        if cx.now >= progress.next_search && progress.behind.remove(&peer) {
-            progress.next_search = cx.now + SEARCH_INTERVAL;
-            self.in_repair(cx, |repair, cx| repair.pull_by_datagram(cx, peer));
-        }
-    }
-
-    /// Closes the differences that have ended, and asks a peer to confirm the oldest other one. The
+    /// Closes the differences that have ended, and asks the peers whether the others remain. The
     /// request and its reply are small enough for any path.
     pub(super) fn review_differences(&mut self, cx: Cx<'_, '_>) {
+        self.comparisons.expire(cx.now);
         let stalls = &mut self.progress.stalls;
         if mutant("stall outlasts its repair")
             && (stalls.has_failure() || stalls.contains(Subject::Checksum(self.me)))
         {
-            return stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
+            stalls.observe(cx.now, self.me, &[Subject::Checksum(self.me)]);
+            return stalls.on_failure(self.me, StallCause::Unknown);
         }
         if self.copier.awaits_transfer(&self.evidence(cx)) && !self.is_over_capacity() {
             self.progress = Progress::default();
@@ -160,65 +156,67 @@ impl Kv {
         let is_copying = self.follower.is_copying();
         let counterparts =
             if is_copying { Vec::from_iter(self.repair.donor()) } else { self.awaited_followers() };
-        let table = self.repair.ledger();
-        self.progress.behind.retain(|peer| self.replicas.is_readable(*peer));
-        let stalls = &mut self.progress.stalls;
+        let Progress { stalls, matched, is_copy_stalled, .. } = &mut self.progress;
+        stalls.expire(cx.now);
         stalls.retain_peers(|peer| self.replicas.is_readable(peer));
-        stalls.retain(|subject| match subject {
-            Subject::Checksum(_) => true,
-            Subject::Generation => is_copying || !counterparts.is_empty(),
-            Subject::Entry { key_hash, .. } => subject == Subject::entry(table, key_hash),
-        });
-        for peer in counterparts {
-            stalls.combine(cx.now, peer, Subject::Generation);
+        if !is_copying && counterparts.is_empty() {
+            stalls.close(Subject::Generation);
         }
-        self.progress.is_copy_stalled = is_copying && stalls.stall(cx.now).is_some();
-        let Some(recheck) = stalls.recheck(cx.now, RECHECK_INTERVAL) else { return };
-        // The peer may have missed a purge unnoticed, if another process had its name meanwhile.
+        for peer in &counterparts {
+            stalls.combine(cx.now, *peer, Subject::Generation);
+        }
+        matched.retain(|peer, _| stalls.contains(Subject::Checksum(*peer)));
+        *is_copy_stalled = is_copying && stalls.stall(cx.now).is_some();
+        if stalls.is_empty() {
+            self.progress.next_recheck = cx.now + RECHECK_INTERVAL;
+        } else if cx.now >= self.progress.next_recheck {
+            self.progress.next_recheck = cx.now + RECHECK_INTERVAL;
+            self.recheck(cx, &counterparts);
+        }
+    }
+
+    fn recheck(&mut self, cx: Cx<'_, '_>, counterparts: &[PeerId]) {
+        let watched: Vec<PeerId> = self.progress.watched().map(|(peer, _)| peer).collect();
+        // A peer may have missed a purge unnoticed, if another process had its name meanwhile.
         if self.generation().is_purged() {
-            self.tunnels.send(cx, recheck.peer, self.handshake_request(cx, recheck.peer));
-        }
-        match recheck.subject {
-            // The follower repeats its transfer by itself.
-            Subject::Generation => {}
-            Subject::Checksum(peer) => {
-                self.progress.probed = Some(recheck);
-                self.tunnels.send(cx, peer, compare::probe(table));
-            }
-            Subject::Entry { key_hash, .. } => {
-                let flow = Flow { pushes: false, pulls: true };
-                let span = Span::of_key_hash(key_hash);
-                let request = Repair::ListRequest { flow, order: Order::KeyHash, span };
-                self.tunnels.send(cx, recheck.peer, Message::Repair(request));
-                self.retry_repair(cx, recheck);
+            for peer in watched.iter().chain(counterparts.iter().take(MAX_WATCHED)) {
+                self.send_after_report(cx, *peer, self.handshake_request(cx, *peer));
             }
         }
-    }
-
-    /// Handles the reply to a probe, in which `matching` ranges are equal.
-    pub(super) fn note_probe_reply(&mut self, cx: Cx<'_, '_>, peer: PeerId, matching: Ranges) {
-        let subject = Subject::Checksum(peer);
-        if matching.is_all() {
-            self.progress.stalls.close(subject);
+        for peer in watched {
+            self.tunnels.send(cx, peer, compare::probe(self.table()));
         }
-        if let Some(recheck) = self.progress.probed.take_if(|probed| probed.peer == peer)
-            && self.progress.stalls.contains(subject)
-        {
-            self.progress.stalls.observe(cx.now, peer, &[subject]);
-            self.retry_repair(cx, recheck);
-        }
-    }
-
-    fn retry_repair(&mut self, cx: Cx<'_, '_>, recheck: Recheck<Subject>) {
         if !self.state().is_readable() || self.repair.is_fetching() {
             return;
         }
+        let oldest = self.progress.watched().max_by_key(|(_, age)| *age).map(|(peer, _)| peer);
+        let due = self.progress.next_pull();
+        let retry = self.progress.refused_by.take().filter(|peer| self.replicas.is_readable(*peer));
         self.in_repair(cx, |repair, cx| {
-            repair.compare(cx, recheck.peer);
-            if recheck.age >= OWN_STREAM_AFTER {
-                repair.begin_on_stream(cx, recheck.peer);
+            if let Some(peer) = due.or(oldest) {
+                repair.compare(cx, peer);
+            }
+            for peer in due.into_iter().chain(retry) {
+                repair.pull(cx, peer);
                 repair.resume_full_rate();
             }
         });
+    }
+
+    /// Handles the reply to a probe, in which `matching` ranges are equal.
+    pub(super) fn note_probe_reply(&mut self, now: Time, peer: PeerId, matching: Ranges) {
+        let subject = Subject::Checksum(peer);
+        let mut matched = matching;
+        if self.progress.stalls.contains(subject) {
+            self.progress.stalls.observe(now, peer, &[subject]);
+            let earlier = self.progress.matched.entry(peer).or_default();
+            earlier.add(matching);
+            matched = *earlier;
+        }
+        if matched.is_all() {
+            self.close_difference(peer);
+        } else {
+            self.comparisons.on_mismatch(now, peer);
+        }
     }
 }

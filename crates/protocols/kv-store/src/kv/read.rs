@@ -77,7 +77,7 @@ impl Kv {
             || (self.is_following() && !self.is_copy_interrupted());
         let awaiting = match self.state() {
             SyncState::Synced => None,
-            _ if self.sides.is_waiting() => Some(Awaiting::EndOfDivergence),
+            _ if self.is_between_sides => Some(Awaiting::EndOfDivergence),
             SyncState::Discovering => self.obstacle().or(Some(Awaiting::Members)),
             _ if self.is_over_capacity() => Some(Awaiting::Room),
             _ if is_transferring || self.copier.has_fetcher(now) => Some(Awaiting::Transfer),
@@ -92,7 +92,7 @@ impl Kv {
             ready: self.is_ready(),
             awaiting: self.admission_obstacle().or(awaiting),
             progress: self.repair.is_fetching().then(|| self.copier.permille()),
-            lag: self.comparisons.lag(),
+            lag: self.comparisons.lag(self.table()),
             last_comparison: self.comparisons.succeeded_at().map(|at| now.since(at)),
         }
     }

@@ -5,7 +5,7 @@ use super::{Cx, Kv};
 use crate::channel;
 use crate::copier::{Action, Copier, Evidence};
 use crate::sync::{Degradation, Input, SyncState};
-use bruit_proto::{CloseReason, Context, PeerId, Protocol, StreamEvent, StreamId, Time};
+use bruit_proto::{Context, PeerId, Protocol, StreamEvent, StreamId, Time};
 
 impl Kv {
     pub(super) fn evidence<'a>(&self, cx: &Context<'a, Kv>) -> Evidence<'a> {
@@ -51,22 +51,19 @@ impl Kv {
         let StreamEvent::Closed(reason) = event else {
             return self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
         };
-        self.note_stream_end(stream, reason);
-        if let Some(peer) = self.repair.repaired(stream, reason) {
+        self.note_stream_end(cx.now, stream, reason);
+        if let Some(peer) = self.repair.pulled_from(stream, reason) {
             self.catch_up.on_repaired(cx.now, peer);
+            self.close_difference(peer);
         }
         let peer = self.repair.transfers().peer(stream);
         let was_stuck = peer.is_some_and(|peer| self.repair.transfers().is_stuck(peer));
         self.in_repair(cx, |repair, cx| repair.on_stream(cx, stream, event));
-        let Some(peer) = peer.filter(|peer| self.repair.transfers().is_stuck(*peer)) else {
-            return;
-        };
-        if !was_stuck {
+        if let Some(peer) =
+            peer.filter(|peer| !was_stuck && self.repair.transfers().is_stuck(*peer))
+        {
             let retry = Copier::on_peer_stuck(&self.evidence(cx), peer, cx.rng);
             self.carry_out(cx, retry);
-        }
-        if reason != CloseReason::Done {
-            self.look_behind_surplus(cx, peer);
         }
     }
 
@@ -122,7 +119,7 @@ impl Kv {
 
     /// Ends the wait for a full copy. After a restart, its donor may have been just as stale.
     pub(super) fn accept_copy(&mut self, cx: Cx<'_, '_>) {
-        self.comparisons.on_success(cx.now);
+        self.comparisons.on_caught_up(cx.now);
         if self.state() != SyncState::CatchingUp || !self.catch_up.needs_voucher() {
             self.apply(cx, Input::TransferVerified);
         }
@@ -142,6 +139,7 @@ impl Kv {
     /// Returns `true` if `peer` may take this node's copy as complete.
     pub(super) fn may_donate_to(&self, peer: PeerId) -> bool {
         match self.state() {
+            _ if self.withholds_copy_from(peer) => false,
             SyncState::Synced => true,
             // A new node is better off waiting if this one can catch up first. Readable replicas
             // catch up from each other.

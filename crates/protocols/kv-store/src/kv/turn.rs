@@ -103,6 +103,7 @@ impl Kv {
         }
         self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
         self.advance_downtime(cx.now);
+        self.absences.on_tick(cx.now);
         self.retry_handshakes(cx);
         self.maintain_tunnels(cx);
         let actions = self.copier.on_tick(&self.evidence(cx), cx.rng);

@@ -46,7 +46,8 @@ pub enum Expected {
 /// The acknowledgements that a write waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The number of nodes that must store the write, including the local node.
+    /// The number of nodes that must store the write, including the local node. If that has no disk,
+    /// as many of them must have one as [there are](Kv::members_with_disk).
     pub nodes: u32,
     /// How long to wait for the acknowledgements.
     pub within: Duration,
@@ -188,8 +189,9 @@ impl Kv {
             .map(<[_]>::to_vec)
             .collect();
         let id = self.acks.take_ids(requests.len());
+        let disks = ack.map_or(0, |ack| self.disks_needed(ack.nodes));
         let ack = ack.unwrap_or(Ack { nodes: 1, within: DISK_TIMEOUT });
-        self.acks.add(PendingWrite::new(id, position, requests, now, ack));
+        self.acks.add(PendingWrite::new(id, position, requests, now, ack).with_disks(disks));
         id
     }
 

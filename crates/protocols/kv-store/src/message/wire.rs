@@ -34,6 +34,8 @@ const LIFETIME: u8 = 5;
 const VERIFYING: u8 = 6;
 const PROBE: u8 = 7;
 const PROBE_REPLY: u8 = 8;
+const ABSENCE: u8 = 9;
+const STOPPED_DISKS: u8 = 10;
 
 const HEADER_SIZE: usize = 4;
 /// The bytes that a [`Message::Update`] takes besides its items.
@@ -57,6 +59,10 @@ impl Wire for Message {
                     put_progress(out, progress);
                 })
             }
+            Message::Absence { millis } => put_framed(out, ABSENCE, |out| put_varint(out, *millis)),
+            Message::StoppedDisks { members } => put_framed(out, STOPPED_DISKS, |out| {
+                members.iter().for_each(|member| put_words(out, &[member.0]));
+            }),
             Message::Update { root, last, items } => {
                 out.push(UPDATE);
                 put_words(out, &[root.id().0, last.0]);
@@ -172,6 +178,10 @@ fn decode_framed(bytes: &[u8]) -> Result<Message, Malformed> {
             origin: Origin::decode(input)?,
             is_request: take_bool(input)?,
             progress: Some(Box::new(take_progress(input)?)),
+        },
+        ABSENCE => Message::Absence { millis: input.varint()? },
+        STOPPED_DISKS => Message::StoppedDisks {
+            members: std::iter::from_fn(|| input.u64().ok().map(PeerId)).collect(),
         },
         DONATION => Message::Donation { source: Source::decode(input)? },
         SURVEY => Message::Survey { id: input.u64()?, horizon: Hlc(input.u64()?) },

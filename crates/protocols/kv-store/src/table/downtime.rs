@@ -91,6 +91,14 @@ impl Table {
         }
     }
 
+    /// Treats all values with a TTL as inherited again, as after a restart.
+    pub(crate) fn inherit_all(&mut self) {
+        self.inherited.is_open = true;
+        for hash in self.expiring().collect::<Vec<_>>() {
+            self.inherited.missed.entry(hash).or_default();
+        }
+    }
+
     pub(crate) fn has_inherited(&self) -> bool {
         !self.inherited.missed.is_empty()
     }

@@ -5,6 +5,7 @@ use crate::cluster::world::until;
 use crate::cluster::{MS, SECOND};
 use crate::effort;
 use crate::service_world::start;
+use bruit_proto::{Duration, plant};
 use bruit_sim::{PathFault, PathMtu, World};
 use bruit_stacks::Stack;
 
@@ -97,6 +98,69 @@ fn healthy_hosts_are_ready_with_each_others_writes_after_a_restart_of_all() {
     }
 }
 
+/// Restarts all hosts while the broken one lacks `missed` large values, and has `own` ones that the
+/// others lack. Returns the time until the healthy hosts are ready.
+fn restart_beside_a_broken_host(
+    near: u32,
+    missed: usize,
+    own: usize,
+    seed: u64,
+) -> Option<Duration> {
+    let mut sites = cluster(near, 1, seed);
+    for (host, count) in [(0, missed), (near, own)] {
+        for i in 0..count {
+            sites.write_on(
+                host,
+                &format!("large{host}-{i}"),
+                1,
+                if count > 9 { 2_000 } else { LARGE },
+            );
+        }
+    }
+    sites.world.run(5 * SECOND);
+    for i in 0..=near {
+        sites.world.unplug(i);
+    }
+    for i in 0..=near {
+        start(&mut sites.world, i);
+    }
+    until(&mut sites.world, 100 * MS, 40 * SECOND, |world| {
+        (0..near).all(|i| kv(world, i).is_ready())
+    })
+}
+
+#[test]
+fn the_wait_beside_a_broken_host_does_not_grow_with_the_cluster() {
+    for seed in effort::sample(1..9) {
+        for near in [4, 15] {
+            for (missed, own) in [(3, 0), (0, 3), (200, 3)] {
+                let elapsed = restart_beside_a_broken_host(near, missed, own, seed);
+                assert!(elapsed.is_some(), "seed {seed}, {near} hosts, {missed} and {own} values");
+            }
+        }
+    }
+    plant("busy replica declines a pull");
+    assert!((1..4).any(|seed| restart_beside_a_broken_host(15, 3, 0, seed).is_none()));
+}
+
+#[test]
+fn the_lag_is_the_largest_difference_from_any_peer() {
+    for mutant in ["", "any match resets the lag"] {
+        plant(mutant);
+        let mut sites = cluster(3, 1, 1);
+        sites.write_on(3, "missed", MISSED, 2_000);
+        sites.world.run(30 * SECOND);
+        let is_steady = (0..600).all(|_| {
+            sites.world.run(100 * MS);
+            kv(&sites.world, 0).sync_status(sites.world.monotonic(0)).lag > MISSED as u64 / 2
+        });
+        assert_eq!(is_steady, mutant.is_empty());
+        sites.world.heal();
+        sites.world.run(30 * SECOND);
+        assert_eq!(kv(&sites.world, 0).sync_status(sites.world.monotonic(0)).lag, 0);
+    }
+}
+
 #[test]
 fn hosts_keep_reporting_a_stall_under_steady_large_writes() {
     for seed in effort::sample(SEEDS) {
@@ -113,23 +177,18 @@ fn hosts_keep_reporting_a_stall_under_steady_large_writes() {
 }
 
 #[test]
-fn hosts_with_a_surplus_report_a_stall_only_if_they_lack_a_value() {
+fn hosts_that_lack_a_value_report_a_stall_whatever_its_holder_lacks() {
     for seed in effort::sample(SEEDS) {
-        for (far, lacks_value) in [(1, true), (3, true), (6, true), (1, false)] {
+        for (far, missed) in [(1, 3), (1, 400), (3, 400), (6, 400), (1, 500)] {
             let mut sites = cluster(3, far, seed);
-            sites.write_on(0, "missed", 2 * MISSED, 2_000);
+            sites.write_on(0, "missed", missed, 2_000);
+            sites.write_on(1, "also missed", missed, 2_000);
             sites.world.run(2 * SECOND);
-            if lacks_value {
-                sites.write_on(3, "large", 1, LARGE);
-            }
-            sites.world.run(120 * SECOND);
+            sites.write_on(3, "large", 1, LARGE);
+            sites.world.run(75 * SECOND);
             for _ in 0..30 {
                 let stalled = [0, 1, 2, 3].map(|i| is_stalled(&sites.world, i));
-                assert_eq!(
-                    stalled,
-                    [lacks_value, lacks_value, lacks_value, true],
-                    "seed {seed}, {far}"
-                );
+                assert_eq!(stalled, [true; 4], "seed {seed}, {far} hosts, {missed} values");
                 sites.world.run(SECOND);
             }
         }

@@ -9,7 +9,7 @@ use crate::contact::lacks_cluster;
 use crate::health::Health;
 use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
 use bruit::lifecycle::{Obstacle, Phase, Wait};
-use bruit::proto::{Peers, Time};
+use bruit::proto::Time;
 use bruit::stacks::Stack;
 use bruit::stacks::kv::Kv;
 use bruit::text::name_some;
@@ -37,6 +37,10 @@ pub(super) const PURGED_DONOR: &str = "the reachable replicas cannot repair it, 
 /// What to do about diverged replicas, up to the alternative of a merge.
 const END_DIVERGENCE: &str = "replace no machine, and compare a `bruit kv export` of each side; \
      then either stop all agents of the stale side and empty their data directories";
+
+/// Why stopping a side does not end a divergence.
+const STOPPED_SIDE: &str = "new agents get no copy until then, and a stopped member counts until it \
+     returns empty, or is removed with `bruit force-leave NAME`";
 
 /// The problems of the key-value store. All fields are empty if the store is disabled.
 #[derive(Default)]
@@ -73,8 +77,11 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
              empty their data directories, and import the keys that only it had"
         )
     });
-    let split_brain =
-        kv.apart.into_iter().chain(foreign_seed).chain(lost).reduce(|all, next| all + ". " + &next);
+    // Its evidence is not authenticated, so it must never affect readiness.
+    let split_by_key =
+        agent.node.obstacle().await?.filter(|it| matches!(it, Obstacle::SplitByKey { .. }));
+    let causes = [kv.apart, foreign_seed, split_by_key.map(|split| split.to_string()), lost];
+    let split_brain = causes.into_iter().flatten().reduce(|all, next| all + ". " + &next);
     let own_sync = if kv.lacks_cluster { &None } else { &sync };
     let problems = [own_sync, &kv.space, &split_brain, &kv.clock].into_iter().flatten().cloned();
     health.database = problems.reduce(|all, next| all + ". " + &next);
@@ -110,7 +117,9 @@ impl KvHealth {
 
 fn name(stack: &Stack, peer: PeerId) -> String {
     let member = stack.swim().member(peer).or_else(|| stack.swim().missing_member(peer));
-    member.map_or_else(|| format!("{peer:?}"), |member| member.record.name().to_owned())
+    let has_left = || stack.left_members().into_iter().find(|name| PeerId::named(name) == peer);
+    let name = member.map(|member| member.record.name().to_owned()).or_else(has_left);
+    name.unwrap_or_else(|| format!("{peer:?}"))
 }
 
 /// Lists the failed or the live members whose answer the store lacks. Returns `None` if there are
@@ -143,11 +152,11 @@ fn merge_command(stack: &Stack) -> &'static str {
 }
 
 fn diverged_members(stack: &Stack) -> Option<String> {
-    names(stack, stack.kv()?.diverged_peers()).map(|names| {
+    names(stack, stack.kv()?.diverged_members().into_iter()).map(|names| {
         format!(
             "the replicas have diverged: this agent exchanges no writes with {names}, and either \
              side may be the stale one; {END_DIVERGENCE}, or run `bruit kv merge --yes`, which \
-             keeps every key, so deleted ones may return"
+             keeps every key, so deleted ones may return; {STOPPED_SIDE}"
         )
     })
 }
@@ -159,17 +168,15 @@ pub(super) fn awaited_sides(stack: &Stack) -> String {
         sides.iter().filter_map(|side| names(stack, side.iter().copied())).collect();
     lists.sort_unstable();
     if lists.len() < 2 {
-        lists.push("members that have not answered yet".into());
+        lists.push("members that are stopped or have not answered, which `bruit health` names on the first".into());
     }
     let replicas = sides.concat().into_iter();
-    let replica = replicas.map(|peer| (!stack.swim().contains(peer), name(stack, peer))).min();
-    let example = replica.map(|(_, name)| format!(" such as {name}")).unwrap_or_default();
+    let replica = replicas.map(|peer| name(stack, peer)).min();
+    let example = replica.map(|name| format!(" such as {name}")).unwrap_or_default();
     format!(
         "the replicas have diverged (one side: {}), and this agent copies neither; \
          {END_DIVERGENCE}, or run `bruit kv merge --yes` on a complete replica{example}; a merge \
-         may bring deleted keys back; a stopped member counts until it returns empty, or is \
-         removed with `bruit force-leave NAME`; do not restart this agent while a side is \
-         unreachable, or it copies the other",
+         may bring deleted keys back; {STOPPED_SIDE}",
         lists.join("; another: ")
     )
 }
@@ -190,7 +197,7 @@ fn conflicting_names(stack: &Stack) -> Option<String> {
     names(stack, kv.conflicting_peers().filter(|peer| !diverged.contains(peer)))
 }
 
-fn names(stack: &Stack, peers: impl Iterator<Item = PeerId>) -> Option<String> {
+pub(super) fn names(stack: &Stack, peers: impl Iterator<Item = PeerId>) -> Option<String> {
     let mut names: Vec<String> = peers.map(|peer| name(stack, peer)).collect();
     names.sort_unstable();
     (!names.is_empty()).then(|| name_some(&names, MAX_NAMES))
@@ -245,6 +252,21 @@ fn describe_obstacles(stack: &Stack, now: Time) -> Vec<String> {
         .collect()
 }
 
+/// Describes why the replica may lack writes that other members have, in words that follow "is".
+pub(super) fn staleness(stack: &Stack, now: Time) -> Option<String> {
+    if stack.lifecycle().status().phase == Phase::CutOff {
+        Some("cut off from the other members".into())
+    } else if stack.kv()?.state() == SyncState::CatchingUp {
+        Some("catching up".into())
+    } else if let Some(names) = names(stack, stack.kv()?.diverged_members().into_iter()) {
+        Some(format!("diverged from {names}"))
+    } else if let Some(stall) = stack.kv()?.stall(now) {
+        names(stack, stall.peers.into_iter()).map(|names| format!("failing to sync with {names}"))
+    } else {
+        awaited_names(stack, now, true).map(|names| format!("out of contact with {names}"))
+    }
+}
+
 /// Describes why the replica is not synced or not ready, and the remedy.
 pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped> {
     // The seeds of a new cluster may well have no address yet.
@@ -257,7 +279,7 @@ pub(super) async fn sync_problem(node: &Node) -> Result<Option<String>, Stopped>
 fn founding_remedy(stack: &Stack) -> Option<&'static str> {
     let status = stack.lifecycle().status();
     let remedy = match status.wait {
-        Some(Wait::Seeds) => "if this is a new cluster, run `bruit init --force`",
+        Some(Wait::Seeds | Wait::Lookup) => "if this is a new cluster, run `bruit init --force`",
         _ => "if this is a new cluster, run `bruit init`",
     };
     (status.phase == Phase::Searching && stack.lifecycle().cluster_id().is_none()).then_some(remedy)
@@ -346,14 +368,18 @@ fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option
             let names = awaited
                 .reduce(|all, next| all + ", " + &next)
                 .map(|names| format!(" (no answer from {names})"));
-            let remedy = remedy("start one, or accept this copy with `bruit kv merge --yes`");
+            let remedy =
+                remedy("start one, or run `bruit kv merge --yes` on the agent with the most keys");
             format!(
                 "no replica with a complete copy is reachable{}; {remedy}",
                 names.unwrap_or_default()
             )
         }
         _ if stack.kv()?.is_following() => "removing old entries".into(),
-        _ => "comparing with its peers".into(),
+        _ => {
+            let peers = names(stack, stack.kv()?.unmatched_peers().into_iter());
+            format!("comparing with {}", peers.as_deref().unwrap_or("its peers"))
+        }
     };
     Some(format!(
         "the key-value store is {}{cause}: {waiting}",

@@ -62,10 +62,14 @@ async fn status(State(agent): State<Arc<Agent>>) -> JsonResult<ReplicaStatus> {
     };
     let sync = agent.node.kv().sync_status().await?;
     let reason = super::health::sync_problem(&agent.node).await?;
+    let now = agent.node.now();
+    let stale =
+        agent.node.handle().inspect(move |stack| super::health::staleness(stack, now)).await?;
     Ok(Json(ReplicaStatus {
         state: sync.state.name().into(),
         ready: sync.ready,
         reason,
+        stale,
         progress: sync.progress.map(|permille| f64::from(permille) / 1000.0),
         lag: sync.lag,
         last_comparison_ms: sync.last_comparison.map(|ago| ago.as_millis() as u64),

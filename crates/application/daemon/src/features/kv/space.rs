@@ -1,7 +1,9 @@
 //! Describes a store that is full or nearly full, with the remedy that suits its contents.
 
+use super::health::names;
 use axum::http::StatusCode;
-use bruit::kv::Refused;
+use bruit::kv::{Durability, Refused};
+use bruit::stacks::Stack;
 use bruit::{CallError, Filter, Node};
 use bruit_dashboard::left_out;
 use bruit_http::{Problem, ProblemCode};
@@ -16,7 +18,7 @@ pub(super) fn problem(bytes: u64, tombstone_bytes: u64, limit: u64) -> String {
 }
 
 /// Converts the error of a write. That of a full store gains the tombstones' share, and one that
-/// lacks the acknowledgements of other nodes gains the dead members.
+/// lacks the acknowledgements of other nodes gains the dead members and the missing disks.
 pub(crate) async fn write_problem(node: &Node, error: CallError) -> Problem {
     if let CallError::Kv(Refused::Full(bytes)) = error
         && let Ok(tombstones) = node.kv().tombstones().await
@@ -25,12 +27,34 @@ pub(crate) async fn write_problem(node: &Node, error: CallError) -> Problem {
         let detail = format!("the key-value store is full at {bytes} bytes: {remedy}");
         return Problem::new(StatusCode::INSUFFICIENT_STORAGE, ProblemCode::Full, detail);
     }
-    if let CallError::TooFewAcks { wanted: 2.., .. } = error
+    if let CallError::TooFewAcks { wanted, written } = error
         && let Ok(dead) = left_out(node, &Filter::all(), &[]).await
+        && let Ok(disks) = node
+            .handle()
+            .inspect(move |stack| missing_disks(stack, wanted, written.durability))
+            .await
     {
-        return Problem::from(error).with_left_out(dead);
+        if let Some(detail) = disks {
+            let status = StatusCode::GATEWAY_TIMEOUT;
+            return Problem::new(status, ProblemCode::TooFewAcks, detail).with_left_out(dead);
+        } else if wanted > 1 {
+            return Problem::from(error).with_left_out(dead);
+        }
     }
     error.into()
+}
+
+/// Describes a write of an agent without a disk that too few of the cluster's disks have stored.
+fn missing_disks(stack: &Stack, wanted: u32, copies: Durability) -> Option<String> {
+    let kv = stack.kv()?;
+    let needed = Some(kv.disks_needed(wanted)).filter(|needed| copies.disks < *needed)?;
+    Some(format!(
+        "write applied, but only {} of the {needed} disks that it needs acknowledged it, and it is \
+         not rolled back; the members with a data directory are {}: start them, check the network, or \
+         remove those that are gone for good with `bruit force-leave NAME --prune`",
+        copies.disks,
+        names(stack, kv.members_with_disk())?
+    ))
 }
 
 fn remedy(bytes: u64, tombstone_bytes: u64) -> String {

@@ -11,6 +11,7 @@ use crate::LOG;
 use crate::api::Rule::FullMembership;
 use crate::contact::Report;
 use crate::settings::Shape::{Number, Word};
+use crate::settings::address::{ip, parse};
 use crate::settings::fault;
 use crate::settings::value::{choice, number};
 use bruit::Membership;
@@ -60,7 +61,8 @@ impl Feature for LifecycleFeature {
     fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
         let is_ignored = settings.bootstrap == Bootstrap::Manual && settings.bootstrap_expect > 1;
         let message = "`bootstrap_expect` is ignored with manual bootstrap";
-        Vec::from_iter(is_ignored.then(|| fault(values, "bootstrap_expect", message, "remove it")))
+        let ignored = is_ignored.then(|| fault(values, "bootstrap_expect", message, "remove it"));
+        ignored.into_iter().chain(depends_on_names(settings, values)).collect()
     }
 
     fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
@@ -120,6 +122,24 @@ impl Feature for LifecycleFeature {
     }
 }
 
+/// Agents without a disk start from nothing whenever they have all stopped, and then wait for a name
+/// that may in turn wait for them.
+fn depends_on_names(settings: &Settings, values: &Values) -> Option<Fault> {
+    let is_name = |seed: &String| {
+        parse(seed).is_ok_and(|(host, _)| ip(&host).is_none() && host != "localhost")
+    };
+    let has_only_names = !settings.join.is_empty() && settings.join.iter().all(is_name);
+    (has_only_names && settings.data_dir.is_none() && settings.bootstrap_expect != 1).then(|| {
+        let message = "all seeds are names and there is no data directory: if those names list \
+                       only ready agents, none becomes ready after they have all stopped";
+        let help = "make the names list every agent (in Kubernetes, `publishNotReadyAddresses: \
+                    true`); otherwise run `bruit init --force` at each such start, or set \
+                    `bootstrap_expect = 1`, with which an agent forms a cluster of its own while \
+                    its seeds are missing from DNS";
+        fault(values, "join", message, help)
+    })
+}
+
 fn manual_errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let requires =
         |what, help| fault(values, "bootstrap", format!("manual bootstrap requires {what}"), help);
@@ -147,12 +167,12 @@ const SETTINGS: &[Setting] = &[
         number(v, "a number of agents").map(|x| s.bootstrap_expect = x)
     })
     .flag("--bootstrap-expect", "N")
-    .default("1")
     .takes("a number of agents")
     .help(
         "Form a new cluster only when this many agents have met. Above 1, a restarted agent whose \
-         seeds are silent does not resume alone. It does not delay joining a running cluster, \
-         and is ignored with manual bootstrap",
+         seeds are silent does not resume alone. With 1, a seed whose name has no address \
+         need not answer. It does not delay joining a running cluster, and is ignored with manual \
+         bootstrap",
     ),
 ];
 

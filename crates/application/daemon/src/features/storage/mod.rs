@@ -2,12 +2,14 @@
 
 use super::service::Local;
 use super::{
-    Agent, Builder, Feature, Freshness, Health, Launch, Outcome, Prepared, Settings, Stopped,
-    async_trait,
+    Agent, Builder, Fault, Feature, Freshness, Health, Launch, Outcome, Prepared, Settings,
+    Stopped, Values, async_trait,
 };
 use crate::LOG;
+use crate::settings::fault;
 use bruit::{StartError, rotation};
 use bruit_api::health::HealthCheck;
+use std::path::Path;
 use std::sync::Arc;
 use tracing::{info, warn};
 
@@ -20,6 +22,22 @@ impl Feature for StorageFeature {
         bruit::check_data_format(path).map_err(|why| {
             StartError::DataLater { path: path.clone(), why: why.to_string() }.to_string()
         })
+    }
+
+    fn warnings(&self, settings: &Settings, values: &Values) -> Vec<Fault> {
+        let in_memory = settings.data_dir.as_deref().filter(|path| is_in_memory(path));
+        Vec::from_iter(in_memory.map(|path| {
+            let message = format!(
+                "{} is in memory and is lost at a reboot, but `--ack` counts it as a disk",
+                path.display()
+            );
+            fault(
+                values,
+                "data_dir",
+                message,
+                "use a directory on a disk, or `data_dir = \"none\"`",
+            )
+        }))
     }
 
     fn configure(&self, node: Builder, launch: &Launch, _: &Prepared) -> Builder {
@@ -47,6 +65,20 @@ impl Feature for StorageFeature {
         health.disk = failure;
         Ok(())
     }
+}
+
+/// Returns whether `path` is, or would be created, on a tmpfs or a ramfs.
+#[cfg(target_os = "linux")]
+fn is_in_memory(path: &Path) -> bool {
+    const MAGIC_NUMBERS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+    let path = std::path::absolute(path).unwrap_or_default();
+    let found = path.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
+    found.is_some_and(|file_system| MAGIC_NUMBERS.contains(&(file_system.f_type as u32)))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_in_memory(_: &Path) -> bool {
+    false
 }
 
 fn remedy(agent: &Agent) -> String {

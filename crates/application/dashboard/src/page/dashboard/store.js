@@ -112,7 +112,7 @@ export class StoreView {
     this.#renderTable(page?.rows ?? null, context);
     const isKeyWritable = mayWrite(this.#params.get("key") || null);
     const permissions = { writable: isKeyWritable, canWrite: canWrite && isKeyWritable === true, hasToken };
-    const staleness = context.isCutOff ? "cut off from the other members" : replica?.state === "catching-up" ? "catching up" : null;
+    const staleness = replica?.stale ?? null;
     this.#details.render(context, { readable: this.#isReadable(), staleness, ...permissions });
   }
 

@@ -49,6 +49,7 @@
  * @property {string | null} reason
  * @property {number | null} progress
  * @property {number | null} last_comparison_ms
+ * @property {string} [stale]
  * @property {number} keys
  * @property {number} bytes
  * @property {number} max

@@ -34,7 +34,7 @@ impl Kv {
         let is_readable = self.state().is_readable();
         let has_cluster = self.discovery.has_database() || self.discovery.cluster.is_some();
         let is_copying = self.sync_status(now).awaiting == Some(Awaiting::Transfer);
-        if self.sides.is_waiting() {
+        if self.is_between_sides {
             MergeEffect::RefusedWhileDiverged
         } else if is_readable && self.diverged_peers().next().is_some() {
             MergeEffect::Merge

@@ -1,4 +1,4 @@
-//! The episodes in which one host of a small fleet has broken paths to all others, and writes large
+//! The episodes in which one host of a fleet has broken paths to all others, and writes large
 //! values. Only that host may fall behind or stay unready.
 
 use super::actions::Fleet;
@@ -9,14 +9,14 @@ use crate::lifecycle::run::Step;
 use crate::lifecycle::scenario::Stop;
 use std::time::Duration;
 
-/// In a larger fleet, most exchanges do not involve the broken host.
-const MAX_SIZE: u32 = 6;
+/// A wait that grew by a stream's timeout for each healthy host would exceed every bound by far.
+const MAX_SIZE: u32 = 16;
 /// The time in which the sides of a partition meet, the first stream of the broken host times out,
 /// and the others repair.
 const REPAIR_TIME: Duration = Duration::from_secs(30);
 
 impl Fleet<'_> {
-    /// Lets some healthy machines miss writes, in half of the small fleets. They return from a
+    /// Lets some healthy machines miss writes, in half of the smaller fleets. They return from a
     /// partition, or in a restart of all. The addresses of the first machines are their numbers.
     pub(super) fn live_with_a_broken_host(&mut self) -> Step {
         if self.size > MAX_SIZE || self.one_in(2) {

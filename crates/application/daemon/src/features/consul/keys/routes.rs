@@ -9,13 +9,13 @@ use crate::features::consul::redirect::to_clean_path;
 use crate::features::consul::{Consul, unsupported};
 use crate::features::kv::write_problem;
 use axum::extract::{FromRequestParts, State};
-use axum::http::Uri;
 use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use bruit::CallError;
-use bruit::kv::{DeletePrefix, MAX_VALUE, Refused, Write};
-use bruit_http::{Audit, Caller, Path, Problem, body_bytes};
+use bruit::kv::{DeletePrefix, MAX_VALUE, Refused, SyncState, Write};
+use bruit_http::{Audit, Caller, Path, Problem, ProblemCode, body_bytes};
 use std::sync::Arc;
 
 const MISSING_KEY: &str = "Missing key name";
@@ -61,11 +61,28 @@ pub(in crate::features::consul) async fn get(
         return Ok(redirect);
     }
     let query = Query { consul: &consul, key, form };
-    if consul.hashes_keys {
-        respond(&consul, &parameters, Hashed { query: &query, subscription: None }).await
+    require_consistency(&consul, &parameters).await?;
+    let response = if consul.hashes_keys {
+        respond(&consul, &parameters, Hashed { query: &query, subscription: None }).await?
     } else {
-        respond_counted(&consul, &parameters, query).await
+        respond_counted(&consul, &parameters, query).await?
+    };
+    // The replica may have fallen behind while the query was blocked.
+    require_consistency(&consul, &parameters).await.map(|()| response)
+}
+
+/// Refuses a `consistent` read from a replica that is catching up.
+async fn require_consistency(consul: &Consul, parameters: &Parameters) -> Result<(), Problem> {
+    if !parameters.has("consistent") || parameters.has("stale") {
+        return Ok(());
     }
+    await_start(&consul.agent).await;
+    if consul.agent.node.kv().sync_status().await?.state != SyncState::CatchingUp {
+        return Ok(());
+    }
+    let detail = "this agent is catching up with its cluster, so it cannot answer a `consistent` \
+                  read; use `stale`, or ask another agent";
+    Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, ProblemCode::NotSynced, detail))
 }
 
 /// Returns the redirect for a key or prefix with repeated slashes, unless it exists as given.
