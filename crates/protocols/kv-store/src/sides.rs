@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 const MAX_RIVALS: usize = 1 << 14;
 
 /// The members that a replica has diverged from, each with the id of its generation. One stays until
-/// it returns without that side's data, the sides are merged, or the operator removes it.
+/// it returns without that side's data, one side follows the other, or the operator removes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rivals(BTreeMap<PeerId, u64>);
 
@@ -46,6 +46,12 @@ impl Rivals {
 
     pub(crate) fn remove(&mut self, peer: PeerId) {
         self.0.remove(&peer);
+    }
+
+    pub(crate) fn remove_side_of(&mut self, peer: PeerId) {
+        if let Some(&generation) = self.0.get(&peer) {
+            self.remove_side(generation);
+        }
     }
 
     /// Removes the members of a generation that the replica has entered.

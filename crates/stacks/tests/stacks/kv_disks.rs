@@ -5,6 +5,7 @@ use crate::cluster::{MS, SECOND};
 use bruit_proto::{Duration, plant};
 use bruit_sim::{PathFault, World, name};
 use bruit_stacks::Stack;
+use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{self, Ack, Mutation, SyncState};
 use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
 use bruit_stacks::parts::KvPart;
@@ -123,7 +124,10 @@ fn a_disk_that_stopped_hours_ago_still_counts_after_a_rolling_restart() {
             cluster.world.run(10 * SECOND);
         }
         assert_eq!(cluster.put(2, 2).0.2, !mutant.is_empty(), "left: {has_left}");
-        cluster.world.command(1, |stack, cx| stack.force_leave(cx, &name(0), true)).unwrap();
+        cluster.world.command(1, |stack, cx| {
+            stack.force_leave(cx, &name(0), true).unwrap();
+            stack.append(cx, Operation::Prune, &name(0), "test").unwrap();
+        });
         cluster.world.run(5 * SECOND);
         assert!(cluster.put(2, 2).0.2, "left: {has_left}");
     }

@@ -72,12 +72,15 @@ impl Kv {
         let known = self.generations.get(&peer);
         let is_complete = known.map_or(theirs.whole, |known| known.progress.is_readable);
         let generation = known.map_or(0, |known| known.source().generation);
-        let has_left_side = match (theirs.claim(), self.replicas.role(peer)) {
+        match (theirs.claim(), self.replicas.role(peer)) {
             (Claim::NoDatabase { is_declining: true, .. }, _) => return,
-            (_, Some(Role::Replica { .. })) => true,
-            _ => !is_complete,
-        };
-        if has_left_side {
+            // Its side has given way, so the members of that side that have stopped will too.
+            (_, Some(Role::Replica { .. })) if is_complete => {
+                return self.change_rivals(|rivals| rivals.remove_side_of(peer));
+            }
+            _ => {}
+        }
+        if !is_complete {
             self.change_rivals(|rivals| rivals.remove(peer));
         } else if self.state().is_readable() && self.diverged_peers().any(|live| live == peer) {
             self.change_rivals(|rivals| rivals.add(peer, generation));
