@@ -201,11 +201,11 @@ test("an agent that is cut off or catching up warns that an edit may overwrite a
   await untilText(page, "#sync-state", /^synced[^]*2 replicas/);
   assert.doesNotMatch(await page.innerText(DETAILS), /may overwrite/);
   await peer.stop();
-  await untilText(page, DETAILS, /cut off from the other members. Your change may overwrite a newer value/);
+  await untilText(page, DETAILS, /out of contact with b. Your change may overwrite a newer value/);
   assert.equal(await page.innerText("#sync-state .says.suspect"), "cut off");
   await shot(page, "draft-cut-off");
 
-  const replica = { ...(await (await fetch(`${server.page}/v1/database`)).json()), state: "catching-up" };
+  const replica = { ...(await (await fetch(`${server.page}/v1/database`)).json()), state: "catching-up", stale: "catching up" };
   await page.route("**/v1/database", (route) => route.fulfill({ json: replica }));
   command(here, "force-leave", "--dead", "--agent", "a");
   await untilText(page, DETAILS, /catching up. Your change may overwrite/);
