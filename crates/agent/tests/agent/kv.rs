@@ -350,3 +350,20 @@ fn full_store_rejects_writes() {
     assert_contains(&machine.stdout(&["kv", "status", "--agent", "a"]), " of 1.00 MiB");
     drop(agents);
 }
+
+#[test]
+fn an_agent_without_a_disk_names_the_dead_one_that_has_it() {
+    let machine = Machine::new();
+    let (server, seed) = machine.start("server", &["--data-dir", &machine.path("data")]);
+    let _worker = machine.start("worker", &["--join", &seed]);
+    machine.stdout(&["wait", "--ready", "--replicas", "2", "--agent", "worker"]);
+    assert_exit(&machine.run("kv put key 1 --ack 2 --agent worker"), 0);
+    drop(server);
+    machine.wait_for_status("worker", "server", "dead");
+
+    let acknowledged = machine.run("kv put key 2 --ack 1 --wait 200ms --agent worker");
+    assert_stderr(&acknowledged, 5, &["0 of the 1 disks", "server", "force-leave NAME --prune"]);
+    for command in ["kv put key 3 --agent worker", "kv export --agent worker"] {
+        assert_stderr(&machine.run(command), 0, &["warning: the agent is"]);
+    }
+}

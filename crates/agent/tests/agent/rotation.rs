@@ -509,3 +509,26 @@ fn reload_warns_that_it_cannot_see_changes_to_a_systemd_credential() {
     let _a = Agent::spawn(command.env("CREDENTIALS_DIRECTORY", &machine.0));
     assert_stderr(&machine.run("reload"), 0, &["key_file is a copy that systemd made"]);
 }
+
+#[test]
+fn agents_that_have_missed_a_forced_rotation_together_fail_their_health() {
+    let cluster = Cluster::encrypted();
+    let machine = &cluster.machine;
+    let start = |name| {
+        let (keys, data) = (cluster.key_file(), machine.path(name));
+        let args = ["--join", cluster.address("a"), "--key-file", &keys, "--data-dir", &data];
+        machine.start_at(name, cluster.address(name), &args).0
+    };
+    let [_a, _b, c, d] = ["a", "b", "c", "d"].map(start);
+    cluster.await_members(&["a", "b", "c", "d"], 4);
+    assert_exit(&machine.run("kv put key value --ack 4 --agent a"), 0);
+    drop((c, d));
+    for name in ["c", "d"] {
+        machine.wait_for_status("a", name, "dead");
+    }
+    cluster.rotate(&["--agent", "a", "--force"]);
+    let _locked_out = ["c", "d"].map(start);
+    wait::until("the split is reported", || {
+        machine.health(&["--agent", "c"])["checks"]["no_split_brain"] == false
+    });
+}

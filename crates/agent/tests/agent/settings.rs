@@ -243,3 +243,21 @@ fn only_the_effective_key_file_is_read() {
         0,
     );
 }
+
+#[test]
+fn config_validate_warns_of_seeds_that_are_all_names_without_a_data_directory() {
+    let machine = Machine::new();
+    for (options, warns) in
+        [("", true), ("--bootstrap-expect 1", false), ("--join 127.0.0.1", false)]
+    {
+        let out = machine.run(format!("config validate --join seeds.example {options}").trim());
+        assert_eq!(text(&out.stderr).contains("publishNotReadyAddresses"), warns, "{options}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn config_validate_warns_of_a_data_directory_in_memory() {
+    let out = Machine::new().run("config validate --data-dir /dev/shm/bruit-absent");
+    assert_stderr(&out, 0, &["is in memory"]);
+}
