@@ -256,6 +256,14 @@ impl Swim {
         self.active.join.requested_at.take()
     }
 
+    /// Counts a message to a node without peers as its request to join. The sender may list an earlier
+    /// process of that name, and then lists this one as soon as it answers.
+    pub(crate) fn note_caller(&mut self, now: Time) {
+        if self.members.live_count() == 0 {
+            self.active.join.requested_at.get_or_insert(now);
+        }
+    }
+
     /// Starts a join round if the node has lost all its peers, since a seed may be reachable again.
     pub(crate) fn rejoin_when_alone(&mut self, cx: &mut Context<'_, Self>) {
         if self.members.live_count() == 0

@@ -439,6 +439,7 @@ impl Protocol for Swim {
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Message) {
         if let Some(peer) = from.peer {
             self.mark_seen(cx, peer);
+            self.note_caller(cx.now);
         }
         if from.path.stream().is_none() {
             self.observe(reachability::Reachability::on_datagram);
