@@ -81,7 +81,7 @@ fn plaintext_vectors_show_sender_and_verify_for_known_receiver() {
 #[test]
 fn encrypted_vectors_show_header_and_decrypt_with_key() {
     let vectors = vectors("sealed");
-    assert_eq!(vectors.len(), 2);
+    assert_eq!(vectors.len(), 3);
     let file = key_file("vectors.key");
     for vector in vectors {
         let (label, bytes) = (field(&vector, "label"), field(&vector, "bytes"));
@@ -92,9 +92,11 @@ fn encrypted_vectors_show_header_and_decrypt_with_key() {
             (&true.into(), &Value::Null),
             "{without_key}"
         );
+        // The vector with GCM-SIV follows the answer to a hello.
+        let counter = u64::from(vector.contains(&("cipher", "siv")));
         assert_eq!(
             (&without_key["session"], &without_key["counter"]),
-            (&"0000000000000001".into(), &0.into())
+            (&"0000000000000001".into(), &counter.into())
         );
         assert_eq!(without_key["key"]["low_bits"], 0x5a_d8_7a_56 & 0x1F);
         let session = format!("{receiver:x}");

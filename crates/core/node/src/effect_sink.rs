@@ -9,8 +9,8 @@ use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::boundary::{Boundary, Mark};
 use bruit_proto::{
-    Batch, Class, CloseReason, MAX_PER_TURN, Malformed, Moved, Origin, Path, PeerId, Protocol,
-    Receipt, Record, Sink, StreamId, Time, Timers, Wire,
+    Batch, Class, CloseReason, MAX_PER_TURN, Malformed, Moved, Origin, Path, PeerId, Peers,
+    Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Wire,
 };
 use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_encrypted};
 use std::net::SocketAddr;
@@ -253,7 +253,7 @@ where
 
     /// Sends the message in a packet of its own. A piggybacked digest would make all receivers
     /// reply at once.
-    fn send_group(&mut self, message: P::Message) {
+    fn send_group(&mut self, peers: &dyn Peers, message: P::Message) {
         self.count_effect();
         assert!(message.for_group(), "message is not allowed in a multicast group: {message:?}");
         let Some(group) = self.group.as_ref().map(|group| group.address) else { return };
@@ -261,7 +261,7 @@ where
         let Some(packer) = self.pack_alone(to, &message) else { return };
         let draft = self.marked_draft(PeerId::NONE, packer);
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
-        let bytes = self.envelope.finish_group(draft);
+        let bytes = self.envelope.finish_group((0..peers.len()).map(|i| peers.get(i)), draft);
         if let Some(body) = body {
             self.tap(Direction::Out, to, &bytes, body);
         }

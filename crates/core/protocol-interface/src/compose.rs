@@ -1,5 +1,5 @@
 use crate::context::{Batch, Receipt, Sink};
-use crate::peer::PeerId;
+use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::stream::{Class, Moved, Origin, Path, StreamEvent, StreamId};
@@ -197,8 +197,8 @@ impl<X: Part> Sink<X::Inner> for PartSink<'_, X> {
     fn send(&mut self, to: PeerId, message: <X::Inner as Protocol>::Message) {
         self.outer.send(to, X::message(message));
     }
-    fn send_group(&mut self, message: <X::Inner as Protocol>::Message) {
-        self.outer.send_group(X::message(message));
+    fn send_group(&mut self, peers: &dyn Peers, message: <X::Inner as Protocol>::Message) {
+        self.outer.send_group(peers, X::message(message));
     }
     fn reply(&mut self, path: Path, message: <X::Inner as Protocol>::Message) {
         self.outer.reply(path, X::message(message));

@@ -26,10 +26,10 @@ pub type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 pub trait Sink<P: Protocol> {
     /// Sends a message to a peer by datagram, for [`Context::send`].
     fn send(&mut self, to: PeerId, message: P::Message);
-    /// Sends a message by IP multicast, for [`Context::send_group`]. By default the message is
-    /// dropped.
-    fn send_group(&mut self, message: P::Message) {
-        let _ = message;
+    /// Sends a message by IP multicast, for [`Context::send_group`], in a form that all `peers` can
+    /// read. By default the message is dropped.
+    fn send_group(&mut self, peers: &dyn Peers, message: P::Message) {
+        let _ = (peers, message);
     }
     /// Sends a message back along `path`, for [`Context::reply`].
     fn reply(&mut self, path: Path, message: P::Message);
@@ -117,7 +117,7 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// The set of receivers is unknown, so a protocol must not rely on this alone. The message must
     /// be [allowed for multicast](crate::Wire::for_group).
     pub fn send_group(&mut self, message: P::Message) {
-        self.sink.send_group(message);
+        self.sink.send_group(self.peers, message);
     }
 
     /// Replies to a received message: on its stream if it has one, otherwise by datagram to its

@@ -6,7 +6,7 @@
 
 use crate::context::{Batch, Context, PersistError, Receipt, Sink};
 use crate::notation::Notation;
-use crate::peer::{Change, PeerId};
+use crate::peer::{Change, PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::room::{Offer, Room};
@@ -181,7 +181,7 @@ impl<P: Protocol<Message: Wire>> Sink<P> for EncodingSink<'_, P> {
     fn send(&mut self, to: PeerId, message: P::Message) {
         self.outer.send(to, Message::encoded(&message));
     }
-    fn send_group(&mut self, _: P::Message) {
+    fn send_group(&mut self, _: &dyn Peers, _: P::Message) {
         // Dropped: the encoded bytes do not record whether the message is allowed for multicast.
     }
     fn reply(&mut self, path: Path, message: P::Message) {

@@ -1,6 +1,6 @@
 use crate::compose::Part;
 use crate::context::{Batch, Receipt, Sink};
-use crate::peer::PeerId;
+use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::stream::{Class, Origin, Path, StreamId};
@@ -76,7 +76,7 @@ impl<P: Protocol> Sink<P> for FillSink<'_, P> {
     fn send(&mut self, _: PeerId, _: P::Message) {
         panic!("{FILL_MISUSE}");
     }
-    fn send_group(&mut self, _: P::Message) {
+    fn send_group(&mut self, _: &dyn Peers, _: P::Message) {
         panic!("{FILL_MISUSE}");
     }
     fn reply(&mut self, _: Path, _: P::Message) {

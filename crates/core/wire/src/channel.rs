@@ -2,7 +2,7 @@ use crate::encryption::is_encrypted;
 use crate::envelope::Envelope;
 use crate::frames::{Buffer, Frame, Hello, MAGIC, StreamItem};
 use crate::mismatch::{NO_LOCAL_KEY, PLAINTEXT_REFUSED};
-use crate::noise::{INITIATION_SIZE, Noise, key_bits};
+use crate::noise::{INITIATION_SIZE, Noise, read_flags};
 use bruit_proto::{Malformed, PeerId, Time};
 use std::net::SocketAddr;
 
@@ -99,7 +99,7 @@ impl Channel {
             }
             return Ok(hello);
         }
-        key_bits(*first)?;
+        read_flags(*first)?;
         if self.received.buffered() < INITIATION_SIZE {
             return Ok(None);
         }
@@ -128,7 +128,8 @@ impl Channel {
         {
             self.kind = match envelope.local_session() {
                 Some(local) if envelope.encrypts_to(now, to, at) => {
-                    Kind::Encrypted(Box::new(Noise::initiate(local, to)))
+                    let cipher = envelope.stream_cipher(now, to, at);
+                    Kind::Encrypted(Box::new(Noise::initiate(local, to, cipher)))
                 }
                 _ => Kind::Plaintext { hello_sent: false, hello_received: false },
             };

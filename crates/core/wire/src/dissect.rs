@@ -2,7 +2,7 @@ use crate::encryption::is_encrypted;
 use crate::envelope::{Envelope, parts};
 use crate::header::{HAS_SENDER, Header, KEY, SENDER_SIZE};
 use crate::keys::KeyRing;
-use crate::local_session::{associated, open};
+use crate::local_session::open;
 use bruit_proto::{Malformed, PeerId, Reader};
 
 /// The parts of a captured datagram that can be read without a key.
@@ -45,7 +45,7 @@ impl<'a> Captured<'a> {
             let header = Header::read(packet)?;
             let hello = header.is_hello();
             let group = header.is_group();
-            let Header { flags, session, counter } = header;
+            let Header { flags, session, counter, .. } = header;
             return Ok(Captured::Sealed {
                 hello,
                 group,
@@ -81,9 +81,7 @@ pub fn unseal(
     packet: &[u8],
 ) -> Result<Option<Unsealed>, Malformed> {
     let header = Header::read(packet)?;
-    let Some(mut text) =
-        open(keys, header, &associated(label.as_bytes(), receiver, header.flags), packet)?
-    else {
+    let Some(mut text) = open(keys, label.as_bytes(), header, receiver, packet)? else {
         return Ok(None);
     };
     if header.flags & HAS_SENDER == 0 {

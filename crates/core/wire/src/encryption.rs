@@ -1,10 +1,11 @@
+use crate::cipher::Cipher;
 use crate::config::{EncryptionConfig, Mode, Tally};
 use crate::envelope::{Envelope, Opened, validate_sender};
 use crate::header::{ENCRYPTED, GROUP, HAS_SENDER, HEADER, HELLO, Header, SENDER_SIZE, TAG};
 use crate::keys::KeyRing;
 use crate::local_session::LocalSession;
 use crate::session_discovery::{SessionDiscovery, Waiting};
-use crate::sessions::Sessions;
+use crate::sessions::{Binding, Sessions};
 use bruit_data_structures::TokenBucket;
 use bruit_proto::{Malformed, PeerId, Reader, Time, Wall};
 use std::borrow::Cow;
@@ -130,9 +131,13 @@ impl Encryption {
 
     /// Returns whether a new stream to this peer would be encrypted.
     pub(crate) fn encrypts_to(&self, now: Time, to: PeerId, at: SocketAddr) -> bool {
-        let binding = || self.sessions.binding(self.discovery.resolve(now, to, at)?, at);
         self.mode == Some(Mode::Require)
-            || self.mode.is_some() && binding().is_some_and(|b| b.is_confirmed)
+            || self.mode.is_some() && self.binding(now, to, at).is_some_and(|b| b.is_confirmed)
+    }
+
+    /// Returns the session to which a packet or a stream for this peer would go.
+    pub(crate) fn binding(&self, now: Time, to: PeerId, at: SocketAddr) -> Option<Binding> {
+        self.sessions.binding(self.discovery.resolve(now, to, at)?, at)
     }
 
     /// Returns `[encrypted packet, hello]` for an unfinished datagram. If there is no packet,
@@ -145,9 +150,7 @@ impl Encryption {
         at: SocketAddr,
         draft: &mut Vec<u8>,
     ) -> [Option<Vec<u8>>; 2] {
-        let binding =
-            self.discovery.resolve(now, to, at).and_then(|peer| self.sessions.binding(peer, at));
-        match (binding, self.mode) {
+        match (self.binding(now, to, at), self.mode) {
             (_, None) => [None, None],
             (Some(b), Some(mode)) if b.is_confirmed || mode == Mode::Require => {
                 let body = &draft[Envelope::HEADER..];
@@ -155,7 +158,15 @@ impl Encryption {
                 // which the id ensures.
                 let may_be_ignored =
                     body.len() < SENDER_SIZE && self.sessions.count_short_packet(to, b.session);
-                [Some(self.encrypt_for(b.session, !b.knows_local_id || may_be_ignored, body)), None]
+                [
+                    Some(self.encrypt_for(
+                        b.session,
+                        b.cipher,
+                        !b.knows_local_id || may_be_ignored,
+                        body,
+                    )),
+                    None,
+                ]
             }
             (_, Some(Mode::Permissive)) => [None, self.request_session(now, at)],
             (_, Some(Mode::Require)) => {
@@ -182,7 +193,12 @@ impl Encryption {
         let b = self.sessions.binding(peer, waiting.at)?;
         Some((
             waiting.at,
-            self.encrypt_for(b.session, !b.knows_local_id, &waiting.draft[Envelope::HEADER..]),
+            self.encrypt_for(
+                b.session,
+                b.cipher,
+                !b.knows_local_id,
+                &waiting.draft[Envelope::HEADER..],
+            ),
         ))
     }
 
@@ -225,6 +241,7 @@ impl Encryption {
         };
         let new =
             self.sessions.accept(sender, session, header.counter, from, text.len() > start)?;
+        self.sessions.set_cipher(session, header.reply_cipher);
         if self.discovery.has_sent_hello(from) {
             self.discovery.resolve_contact(now, from, sender);
         }
@@ -232,7 +249,7 @@ impl Encryption {
         // An unsolicited empty packet announces the peer's session. Reply, since the peer may not
         // have the local session either.
         if new && text.len() == start && !self.discovery.awaits(sender, from) {
-            let empty = self.encrypt_for(session, true, &[]);
+            let empty = self.encrypt_for(session, header.reply_cipher, true, &[]);
             return self.reply(now, empty, None);
         }
         text.drain(..start);
@@ -241,8 +258,13 @@ impl Encryption {
 
     /// Encrypts a multicast datagram. It omits the sender's id, which receivers look up by the
     /// session.
-    pub(crate) fn encrypt_multicast(&mut self, body: &[u8]) -> Vec<u8> {
-        self.write(GROUP, 0, body)
+    pub(crate) fn encrypt_multicast(
+        &mut self,
+        receivers: impl IntoIterator<Item = PeerId>,
+        body: &[u8],
+    ) -> Vec<u8> {
+        let all_read_siv = receivers.into_iter().all(|peer| self.sessions.reads_siv(peer));
+        self.write(GROUP, 0, if all_read_siv { Cipher::Siv } else { Cipher::Gcm }, body)
     }
 
     /// Decrypts a multicast datagram, and returns its sender and messages, or `None` if the local
@@ -264,6 +286,7 @@ impl Encryption {
         let Some(text) = self.local.read(header, 0, packet)? else {
             return Err(Malformed("multicast packet corrupt, or for another cluster label"));
         };
+        self.sessions.set_cipher(session, header.reply_cipher);
         Ok(Some((self.sessions.accept_group(session, counter)?, text)))
     }
 
@@ -281,7 +304,8 @@ impl Encryption {
                 "cannot decrypt the session request: corrupt, or another key or cluster label",
             ));
         }
-        let empty = self.encrypt_for(header.session, true, &[]);
+        self.sessions.set_cipher(header.session, header.reply_cipher);
+        let empty = self.encrypt_for(header.session, header.reply_cipher, true, &[]);
         self.reply(now, empty, None)
     }
 
@@ -294,11 +318,14 @@ impl Encryption {
         packet: &[u8],
     ) -> Result<Arrival<'a>, Malformed> {
         let session = header.session;
-        let known = self.sessions.owner(header.session).is_some();
-        if known && !self.local.earlier.is_empty() && self.earlier_session_limit.try_take(now) {
+        let known = self.sessions.cipher(session);
+        if known.is_some()
+            && !self.local.earlier.is_empty()
+            && self.earlier_session_limit.try_take(now)
+        {
             for earlier in &self.local.earlier {
                 if self.local.read(header, *earlier, packet)?.is_some() {
-                    let empty = self.encrypt_for(session, true, &[]);
+                    let empty = self.encrypt_for(session, header.reply_cipher, true, &[]);
                     return self.reply(
                         now,
                         empty,
@@ -314,7 +341,10 @@ impl Encryption {
         if packet.len() < HEADER + SENDER_SIZE + TAG || !self.unverified_reply_limit.try_take(now) {
             return Err(reason);
         }
-        let bytes = if known { self.encrypt_for(session, true, &[]) } else { self.hello() };
+        let bytes = match known {
+            Some(cipher) => self.encrypt_for(session, cipher, true, &[]),
+            None => self.hello(),
+        };
         self.stats.answered += 1;
         Ok(Arrival::Reply(bytes, Some(reason)))
     }
@@ -346,18 +376,18 @@ impl Encryption {
     }
 
     fn hello(&mut self) -> Vec<u8> {
-        self.write(HELLO, 0, &[])
+        self.write(HELLO, 0, Cipher::Gcm, &[])
     }
 
-    fn encrypt_for(&mut self, receiver: u64, named: bool, body: &[u8]) -> Vec<u8> {
-        self.write(if named { HAS_SENDER } else { 0 }, receiver, body)
+    fn encrypt_for(&mut self, receiver: u64, cipher: Cipher, named: bool, body: &[u8]) -> Vec<u8> {
+        self.write(if named { HAS_SENDER } else { 0 }, receiver, cipher, body)
     }
 
-    fn write(&mut self, kind: u8, receiver: u64, body: &[u8]) -> Vec<u8> {
+    fn write(&mut self, kind: u8, receiver: u64, cipher: Cipher, body: &[u8]) -> Vec<u8> {
         if self.local.is_exhausted() {
             self.renew();
         }
-        self.local.write(kind, receiver, body)
+        self.local.write(kind, receiver, cipher, body)
     }
 }
 
@@ -400,10 +430,10 @@ mod tests {
         let mut alice = encryption(100);
         alice.local.counter = MAX_PACKETS - 1;
         let sessions: Vec<_> =
-            (0..3).map(|_| alice.encrypt_for(9, true, &[])[1..15].to_vec()).collect();
-        assert_eq!(sessions[0], [0, 0, 0, 0, 0, 0, 0, 100, 0, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]);
-        assert_eq!(sessions[1], [0, 0, 0, 0, 0, 0, 0, 101, 0, 0, 0, 0, 0, 0]);
-        assert_eq!(sessions[2], [0, 0, 0, 0, 0, 0, 0, 101, 0, 0, 0, 0, 0, 1]);
+            (0..3).map(|_| alice.encrypt_for(9, Cipher::Gcm, true, &[])[1..15].to_vec()).collect();
+        assert_eq!(sessions[0], [0, 0, 0, 0, 0, 0, 0, 100, 0x80, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF]);
+        assert_eq!(sessions[1], [0, 0, 0, 0, 0, 0, 0, 101, 0x80, 0, 0, 0, 0, 0]);
+        assert_eq!(sessions[2], [0, 0, 0, 0, 0, 0, 0, 101, 0x80, 0, 0, 0, 0, 1]);
     }
 
     #[test]
@@ -441,7 +471,7 @@ mod tests {
     fn restarted_peer_replies_although_all_packets_for_it_are_short() {
         let (mut alice, mut bob) = (encryption(100), encryption(200));
         let at = SocketAddr::from(([10, 0, 0, 1], 1));
-        alice.open(Time(5), at, &bob.encrypt_for(100, true, b"word")).unwrap();
+        alice.open(Time(5), at, &bob.encrypt_for(100, Cipher::Gcm, true, b"word")).unwrap();
         let mut restarted = encryption(300);
         let mut is_answered = || {
             let [packet, _] =
@@ -457,7 +487,7 @@ mod tests {
         alice.set_peer_session(bob.local.me, Some(200), None);
         alice.renew();
         let mut bob = bob;
-        let packet = bob.encrypt_for(100, true, b"word");
+        let packet = bob.encrypt_for(100, Cipher::Gcm, true, b"word");
         let at = SocketAddr::from(([10, 0, 0, 1], 1));
         let mut garbage = packet.clone();
         garbage[20] ^= 1;

@@ -1,3 +1,4 @@
+use crate::cipher::Cipher;
 use crate::config::{EncryptionConfig, Mode, Tally};
 use crate::encryption::{Arrival, Encryption, is_encrypted};
 use crate::frames::{Hello, MAGIC, put_length};
@@ -133,6 +134,12 @@ impl Envelope {
         at.map_or(!self.accepts_plaintext(), |at| encryption.encrypts_to(now, to, at))
     }
 
+    /// Returns the cipher for a new encrypted stream to this peer.
+    pub(crate) fn stream_cipher(&self, now: Time, to: PeerId, at: Option<SocketAddr>) -> Cipher {
+        let binding = || self.active()?.binding(now, to, at?);
+        binding().map(|binding| binding.cipher).unwrap_or_default()
+    }
+
     /// In permissive mode, returns a hello to send before opening a stream, if it is unknown
     /// whether the peer supports encryption.
     pub fn discovery_hello(&mut self, now: Time, to: PeerId, at: SocketAddr) -> Option<Vec<u8>> {
@@ -209,10 +216,15 @@ impl Envelope {
 
     /// Completes a multicast datagram started by [`begin`](Envelope::begin). It is encrypted only
     /// in [`Mode::Require`], because otherwise some receivers may have no key. Receivers that
-    /// reject plaintext obtain the contents through repair.
-    pub fn finish_group(&mut self, mut draft: Vec<u8>) -> Vec<u8> {
+    /// reject plaintext obtain the contents through repair. The cipher is one that all `receivers`
+    /// read.
+    pub fn finish_group(
+        &mut self,
+        receivers: impl IntoIterator<Item = PeerId>,
+        mut draft: Vec<u8>,
+    ) -> Vec<u8> {
         match self.encryption.as_mut().filter(|s| s.mode() == Some(Mode::Require)) {
-            Some(encryption) => encryption.encrypt_multicast(&draft[Envelope::HEADER..]),
+            Some(encryption) => encryption.encrypt_multicast(receivers, &draft[Envelope::HEADER..]),
             None => {
                 self.write_checksum(GROUP, PeerId::NONE, &mut draft);
                 draft

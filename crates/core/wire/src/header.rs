@@ -1,5 +1,6 @@
 //! The layout of an encrypted datagram.
 
+use crate::cipher::Cipher;
 use bruit_proto::{Malformed, Reader};
 
 /// Flag in the first byte: the datagram or stream is encrypted. The low five bits come from the key
@@ -16,9 +17,13 @@ pub(crate) const HELLO: u8 = UNBOUND | HAS_SENDER;
 pub(crate) const GROUP: u8 = UNBOUND;
 /// The mask for the key id bits in the first byte.
 pub(crate) const KEY: u8 = 0x1F;
+/// Mark in the counter: the sender reads AES-256-GCM-SIV. To 0.8.0, it is just a high counter.
+pub(crate) const READS_SIV: u64 = 1 << 47;
+/// Mark in the counter: the datagram is encrypted with that cipher.
+pub(crate) const IS_SIV: u64 = 1 << 46;
 /// The size of the header in bytes: flags, session and counter.
 pub(crate) const HEADER: usize = 1 + 8 + 6;
-/// The size of the AES-GCM authentication tag in bytes.
+/// The size of the authentication tag in bytes.
 pub(crate) const TAG: usize = 16;
 /// The size of the sender's id in the encrypted payload, in bytes.
 pub(crate) const SENDER_SIZE: usize = 8;
@@ -28,7 +33,12 @@ pub(crate) const SENDER_SIZE: usize = 8;
 pub(crate) struct Header {
     pub(crate) flags: u8,
     pub(crate) session: u64,
+    /// The counter, without its marks.
     pub(crate) counter: u64,
+    /// The cipher of this datagram.
+    pub(crate) cipher: Cipher,
+    /// The cipher for the sender's session, which counts only once the datagram is authenticated.
+    pub(crate) reply_cipher: Cipher,
 }
 
 impl Header {
@@ -39,8 +49,16 @@ impl Header {
         let mut input = Reader::new(packet);
         let flags = input.u8()?;
         let session = input.u64()?;
-        let counter = input.array::<6>()?.iter().fold(0, |n, b| n << 8 | u64::from(*b));
-        Ok(Header { flags, session, counter })
+        let marked = input.array::<6>()?.iter().fold(0, |n, b| n << 8 | u64::from(*b));
+        let cipher = |mark| if marked & mark == 0 { Cipher::Gcm } else { Cipher::Siv };
+        let counter = marked & !(READS_SIV | IS_SIV);
+        Ok(Header {
+            flags,
+            session,
+            counter,
+            cipher: cipher(IS_SIV),
+            reply_cipher: cipher(READS_SIV),
+        })
     }
 
     /// Returns whether the datagram is a hello.

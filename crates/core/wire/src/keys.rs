@@ -1,5 +1,6 @@
 //! Cluster keys: the key file format, key ids and key derivation.
 
+use crate::cipher::SivKey;
 use base64ct::{Base64Unpadded, Encoding};
 use ring::{aead, hkdf, hmac};
 use std::fmt;
@@ -12,6 +13,7 @@ const SIZE: usize = 32;
 /// The key derivation labels for datagrams, streams and wrapped keys. Each use of the cluster key
 /// has its own label.
 const DATAGRAM: &[u8] = b"datagram 1";
+const SIV_DATAGRAM: &[u8] = b"datagram 2";
 const STREAM: &[u8] = b"stream 1";
 const WRAP: &[u8] = b"key wrap 1";
 
@@ -38,6 +40,7 @@ struct Key {
     bytes: Zeroizing<[u8; SIZE]>,
     id: KeyId,
     datagram: hkdf::Prk,
+    siv_datagram: SivKey,
     stream: Zeroizing<[u8; SIZE]>,
 }
 
@@ -46,11 +49,15 @@ impl Key {
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &*bytes), b"key id 1");
         let id = mac.as_ref().iter().take(4).fold(0, |id, b| id << 8 | u32::from(*b));
         let prk = |label| hkdf::Salt::new(hkdf::HKDF_SHA256, label).extract(&*bytes);
-        let mut stream = Zeroizing::new([0; SIZE]);
-        let filled =
-            prk(STREAM).expand(&[], hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut *stream));
-        filled.expect("32 bytes are within HKDF's output limit");
-        Key { id: KeyId(id), datagram: prk(DATAGRAM), stream, bytes }
+        let derive = |label| {
+            let mut key = Zeroizing::new([0; SIZE]);
+            let filled =
+                prk(label).expand(&[], hkdf::HKDF_SHA256).and_then(|okm| okm.fill(&mut *key));
+            filled.expect("32 bytes are within HKDF's output limit");
+            key
+        };
+        let (siv_datagram, stream) = (SivKey::new(&derive(SIV_DATAGRAM)), derive(STREAM));
+        Key { id: KeyId(id), datagram: prk(DATAGRAM), siv_datagram, stream, bytes }
     }
 }
 
@@ -185,13 +192,13 @@ impl KeyRing {
         })
     }
 
-    /// Returns the primary key's id bits, and the key derived from it that encrypts the datagrams
-    /// of `session`.
+    /// Returns the primary key's id bits, and the GCM key derived from it for the datagrams of
+    /// `session`.
     pub(crate) fn datagram_encryption_key(&self, session: u64) -> (u8, aead::LessSafeKey) {
         (id_bits(self.0[0].id), self.0[0].datagram(session))
     }
 
-    /// Returns the candidate keys for decrypting a datagram of `session` that carries these key id
+    /// Returns the candidate GCM keys for a datagram of `session` that carries these key id
     /// bits.
     pub(crate) fn datagram_decryption_keys(
         &self,
@@ -199,6 +206,22 @@ impl KeyRing {
         session: u64,
     ) -> impl Iterator<Item = aead::LessSafeKey> {
         self.0.iter().filter(move |k| id_bits(k.id) == bits).map(move |k| k.datagram(session))
+    }
+
+    /// Returns the key that encrypts datagrams with GCM-SIV. That cipher derives another for each
+    /// nonce, so all sessions share it.
+    pub(crate) fn siv_encryption_key(&self) -> &SivKey {
+        &self.0[0].siv_datagram
+    }
+
+    /// Returns the candidate GCM-SIV keys for a datagram that carries these key id bits.
+    pub(crate) fn siv_decryption_keys(&self, bits: u8) -> impl Iterator<Item = &SivKey> {
+        self.0.iter().filter(move |k| id_bits(k.id) == bits).map(|k| &k.siv_datagram)
+    }
+
+    /// Returns whether any key has these key id bits.
+    pub(crate) fn has_key(&self, bits: u8) -> bool {
+        self.0.iter().any(|k| id_bits(k.id) == bits)
     }
 
     /// Returns the primary key's id bits, and the Noise pre-shared key for outbound streams.

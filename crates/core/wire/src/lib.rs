@@ -4,12 +4,12 @@
 //! ```text
 //! datagram:  version and flags 1 | CRC32C 4 | sender 8 | message | message | ...
 //!            (at most 1,200 bytes by default)
-//! encrypted: flags and key id 1 | session 8 | counter 6 |
-//!            [sender 8 | message | message | ...] AES-256-GCM | tag 16
+//! encrypted: flags and key id 1 | session 8 | marks and counter 6 |
+//!            [sender 8 | message | message | ...] AES-256-GCM-SIV | tag 16
 //! stream:    hello: "bru" 1 | sender 8 | receiver 8 | CRC32C 4, each way once, then frames:
 //!            length varint | CRC32C 4 | message | message | ...
 //!            (at most 256 KiB a frame)
-//! encrypted: Noise NNpsk0: flags and key id 1 | handshake, then records of [frames] AES-256-GCM
+//! encrypted: Noise NNpsk0: flags and key id 1 | handshake, then records of [frames]
 //! message:   [length, from tag 44 on] | tag 1 | payload, as documented in the protocol's crate
 //! ```
 //!
@@ -22,6 +22,7 @@
 //! `docs/internals/wire.md` specifies the format, with test vectors.
 
 mod channel;
+mod cipher;
 mod config;
 mod dissect;
 mod encryption;

@@ -1,6 +1,9 @@
+use crate::cipher::{self, Cipher};
 use crate::config::{EncryptionConfig, EntropySource};
 use crate::envelope::Envelope;
-use crate::header::{ENCRYPTED, HAS_SENDER, HEADER, Header, KEY, SENDER_SIZE, TAG};
+use crate::header::{
+    ENCRYPTED, HAS_SENDER, HEADER, Header, IS_SIV, KEY, READS_SIV, SENDER_SIZE, TAG,
+};
 use crate::keys::KeyRing;
 use crate::mismatch::UNKNOWN_KEY;
 use bruit_proto::{Malformed, PeerId};
@@ -10,17 +13,15 @@ use std::collections::VecDeque;
 /// The maximum number of bytes by which an encrypted datagram is larger than a plaintext one.
 pub(crate) const ENCRYPTION_OVERHEAD: usize = HEADER + SENDER_SIZE + TAG - Envelope::HEADER;
 
-/// The maximum number of packets in a session. AES-256-GCM allows 2^32 blocks per packet and any
-/// number of packets with distinct nonces, so this is far below its limits (NIST SP 800-38D,
-/// section 8). It fits in the 48-bit counter.
+/// The maximum number of packets in a session. It leaves the top byte of the counter to the marks,
+/// and uses a nonce of GCM-SIV at most 256 times (RFC 8452, section 9).
 pub(crate) const MAX_PACKETS: u64 = 1 << 40;
 
 /// The number of earlier local sessions that are still recognised, so that peers that use them can
 /// be sent the current one.
 const MAX_EARLIER: usize = 4;
 
-/// The local encryption session: its keys, and the packet counter that guarantees that no nonce is
-/// reused.
+/// The local encryption session: its keys, and its packet counter.
 pub(crate) struct LocalSession {
     pub(crate) me: PeerId,
     pub(crate) label: Box<[u8]>,
@@ -85,21 +86,34 @@ impl LocalSession {
     }
 
     /// Encrypts the next packet, bound to the receiver's session.
-    pub(crate) fn write(&mut self, kind: u8, receiver: u64, body: &[u8]) -> Vec<u8> {
+    pub(crate) fn write(
+        &mut self,
+        kind: u8,
+        receiver: u64,
+        cipher: Cipher,
+        body: &[u8],
+    ) -> Vec<u8> {
         assert!(!self.is_exhausted(), "the session's packet counter is exhausted");
-        let counter = self.counter;
+        let marked = self.counter | READS_SIV | if cipher == Cipher::Siv { IS_SIV } else { 0 };
         self.counter += 1;
         let mut packet = Vec::with_capacity(HEADER + SENDER_SIZE + body.len() + TAG);
         packet.push(ENCRYPTED | kind | self.bits);
         packet.extend_from_slice(&self.session.to_be_bytes());
-        packet.extend_from_slice(&counter.to_be_bytes()[2..]);
+        packet.extend_from_slice(&marked.to_be_bytes()[2..]);
         if kind & HAS_SENDER != 0 {
             packet.extend_from_slice(&self.me.0.to_be_bytes());
         }
         packet.extend_from_slice(body);
-        let aad = Aad::from(self.associated(packet[0], receiver));
-        let tag = self.key.seal_in_place_separate_tag(nonce(counter), aad, &mut packet[HEADER..]);
-        packet.extend_from_slice(tag.expect("a packet is shorter than 2^36 bytes").as_ref());
+        let (nonce, associated) = inputs(cipher, &self.label, receiver, &packet);
+        let text = &mut packet[HEADER..];
+        if cipher == Cipher::Siv {
+            let tag = self.keys.siv_encryption_key().seal(nonce, &associated, text);
+            packet.extend_from_slice(&tag);
+        } else {
+            let nonce = Nonce::assume_unique_for_key(nonce);
+            let tag = self.key.seal_in_place_separate_tag(nonce, Aad::from(associated), text);
+            packet.extend_from_slice(tag.expect("a packet is shorter than 2^36 bytes").as_ref());
+        }
         packet
     }
 
@@ -110,47 +124,55 @@ impl LocalSession {
         receiver: u64,
         packet: &[u8],
     ) -> Result<Option<Vec<u8>>, Malformed> {
-        open(&self.keys, header, &self.associated(header.flags, receiver), packet)
-    }
-
-    fn associated(&self, flags: u8, receiver: u64) -> Vec<u8> {
-        associated(&self.label, receiver, flags)
+        open(&self.keys, &self.label, header, receiver, packet)
     }
 }
 
-/// Decrypts a packet. Returns `None` if it does not authenticate with the `associated` data.
+/// Decrypts a packet. Returns `None` if it does not authenticate for the session `receiver`.
 pub(crate) fn open(
     keys: &KeyRing,
+    label: &[u8],
     header: Header,
-    associated: &[u8],
+    receiver: u64,
     packet: &[u8],
 ) -> Result<Option<Vec<u8>>, Malformed> {
-    let mut has_candidate_key = false;
-    for key in keys.datagram_decryption_keys(header.flags & KEY, header.session) {
-        has_candidate_key = true;
-        let mut text = packet[HEADER..].to_vec();
-        let opened = key
-            .open_in_place(nonce(header.counter), Aad::from(associated), &mut text)
-            .map(|text| text.len());
-        if let Ok(size) = opened {
-            text.truncate(size);
-            return Ok(Some(text));
-        }
+    let bits = header.flags & KEY;
+    if !keys.has_key(bits) {
+        return Err(UNKNOWN_KEY);
     }
-    if has_candidate_key { Ok(None) } else { Err(UNKNOWN_KEY) }
+    let (nonce, associated) = inputs(header.cipher, label, receiver, packet);
+    let sealed = &packet[HEADER..];
+    let mut text = vec![0; sealed.len()];
+    let size = match header.cipher {
+        Cipher::Siv => keys
+            .siv_decryption_keys(bits)
+            .find_map(|key| key.open(nonce, &associated, sealed, &mut text)),
+        Cipher::Gcm => keys.datagram_decryption_keys(bits, header.session).find_map(|key| {
+            text.copy_from_slice(sealed);
+            let nonce = Nonce::assume_unique_for_key(nonce);
+            Some(key.open_in_place(nonce, Aad::from(&associated), &mut text).ok()?.len())
+        }),
+    };
+    Ok(size.map(|size| {
+        text.truncate(size);
+        text
+    }))
 }
 
-/// Returns the associated data: the label, the receiver's session, and the flags byte, which
-/// neither key nor nonce covers. Only the label has a variable length, so the concatenation is
-/// unambiguous.
-pub(crate) fn associated(label: &[u8], receiver: u64, flags: u8) -> Vec<u8> {
-    [label, &receiver.to_be_bytes()[..], &[flags]].concat()
-}
-
-fn nonce(counter: u64) -> Nonce {
-    let mut nonce = [0; 12];
-    nonce[4..].copy_from_slice(&counter.to_be_bytes());
-    Nonce::assume_unique_for_key(nonce)
+/// Returns the nonce and the associated data of a packet. With the key, they cover its whole header.
+/// Only the label has a variable length, so the concatenation is unambiguous.
+fn inputs(cipher: Cipher, label: &[u8], receiver: u64, packet: &[u8]) -> (cipher::Nonce, Vec<u8>) {
+    let (session, counter) = packet[1..HEADER].split_at(8);
+    let mut nonce = cipher::Nonce::default();
+    let header = if cipher == Cipher::Siv {
+        nonce[..8].copy_from_slice(session);
+        nonce[8..].copy_from_slice(&counter[2..]);
+        &packet[..HEADER]
+    } else {
+        nonce[6..].copy_from_slice(counter);
+        &packet[..1]
+    };
+    (nonce, [label, &receiver.to_be_bytes(), header].concat())
 }
 
 #[cfg(test)]
@@ -181,7 +203,7 @@ mod tests {
         let mut headers = Vec::new();
         for key in [7, 8, 7] {
             local.rekey(KeyRing::generate([key; 32]));
-            headers.push(local.write(0, 9, &[])[1..15].to_vec());
+            headers.push(local.write(0, 9, Cipher::Gcm, &[])[1..15].to_vec());
         }
         headers.dedup();
         assert_eq!(headers.len(), 3, "each combination of key, session and counter is used once");

@@ -1,4 +1,5 @@
-//! Stream encryption: Noise NNpsk0 (revision 34) with X25519, AES-256-GCM and SHA-256.
+//! Stream encryption: Noise NNpsk0 (revision 34) with X25519, SHA-256 and either
+//! [cipher](crate::cipher).
 //!
 //! ```text
 //! initiator: flags and key id 1 | ephemeral 32 | [sender 8 | receiver 8] | tag 16
@@ -9,6 +10,7 @@
 //! An attacker can replay the initiator's message. That yields only a response and a stream that
 //! times out, because the attacker cannot encrypt a record for the responder's new ephemeral key.
 
+use crate::cipher::Cipher;
 use crate::config::EntropySource;
 use crate::envelope::validate_sender;
 use crate::frames::{Buffer, Hello, put_length};
@@ -18,10 +20,17 @@ use crate::local_session::LocalSession;
 use crate::mismatch::{HANDSHAKE_FAILED, UNKNOWN_KEY};
 use crate::noise_resolver::NoiseResolver;
 use bruit_proto::{Malformed, PeerId, Reader};
+use snow::params::NoiseParams;
 use snow::{Builder, HandshakeState, TransportState};
 use std::fmt;
 
 const PATTERN: &str = "Noise_NNpsk0_25519_AESGCM_SHA256";
+/// The name from which the keys of a stream with GCM-SIV are derived. A stream whose flag was changed
+/// therefore fails its handshake.
+const SIV_PATTERN: &str = "Noise_NNpsk0_25519_AESGCMSIV_SHA256";
+
+/// Flag in the first byte: the stream uses GCM-SIV. 0.8.0 rejects it.
+const SIV_STREAM: u8 = 0x20;
 
 /// The size of a handshake message's payload in bytes: the ids of the sender and the receiver.
 const IDS_SIZE: usize = 8 + 8;
@@ -61,11 +70,12 @@ pub(crate) struct Noise {
 
 impl Noise {
     /// Starts a handshake with `to`, which is [`PeerId::NONE`] if only the address is known.
-    pub(crate) fn initiate(local: &LocalSession, to: PeerId) -> Noise {
+    pub(crate) fn initiate(local: &LocalSession, to: PeerId, cipher: Cipher) -> Noise {
         let (bits, psk) = local.keys.initiator_psk();
-        let mut handshake = builder(local, psk, |b| b.build_initiator());
+        let mut handshake = builder(local, cipher, psk, |b| b.build_initiator());
         let mut pending_handshake = vec![0; INITIATION_SIZE];
-        pending_handshake[0] = ENCRYPTED | bits;
+        pending_handshake[0] =
+            ENCRYPTED | bits | if cipher == Cipher::Siv { SIV_STREAM } else { 0 };
         write(&mut handshake, local.me, to, &mut pending_handshake[1..])
             .expect("the first handshake message cannot fail");
         Noise {
@@ -81,11 +91,11 @@ impl Noise {
         local: &LocalSession,
         opening: &[u8],
     ) -> Result<(Noise, Hello), Malformed> {
-        let bits = key_bits(opening[0])?;
+        let (cipher, bits) = read_flags(opening[0])?;
         let mut reason = UNKNOWN_KEY;
         for (key, psk) in local.keys.responder_psks(bits) {
             reason = HANDSHAKE_FAILED;
-            let mut handshake = builder(local, psk, |b| b.build_responder());
+            let mut handshake = builder(local, cipher, psk, |b| b.build_responder());
             let Some(hello) = read(&mut handshake, local.me, &opening[1..])? else { continue };
             let mut pending_handshake = vec![0; RESPONSE_SIZE];
             write(&mut handshake, local.me, hello.sender, &mut pending_handshake)?;
@@ -201,23 +211,27 @@ impl fmt::Debug for Noise {
     }
 }
 
-/// Extracts the key id bits from the first byte of an encrypted stream.
-pub(crate) fn key_bits(first: u8) -> Result<u8, Malformed> {
-    if first & !KEY == ENCRYPTED {
-        Ok(first & KEY)
-    } else {
-        Err(Malformed("stream of an unknown kind or version"))
+/// Returns the cipher and the key id bits from the first byte of an encrypted stream.
+pub(crate) fn read_flags(first: u8) -> Result<(Cipher, u8), Malformed> {
+    match (first & !KEY) ^ ENCRYPTED {
+        0 => Ok((Cipher::Gcm, first & KEY)),
+        SIV_STREAM => Ok((Cipher::Siv, first & KEY)),
+        _ => Err(Malformed("stream of an unknown kind or version")),
     }
 }
 
 fn builder(
     local: &LocalSession,
+    cipher: Cipher,
     psk: &[u8; 32],
     build: impl FnOnce(Builder<'_>) -> Result<HandshakeState, snow::Error>,
 ) -> HandshakeState {
-    let params = PATTERN.parse().expect("snow supports this pattern");
-    let builder =
-        Builder::with_resolver(params, Box::new(NoiseResolver(EntropySource::clone(&local.fresh))));
+    let mut params: NoiseParams = PATTERN.parse().expect("snow supports this pattern");
+    if cipher == Cipher::Siv {
+        params.name = SIV_PATTERN.into();
+    }
+    let resolver = NoiseResolver(EntropySource::clone(&local.fresh), cipher);
+    let builder = Builder::with_resolver(params, Box::new(resolver));
     let built = builder.psk(0, psk).and_then(|b| b.prologue(&local.label)).and_then(build);
     built.expect("all inputs of the pattern are set")
 }
@@ -271,7 +285,7 @@ mod tests {
     use crate::keys::KeyRing;
     use snow::params::{CipherChoice, DHChoice, HashChoice};
     use snow::resolvers::CryptoResolver;
-    use snow::types::{Cipher, Dh, Hash, Random};
+    use snow::types::{self, Dh, Hash, Random};
     use std::sync::Arc;
 
     /// Behaves like [`NoiseResolver`], but uses a low-order public key.
@@ -287,7 +301,7 @@ mod tests {
         fn resolve_hash(&self, choice: &HashChoice) -> Option<Box<dyn Hash>> {
             self.0.resolve_hash(choice)
         }
-        fn resolve_cipher(&self, choice: &CipherChoice) -> Option<Box<dyn Cipher>> {
+        fn resolve_cipher(&self, choice: &CipherChoice) -> Option<Box<dyn types::Cipher>> {
             self.0.resolve_cipher(choice)
         }
     }
@@ -332,7 +346,7 @@ mod tests {
         let (bits, psk) = local.keys.initiator_psk();
         let builder = Builder::with_resolver(
             PATTERN.parse().unwrap(),
-            Box::new(LowOrderResolver(NoiseResolver(fresh))),
+            Box::new(LowOrderResolver(NoiseResolver(fresh, Cipher::Gcm))),
         );
         let mut handshake =
             builder.psk(0, psk).unwrap().prologue(b"test").unwrap().build_initiator().unwrap();

@@ -1,14 +1,15 @@
+use crate::cipher::{Cipher, SivKey};
 use crate::config::EntropySource;
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, RingResolver};
-use snow::types::{Cipher, Dh, Hash, Random};
+use snow::types::{self, Dh, Hash, Random};
 use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
-/// Supplies snow's cryptographic primitives: the hash and cipher from ring, X25519 from dalek, and
+/// Supplies snow's cryptographic primitives: the hash and GCM from ring, X25519 from dalek, and
 /// the caller's entropy source. ring's X25519 is unsuitable because it only accepts private keys
 /// that it generated itself.
-pub(crate) struct NoiseResolver(pub(crate) EntropySource);
+pub(crate) struct NoiseResolver(pub(crate) EntropySource, pub(crate) Cipher);
 
 impl CryptoResolver for NoiseResolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
@@ -20,8 +21,12 @@ impl CryptoResolver for NoiseResolver {
     fn resolve_hash(&self, choice: &HashChoice) -> Option<Box<dyn Hash>> {
         RingResolver.resolve_hash(choice)
     }
-    fn resolve_cipher(&self, choice: &CipherChoice) -> Option<Box<dyn Cipher>> {
-        RingResolver.resolve_cipher(choice)
+    fn resolve_cipher(&self, choice: &CipherChoice) -> Option<Box<dyn types::Cipher>> {
+        match self.1 {
+            Cipher::Gcm => RingResolver.resolve_cipher(choice),
+            // snow sets the key before it uses the cipher.
+            Cipher::Siv => Some(Box::new(SivKey::new(&[0; 32]))),
+        }
     }
 }
 

@@ -1,3 +1,4 @@
+use crate::cipher::Cipher;
 use crate::replay_window::ReplayWindow;
 use bruit_proto::{Malformed, PeerId};
 use std::cmp::Reverse;
@@ -42,6 +43,8 @@ struct PeerSession {
     /// Whether such a packet carried messages. Replies to hellos do not, so the peer can map the
     /// local session to this node's id.
     knows_local_id: bool,
+    /// The cipher that the session reads, as far as its packets have shown.
+    cipher: Cipher,
     /// The number of short packets that were encrypted for the session since its last packet.
     unanswered: u8,
     /// The logical time of the session's last packet, or of its registration from a record.
@@ -52,6 +55,7 @@ struct PeerSession {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Binding {
     pub(crate) session: u64,
+    pub(crate) cipher: Cipher,
     /// Whether the peer has encrypted a packet for the current local session.
     pub(crate) is_confirmed: bool,
     /// Whether the peer can map the local session to this node's id, so that packets may omit the
@@ -75,6 +79,7 @@ impl PeerSession {
             record_address: None,
             is_confirmed: false,
             knows_local_id: false,
+            cipher: Cipher::Gcm,
             unanswered: 0,
             last_active: 0,
         }
@@ -323,9 +328,30 @@ impl Sessions {
         let known = self.peers.get(&peer)?.all().max_by_key(|k| (k.is_at(at), k.last_active))?;
         Some(Binding {
             session: known.session,
+            cipher: known.cipher,
             is_confirmed: known.is_confirmed,
             knows_local_id: known.knows_local_id,
         })
+    }
+
+    /// Records the cipher that an authenticated packet of an active session has asked for. A session
+    /// never falls back to GCM.
+    pub(crate) fn set_cipher(&mut self, session: u64, cipher: Cipher) {
+        let peer = self.owners.get(&session).and_then(|peer| self.peers.get_mut(peer));
+        if let Some(known) = peer.and_then(|p| p.all_mut().find(|k| k.session == session)) {
+            known.cipher = known.cipher.max(cipher);
+        }
+    }
+
+    /// Returns the cipher for a session, if it is active.
+    pub(crate) fn cipher(&self, session: u64) -> Option<Cipher> {
+        Some(self.peers.get(&self.owner(session)?)?.find(session)?.cipher)
+    }
+
+    /// Returns whether the latest session of `peer` reads GCM-SIV.
+    pub(crate) fn reads_siv(&self, peer: PeerId) -> bool {
+        let latest = self.peers.get(&peer).and_then(|p| p.all().max_by_key(|k| k.last_active));
+        latest.is_some_and(|known| known.cipher == Cipher::Siv)
     }
 
     /// Counts a short packet for a session, and returns whether the peer has been silent for so
@@ -386,7 +412,12 @@ mod tests {
         assert!(table.accept(PEER, 1, 2, at(1), true).is_err());
         assert_eq!(
             table.binding(PEER, at(1)),
-            Some(Binding { session: 2, is_confirmed: true, knows_local_id: true })
+            Some(Binding {
+                session: 2,
+                cipher: Cipher::Gcm,
+                is_confirmed: true,
+                knows_local_id: true
+            })
         );
     }
 

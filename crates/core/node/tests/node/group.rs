@@ -88,7 +88,7 @@ fn disallowed_or_corrupt_group_packets_are_rejected_entirely() {
         [TestMessage::Gossip(1), TestMessage::Ping(1)]
             .iter()
             .for_each(|message| put_message(&mut draft, message));
-        let bytes = envelope.finish_group(draft);
+        let bytes = envelope.finish_group([], draft);
         deliver(&mut w, 2, 1, &bytes);
         assert_eq!(
             (w.log(2).len(), refused(&mut w, 2)),

@@ -2,7 +2,7 @@
 //! rotation, and session discovery.
 
 use bruit_proto::{Malformed, PeerId, Rng, Time};
-use bruit_wire::{Arrival, EncryptionConfig, Envelope, KeyRing, MAX_WAITING, Mode};
+use bruit_wire::{Arrival, Channel, EncryptionConfig, Envelope, KeyRing, MAX_WAITING, Mode};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -336,7 +336,60 @@ fn adjacent_modes_interoperate_during_migration() {
 
 fn multicast(from: &mut Envelope, body: &[u8]) -> Vec<u8> {
     let draft = draft(from, body);
-    from.finish_group(draft)
+    from.finish_group([BOB], draft)
+}
+
+fn uses_siv(packet: &[u8]) -> bool {
+    packet[9] & 0x40 != 0
+}
+
+#[test]
+fn two_runs_from_one_snapshot_share_no_keystream() {
+    let run = |letter| {
+        let (mut alice, mut bob) = pair();
+        alice.open(NOW, at(BOB), &encrypt(&mut bob, ALICE, b"mark")).unwrap();
+        let packets =
+            [encrypt(&mut alice, BOB, &[letter; 99]), multicast(&mut alice, &[letter; 99])];
+        assert!(
+            bob.open(NOW, at(ALICE), &packets[0]).is_ok() && bob.open_group(&packets[1]).is_ok()
+        );
+        packets
+    };
+    for (a, b) in run(b'A').iter().zip(run(b'B')) {
+        assert_eq!(a[..15], b[..15], "both runs use the same counter");
+        assert!(a.iter().zip(b).filter(|(a, b)| **a ^ b == b'A' ^ b'B').count() < 10);
+    }
+}
+
+#[test]
+fn a_session_gets_gcm_until_an_authenticated_packet_has_marked_it() {
+    // A datagram of 0.8.0 from node-1, whose session is 1, to the session 2.
+    let old =
+        "b600000000000000010000000000003efb2284fa5c286472e9b4f28dd131aed24627c125909b1538f2aa";
+    let old = Vec::from_iter((0..42).map(|i| u8::from_str_radix(&old[2 * i..][..2], 16).unwrap()));
+    let keys = || KeyRing::generate(std::array::from_fn(|i| i as u8));
+    let (peer, mut me) = (PeerId::named("node-1"), make(ALICE, 2, Mode::Require, keys(), "test"));
+    let ciphers = |me: &mut Envelope| {
+        let (mut opening, [news, word]) = (Vec::new(), [b"news", b"word"].map(|it| draft(me, it)));
+        let group = me.finish_group([peer], news);
+        Channel::outbound(Some(at(BOB))).write(NOW, me, peer, &mut vec![0], &mut opening);
+        let [packet, _] = me.finish(NOW, peer, at(BOB), word);
+        [uses_siv(&packet.unwrap()), uses_siv(&group), opening[0] & 0x20 != 0]
+    };
+    me.set_peer_session(peer, Some(1), Some(at(BOB)));
+    let mut forged = old.clone();
+    forged[9] |= 0x80;
+    assert!(!matches!(me.open(NOW, at(BOB), &forged), Ok(Arrival::Packet(_))));
+    assert!(matches!(me.open(NOW, at(BOB), &old), Ok(Arrival::Packet(_))));
+    assert_eq!(ciphers(&mut me), [false; 3]);
+
+    let mut upgraded = make(peer, 3, Mode::Require, keys(), "test");
+    upgraded.set_peer_session(ALICE, Some(2), None);
+    me.open(NOW, at(BOB), &encrypt(&mut upgraded, ALICE, b"mark")).unwrap();
+    assert_eq!(ciphers(&mut me), [true; 3]);
+
+    me.set_peer_session(peer, Some(4), Some(at(BOB)));
+    assert_eq!(ciphers(&mut me), [false; 3], "the next process may be of 0.8.0 again");
 }
 
 #[test]

@@ -95,12 +95,25 @@ fn with_counting_entropy(v: &Vector<'_>, name: &str, from: u64) -> Envelope {
     )
 }
 
+/// If the vector uses GCM-SIV, lets `envelope` see the mark of node-2, whose session is 2.
+fn meet_receiver(v: &Vector<'_>, envelope: &mut Envelope) {
+    envelope.set_peer_session(peer("node-2"), Some(2), None);
+    if v.contains_key("cipher") {
+        let mut bob = encrypted(v, "node-2", "2");
+        let mut draft = Vec::new();
+        bob.begin(&mut draft);
+        let [_, hello] = bob.finish(Time(1), peer("node-1"), at(), draft);
+        envelope.open(Time(1), at(), &hello.unwrap()).unwrap();
+    }
+}
+
 /// Runs a stream on which node-1 sends the body to node-2 and ends. Returns both handshake messages
 /// and the records.
 fn stream(v: &Vector<'_>) -> BTreeMap<&'static str, Vec<u8>> {
-    let (alice, bob) =
+    let (mut alice, bob) =
         (with_counting_entropy(v, "node-1", 1), with_counting_entropy(v, "node-2", 5));
-    let (mut initiator, mut responder) = (Channel::outbound(None), Channel::inbound());
+    meet_receiver(v, &mut alice);
+    let (mut initiator, mut responder) = (Channel::outbound(Some(at())), Channel::inbound());
     let mut body = v.get("body").map_or(vec![0], |body| bytes(body));
     let [mut opening, mut answer, mut records] = [const { Vec::new() }; 3];
     initiator.write(Time(1), &alice, peer("node-2"), &mut body, &mut opening);
@@ -133,11 +146,7 @@ fn encode(v: &Vector<'_>) -> Vec<u8> {
         }
         "sealed" => {
             let mut alice = encrypted(v, v["from"], v["session"]);
-            alice.set_peer_session(
-                peer(v["to"]),
-                v["receiver"].parse().ok().filter(|session| *session != 0),
-                None,
-            );
+            meet_receiver(v, &mut alice);
             let draft = draft(&alice, v);
             let [packet, hello] = alice.finish(Time(1), peer(v["to"]), at(), draft);
             out = packet.or(hello).unwrap();
@@ -145,7 +154,7 @@ fn encode(v: &Vector<'_>) -> Vec<u8> {
         "group" => {
             let mut alice = multicast_envelope(v, "from");
             let draft = draft(&alice, v);
-            out = alice.finish_group(draft);
+            out = alice.finish_group([], draft);
         }
         "key" => {
             let id = KeyRing::parse(v["key"]).unwrap().ids().next().unwrap();
