@@ -18,12 +18,13 @@ handlers=$(main_pid m1 bruit-handle@web)
 on m2 'bruit event deploy v1'
 await_deployed m1 v1
 
-step "the package leaves an agent running whose settings it refuses"
+step "the package fails, and leaves an agent running whose settings it refuses"
 pid=$(main_pid m3)
 on m3 "sed -i '/^bootstrap = /d' $settings"
-prints m3 'apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
+prints m3 '! apt-get install -y --reinstall -o Dpkg::Options::=--force-confold /packages/new.deb 2>&1' 'bootstrap = "manual"'
 assert_pid m3 "$pid"
 set_setting m3 bootstrap '"manual"'
+on m3 "dpkg --configure -a; bruit wait; test ! -e /proc/$pid"
 
 for machine in m1 m2 m3; do
     step "upgrade $machine"

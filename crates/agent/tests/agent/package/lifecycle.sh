@@ -68,12 +68,12 @@ package --install /tmp/bruit.deb
 [[ $(requests) == "try-restart bruit.service" ]]
 grep -q '^log = "warn"$' /etc/bruit/bruit.toml
 
-# It leaves the agent running if the new release refuses its settings. The unit's flags count.
+# It fails, and leaves the agent running, if the new release refuses its settings. The unit's flags count.
 sed -i 's/^bind = .*/bind = "0.0.0.0:7946"/' /etc/bruit/bruit.toml
-report=$(package --install /tmp/bruit.deb 2>&1)
-[[ $(requests) == "" && $report == *'bootstrap = "manual"'*"1 error"*"keeps running"* ]]
-echo 'bootstrap = "manual"' >>/etc/bruit/bruit.toml
-package --install /tmp/bruit.deb
+report=$(! package --install /tmp/bruit.deb 2>&1)
+[[ $(requests) == "" && $report == *'bootstrap = "manual"'*"2 errors"*"keeps running"*"dpkg --configure -a"* ]]
+printf '%s\n' 'bootstrap = "manual"' 'advertise = "127.0.0.1"' >>/etc/bruit/bruit.toml
+package --configure bruit
 [[ $(requests) == "try-restart bruit.service" ]]
 
 # It keeps the drop-in with which the package of 0.7.0 can have left handlers on the control socket.
