@@ -48,7 +48,7 @@ impl EdgeList {
     ///
     /// # Errors
     /// Returns an error that names the line and the cause, or the limit that the file exceeds. An
-    /// adjacency matrix and a DIMACS file are errors.
+    /// adjacency matrix, a DIMACS file and a METIS file are errors.
     pub fn parse(path: &str, text: &str) -> Result<EdgeList, String> {
         if text.len() > EdgeList::MAX_BYTES {
             return Err(format!(

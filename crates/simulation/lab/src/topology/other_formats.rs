@@ -1,6 +1,7 @@
 //! Recognises the formats whose lines would pass for edges, but describe another graph.
 
 use super::fields::{self, Separator};
+use bruit_proto::mix;
 
 /// The formats that the problem line of a DIMACS file names.
 const DIMACS_FORMATS: [&str; 9] = ["edge", "edges", "col", "sp", "max", "min", "asn", "tw", "cnf"];
@@ -14,7 +15,7 @@ const MAX_COLUMNS: usize = 1 << 14;
 pub(super) fn find(text: &str, separator: Separator) -> Option<(usize, String)> {
     // A matrix may have a header.
     let matrix = || (0..2).find_map(|skipped| matrix(text, separator, skipped));
-    dimacs(text).or_else(|| rectangular_matrix_market(text)).or_else(matrix)
+    dimacs(text).or_else(|| metis(text)).or_else(|| rectangular_matrix_market(text)).or_else(matrix)
 }
 
 fn dimacs(text: &str) -> Option<(usize, String)> {
@@ -26,6 +27,35 @@ fn dimacs(text: &str) -> Option<(usize, String)> {
     let cause = "this is a DIMACS file, not an edge list; keep only its edges, without the letter \
                  that starts each line";
     DIMACS_FORMATS.contains(&format).then(|| (number, cause.into()))
+}
+
+/// Recognises the numbers of nodes and links, followed by a line with the neighbours of each node.
+/// Unlike an edge list, with or without weights, that names each link at both of its ends.
+fn metis(text: &str) -> Option<(usize, String)> {
+    let numbers = |line: &str| -> Option<Vec<u64>> {
+        line.split_whitespace().map(|field| field.parse().ok()).collect()
+    };
+    // A node without neighbours has an empty line.
+    let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.starts_with('%'));
+    let (number, header) = lines.find(|(_, line)| !line.trim().is_empty())?;
+    let [nodes, links, ref options @ ..] = numbers(header)?[..] else { return None };
+    // The digits of the format say whether there are node sizes, node weights and link weights.
+    let has = |digit: u64| options.first().is_some_and(|format| format / digit % 10 == 1);
+    let weights = if has(10) { *options.get(1).unwrap_or(&1) as usize } else { 0 };
+    let (mut ends, mut unpaired) = (0, 0);
+    for (node, (_, line)) in (1..).zip(lines) {
+        let fields = numbers(line)?.into_iter().skip(usize::from(has(100))).skip(weights);
+        for neighbour in fields.step_by(1 + usize::from(has(1))) {
+            if node.max(neighbour) > nodes {
+                return None;
+            }
+            ends += 1;
+            unpaired ^= mix(mix(node.min(neighbour)) ^ node.max(neighbour));
+        }
+    }
+    let cause =
+        "this is a METIS file, not an edge list; write the two ends of one edge on each line";
+    (ends > 0 && ends / 2 == links && unpaired == 0).then(|| (number, cause.into()))
 }
 
 /// The size line of a square matrix reads as a self-loop, which adds no link.

@@ -114,6 +114,9 @@ fn other_formats_are_refused() {
         ("a,b,c\n0,1,1\n1,0,1\n1,1,0\n", "line 2: this is a matrix of 3 by 3"),
         (&correlations, "line 1: this is a matrix of 8 by 8"),
         ("c a path, by hand\nc\np edge 3 2\ne 1 2\ne 2 3\n", "line 3: this is a DIMACS file"),
+        ("4 4\n2 4\n1 3\n2 4\n1 3\n", "line 1: this is a METIS file"),
+        ("% weighted\n4 2 011\n9 2 7\n9 1 7 4 1\n9\n9 2 1\n", "line 2: this is a METIS file"),
+        ("3 1\n3\n\n1\n", "line 1: this is a METIS file"),
         ("p sp 3 2\na 1 2 7\na 2 3 9\n", "line 1: this is a DIMACS file"),
         (
             "%%MatrixMarket matrix coordinate pattern general\n2 3 2\n1 2\n2 3\n",
