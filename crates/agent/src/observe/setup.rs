@@ -3,7 +3,7 @@
 use crate::cli::{CassandraOptions, ObserveOptions, SerfPoolOptions, Target};
 use crate::files::UnusableFile;
 use crate::output::usage_error;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use bruit_daemon::settings::{read_pem, read_text};
 use bruit_observe::cassandra::{self, Exchange, TlsFiles};
 use bruit_observe::{MAX_NODES, serf};
@@ -109,10 +109,6 @@ impl SerfCredentials {
 
 fn read_yaml(path: &Path, options: &CassandraOptions) -> Result<(cassandra::Config, Vec<String>)> {
     let text = read_text(path)?;
-    ensure!(
-        !text.contains(|c: char| c.is_control() && !c.is_whitespace()),
-        "it is not a text file"
-    );
     let yaml = cassandra::Yaml::parse(&text)?;
     if yaml.requires_tls && options.tls_cert.is_none() {
         return Err(anyhow!(

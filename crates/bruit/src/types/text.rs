@@ -2,7 +2,7 @@
 //! API.
 //!
 //! Text is UTF-8, unless a byte order mark declares UTF-16. The mark is removed, and line endings
-//! are not changed.
+//! are not changed. NUL is invalid, because it is the only sign of UTF-16 without a mark.
 
 use encoding_rs::{Decoder, DecoderResult, UTF_8};
 use std::borrow::Cow;
@@ -20,12 +20,12 @@ const REMEDY: &str = "save the file as UTF-8, or as UTF-16 with a byte order mar
 /// the name of the file.
 pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
     let (text, _, is_invalid) = UTF_8.decode(bytes);
-    if !is_invalid {
+    if !is_invalid && !text.contains('\0') {
         return Ok(text);
     }
     // The file may hold keys.
     let text = Zeroizing::new(text.into_owned());
-    let valid = text.chars().take_while(|c| *c != char::REPLACEMENT_CHARACTER);
+    let valid = text.chars().take_while(|c| ![char::REPLACEMENT_CHARACTER, '\0'].contains(c));
     Err(invalid(&format!("line {}", 1 + valid.filter(|c| *c == '\n').count())))
 }
 
@@ -59,8 +59,10 @@ impl<R: BufRead> Read for Reader<R> {
             self.input.consume(read);
             self.is_finished = is_last && result == DecoderResult::InputEmpty;
             self.is_invalid = matches!(result, DecoderResult::Malformed(..));
-            if written > 0 || result == DecoderResult::OutputFull {
-                return Ok(written);
+            let valid = output[..written].iter().position(|byte| *byte == 0).unwrap_or(written);
+            self.is_invalid |= valid < written;
+            if valid > 0 || (result == DecoderResult::OutputFull && !self.is_invalid) {
+                return Ok(valid);
             }
         }
         if self.is_invalid { Err(invalid("it")) } else { Ok(0) }

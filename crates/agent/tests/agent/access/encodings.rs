@@ -49,10 +49,14 @@ fn every_kind_of_file_is_read_in_every_encoding_and_refused_in_latin_1() {
             site.write(name, contents);
             assert_contains(&site.run(command, code), output);
         }
-        site.write(name, [b"\xFCber\n", original.as_bytes()].concat());
-        let refusal = site.run(command, 78);
-        for part in [name, "line 1", "not valid text", ENCODINGS] {
-            assert_contains(&refusal, part);
+        let latin_1 = [b"\xFCber\n", original.as_bytes()].concat();
+        let unmarked_utf_16 = original.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for contents in [latin_1, unmarked_utf_16] {
+            site.write(name, contents);
+            let refusal = site.run(command, 78);
+            for part in [name, "line 1", "not valid text", ENCODINGS] {
+                assert_contains(&refusal, part);
+            }
         }
         site.write(name, original);
     }

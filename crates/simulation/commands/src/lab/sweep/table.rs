@@ -104,12 +104,10 @@ impl Table {
     /// write left incomplete is ignored.
     pub(super) fn parse(bytes: &[u8], path: &Path) -> Result<Table> {
         let table = decode(bytes).and_then(|text| {
-            // After a power failure, a file can end in zeros.
-            let text = text.trim_end_matches('\0');
             if text.trim_start().starts_with('{') {
-                parse_json_lines(text)
+                parse_json_lines(&text)
             } else {
-                spreadsheet::parse(text)
+                spreadsheet::parse(&text)
             }
         });
         table.with_context(|| format!("{} is not a sweep file", path.display()))
@@ -120,7 +118,10 @@ fn decode(bytes: &[u8]) -> Result<Cow<'_, str>> {
     if matches!(bytes, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]) {
         bail!("it is a workbook or an archive: save it as CSV");
     }
-    Ok(bruit::text::decode(bytes)?)
+    // After a power failure, a file can end in zeros. So can a character of UTF-16.
+    let unit = if bytes.starts_with(&[0xff, 0xfe]) { 2 } else { 1 };
+    let zeros = bytes.rchunks(unit).take_while(|unit| unit.iter().all(|byte| *byte == 0));
+    Ok(bruit::text::decode(&bytes[..bytes.len() - zeros.map(<[u8]>::len).sum::<usize>()])?)
 }
 
 fn parse_json_lines(text: &str) -> Result<Table> {
