@@ -51,27 +51,29 @@ impl Interfaces {
         IpNet::new(ip, length).ok()
     }
 
-    /// The machine's first usable address in `network` that is not temporary. On one interface that
-    /// is the oldest, so that a floating address does not take its place. A loopback or link-local
+    /// The machine's first usable address in `network` that is not temporary, on an interface that is up
+    /// if there is one. On one interface that is the oldest, so that a floating address does not take its place. A loopback or link-local
     /// address counts only in a network of that kind.
     pub(crate) fn first_in(&self, network: IpNet) -> Option<IpAddr> {
-        let mut all: Vec<_> = self.iter().map(|it| (it.index, it.ip())).collect();
+        let mut all: Vec<_> = self.iter().map(|it| (!it.is_oper_up(), it.index, it.ip())).collect();
         if self.0.is_none() {
             // The route into the network still shows one.
             let inside = network.hosts().nth(1).unwrap_or(network.addr());
-            all.extend(source_for((inside, DISCARD_PORT).into()).map(|ip| (None, ip)));
+            all.extend(source_for((inside, DISCARD_PORT).into()).map(|ip| (false, None, ip)));
         }
         // Linux lists the newest IPv6 address of an interface first.
         if cfg!(target_os = "linux") && network.addr().is_ipv6() {
             all.reverse();
         }
         let is_local = |ip: IpAddr| ip.is_loopback() || is_link_local(ip);
-        all.retain(|(_, ip)| network.contains(ip) && is_local(*ip) == is_local(network.network()));
-        let flagged = all.into_iter().map(|(index, ip)| (flags(ip), index, ip));
+        all.retain(|(.., ip)| network.contains(ip) && is_local(*ip) == is_local(network.network()));
+        let flagged = all.into_iter().map(|(is_down, index, ip)| (flags(ip), is_down, index, ip));
         let usable = flagged.filter(|(flags, ..)| flags & (TEMPORARY | TENTATIVE) == 0);
         // Load balancers have their backends put the shared address on the loopback interface.
         let loopback = self.index_of(Ipv4Addr::LOCALHOST.into());
-        let first = usable.min_by_key(|(flags, at, _)| (flags & DEPRECATED, *at == loopback, *at));
+        let first = usable.min_by_key(|&(flags, is_down, at, _)| {
+            (flags & DEPRECATED, at == loopback, is_down, at)
+        });
         first.map(|(.., ip)| ip)
     }
 
@@ -178,6 +180,21 @@ mod tests {
                 );
                 assert_eq!(interfaces.first_in("10.1.0.0/24".parse().unwrap()), Some(own));
             }
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[ignore = "needs root"]
+    async fn interface_that_is_up_is_preferred() {
+        let setup = "ip link add name one index 90 type veth peer name one-peer && \
+                     ip link add name two index 95 up type veth peer name two-peer && \
+                     ip link set two-peer up && \
+                     until ip link show two | grep -q 'state UP'; do sleep 0.1; done && \
+                     ip addr add 10.1.0.1/24 dev one && ip addr add 10.1.0.2/24 dev two";
+        isolated(setup, async {
+            let chosen = Interfaces::read().first_in("10.1.0.0/24".parse().unwrap());
+            assert_eq!(chosen, Some([10, 1, 0, 2].into()));
         })
         .await;
     }
