@@ -75,7 +75,7 @@ pub(crate) struct FilterOptions {
         long,
         value_name = "TIME",
         default_value = "2s",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) wait: Duration,
 }

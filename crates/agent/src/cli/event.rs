@@ -27,7 +27,7 @@ pub(crate) struct EventOptions {
         long,
         value_name = "TIME",
         default_value = "10s",
-        value_parser = humantime::parse_duration,
+        value_parser = bruit_api::duration::parse,
         requires = "wait"
     )]
     pub(crate) timeout: Duration,

@@ -35,7 +35,7 @@ pub(crate) enum KvCommand {
         /// `--` before a value that starts with a dash, unless it is a negative number.
         value: OsString,
         /// Expire the value after this time.
-        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "TIME", value_parser = bruit_api::duration::parse)]
         ttl: Option<Duration>,
         #[command(flatten)]
         options: WriteOptions,
@@ -89,10 +89,13 @@ pub(crate) enum KvCommand {
     /// Accepts the output of `bruit kv export`, `consul kv export` or
     /// `etcdctl get --prefix PREFIX -w json`.
     ///
-    /// The import is written in batches, and is not atomic as a whole. It stops at the first entry
-    /// that is malformed (exit 78) or rejected (exit 7), with all earlier entries written, and can
-    /// be run again. `--ack` and `--wait` apply to each batch. Once a batch has too few
-    /// acknowledgements, the rest is written without waiting, and the exit code is 5.
+    /// The whole input is checked first, and nothing is written if an entry is malformed (exit 78)
+    /// or exceeds a limit (exit 7). Keys that have expired since the export are skipped.
+    ///
+    /// The import is then written in batches, and is not atomic as a whole. It stops at an entry
+    /// that the agent rejects (exit 7), with all earlier entries written, and can be run again.
+    /// `--ack` and `--wait` apply to each batch. Once a batch has too few acknowledgements, the rest
+    /// is written without waiting, and the exit code is 5.
     Import {
         /// The file, or `-` for standard input.
         file: PathBuf,
@@ -191,7 +194,7 @@ pub(crate) struct PurgeOptions {
         long,
         value_name = "TIME",
         default_value = "7d",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) older_than: Duration,
     /// Purge although dead members have not been removed with `bruit force-leave`, or although the
@@ -235,7 +238,7 @@ pub(crate) struct AckOptions {
         long,
         value_name = "TIME",
         default_value = "5s",
-        value_parser = humantime::parse_duration,
+        value_parser = bruit_api::duration::parse,
         requires = "ack"
     )]
     pub(crate) wait: Duration,
@@ -250,11 +253,11 @@ fn non_empty_prefix(text: &str) -> Result<String, &'static str> {
     }
 }
 
-/// What an import does with the attributes that bruit lacks. By default it stops at them.
+/// What an import does with lifetimes, and with the attributes that bruit lacks.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Conversions {
     /// Give this TTL to the keys that had a lease in etcd.
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = bruit_api::duration::parse)]
     pub(crate) lease_ttl: Option<Duration>,
     /// Let the keys that had a lease in etcd never expire.
     #[arg(long, conflicts_with = "lease_ttl")]
@@ -262,4 +265,7 @@ pub(crate) struct Conversions {
     /// Import the keys that have flags in Consul without them.
     #[arg(long)]
     pub(crate) drop_flags: bool,
+    /// Ignore when keys expire, and start each exported TTL again. Use it if a clock is wrong.
+    #[arg(long)]
+    pub(crate) restart_ttls: bool,
 }

@@ -48,7 +48,7 @@ pub(crate) struct QueryCommand {
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    let timeout = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let timeout = bruit_api::duration::parse(text)?;
     let is_valid = (Duration::from_millis(1)..=MAX_TIMEOUT).contains(&timeout);
     if is_valid {
         Ok(timeout)

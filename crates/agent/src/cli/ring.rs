@@ -64,7 +64,7 @@ pub(crate) enum RingCommand {
             long,
             value_name = "TIME",
             default_value = "0s",
-            value_parser = humantime::parse_duration
+            value_parser = bruit_api::duration::parse
         )]
         within: Duration,
     },

@@ -200,7 +200,7 @@ pub(crate) struct AddOptions {
         long,
         help_heading = CHECK,
         value_name = "TIME",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) check_ttl: Option<Duration>,
     /// The time between two runs of a check [default: 2s]
@@ -208,7 +208,7 @@ pub(crate) struct AddOptions {
         long,
         help_heading = CHECK,
         value_name = "TIME",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) interval: Option<Duration>,
     /// The time limit of a run [default: 2s]
@@ -216,7 +216,7 @@ pub(crate) struct AddOptions {
         long,
         help_heading = CHECK,
         value_name = "TIME",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) timeout: Option<Duration>,
     /// The consecutive passes after which an instance that has failed is passing again [default: 2]
@@ -264,7 +264,7 @@ pub(crate) struct AddOptions {
         long,
         help_heading = CHECK,
         value_name = "TIME",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) remove_after: Option<Duration>,
 }

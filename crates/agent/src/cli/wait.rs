@@ -129,7 +129,7 @@ fn kv_key(text: &str) -> Result<String, String> {
 
 /// Rejects zero, which would expire immediately.
 pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let duration = bruit_api::duration::parse(text)?;
     if duration.is_zero() {
         Err("the timeout must be greater than zero".into())
     } else {

@@ -76,7 +76,7 @@ pub(crate) struct WatchOptions {
         long,
         value_name = "TIME",
         default_value = "200ms",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) debounce: Duration,
     /// End a run, with its descendants, after this long.

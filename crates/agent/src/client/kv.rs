@@ -15,9 +15,11 @@ use crate::output;
 use crate::text::sanitize_json;
 use acks::Acks;
 use bruit::kv::MAX_VALUE;
+use bruit_api::export::Line;
 use bruit_api::kv::{Change, Entry, MergePreview, Page, ReplicaStatus};
 use bruit_api::problem::ProblemCode;
 use bruit_daemon::BAD_CONFIG;
+use import::Imported;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -28,7 +30,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::time::sleep;
 
 /// How long and how often a request is retried on a node that is not synced, or whose disk is
@@ -91,7 +93,8 @@ pub(super) async fn run(
                 is_empty = false;
                 if !bruit::stacks::Stack::is_reserved_in_kv(&entry.key) {
                     let left = entry.left_ms.map(|left| Duration::from_millis(left.max(1)));
-                    output::json(&Change::put(&entry.key, &entry.bytes(), left));
+                    let change = Change::put(&entry.key, &entry.bytes(), left);
+                    output::json(&Line::dated(change, SystemTime::now()));
                 }
             })
             .await?;
@@ -104,11 +107,12 @@ pub(super) async fn run(
             }
         }
         KvCommand::Import { file, conversions, ack } => {
-            let changes = import::run(agent, file, *conversions, Acks::new(ack, format)).await?;
+            let Imported { changes, expired } =
+                import::run(agent, file, *conversions, Acks::new(ack, format)).await?;
             if text {
                 println!("imported {}", counted(changes, "change"))
             } else {
-                output::json(&json!({ "changes": changes }))
+                output::json(&json!({ "changes": changes, "expired": expired }))
             }
         }
         KvCommand::Watch { prefix, from } => {

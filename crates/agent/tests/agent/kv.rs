@@ -154,7 +154,7 @@ fn conditional_write_and_ttl() {
 }
 
 #[test]
-fn import_round_trips_and_stops_at_invalid_line() {
+fn import_round_trips_and_names_an_invalid_line() {
     let (machine, _a) = start_one(&[]);
     let lines: String =
         (0..2500).map(|i| format!("{{\"key\":\"k{i:04}\",\"value\":\"{i}\"}}\n")).collect();
@@ -171,14 +171,12 @@ fn import_round_trips_and_stops_at_invalid_line() {
     let bad = "{\"key\":\"x1\",\"value\":\"\"}\n\n{\"key\":\"x1\",\"value\":\"2\"}\nnonsense\n{\"\
                key\":\"x3\",\"value\":\"\"}\n";
     let out = machine.bruit(&["kv", "import", &machine.write("bad", bad)]);
-    assert_stderr(&out, 78, &["bad, line 4: ", "the 2 changes before it are written"]);
-    assert_eq!(machine.stdout(&["kv", "get", "x1"]), "2");
-    assert_exit(&machine.bruit(&["kv", "get", "x3"]), 6);
+    assert_stderr(&out, 78, &["bad, line 4: ", "nothing is written"]);
     let refused = "{\"key\":\"y1\",\"value\":\"\"}\n{\"key\":\"\",\"value\":\"\"}\n{\"key\":\"y3\"\
                    ,\"value\":\"\"}\n";
     let out = run_with_input(&mut machine.command(&["kv", "import", "-"]), refused.as_bytes());
     assert_stderr(&out, 7, &["standard input, line 2: "]);
-    assert_eq!(machine.json(&["kv", "ls", "y"]).as_array().map(Vec::len), Some(1));
+    assert_eq!(machine.json(&["kv", "status"])["keys"], 2500);
 }
 
 /// A watch prints a line for each put, delete and expiry. It resumes from a valid cursor, and

@@ -1,7 +1,7 @@
 //! `bruit kv import`. The files in `exports/` are the output of real Consul and etcd servers.
 
 use crate::effort;
-use crate::machine::{Machine, assert_exit, assert_stderr, start_one, text};
+use crate::machine::{Machine, assert_exit, assert_stderr, run_with_input, start_one, text};
 use serde_json::{Value, json};
 use std::process::{Command, Output, Stdio};
 
@@ -179,7 +179,7 @@ fn an_import_waits_for_acknowledgements() {
 }
 
 #[test]
-fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
+fn a_mistake_late_in_a_large_export_writes_nothing() {
     let (machine, _a) = start_one(&[]);
     let entry = |i| {
         json!({
@@ -193,7 +193,45 @@ fn a_refused_entry_of_a_large_export_stops_it_exactly_there() {
         7,
         &["line 1, entry 1700: "],
     );
+    // This pipe does not fit in memory.
+    let lines = (0..12).map(|i| json!({ "key": i.to_string(), "value": "x".repeat(1 << 20) }));
+    let lines: String = lines.map(|line| line.to_string() + "\n").collect();
+    let pipe =
+        |text: &str| run_with_input(&mut machine.command(&["kv", "import", "-"]), text.as_bytes());
+    for (last, code) in [(r#"{"key":"a","value":"1","ttl":"0s"}"#, 7), (r#"{"key":"a","val"#, 78)] {
+        assert_stderr(&pipe(&(lines.clone() + last)), code, &["line 13", "nothing is written"]);
+    }
+    assert_eq!(machine.json(&["kv", "status"])["keys"], 0);
+    assert_eq!(text(&pipe(&lines).stdout), "imported 12 changes\n");
+}
+
+#[test]
+fn a_refused_entry_stops_an_import_exactly_there() {
+    let (machine, _a) = start_one(&[]);
+    let entry = |i| match i {
+        1700 => json!({ "key": "k1", "value": "", "if": "none" }).to_string() + "\n",
+        _ => json!({ "key": format!("k{i}"), "value": "" }).to_string() + "\n",
+    };
+    let file: String = (1..=2500).map(entry).collect();
+    assert_stderr(&import(&machine, file, &[]), 7, &["line 1700: "]);
     assert_eq!(machine.json(&["kv", "status"])["keys"], 1699);
+}
+
+#[test]
+fn keys_that_have_expired_since_the_export_are_skipped() {
+    let (machine, _a) = start_one(&[]);
+    machine.stdout(&["kv", "put", "lease", "1", "--ttl", "1h"]);
+    let lease = take_all(&machine).remove(0);
+    assert!(lease["expires"].is_string(), "{lease}");
+    let session =
+        json!({ "key": "s", "value": "1", "ttl": "1h", "expires": "2020-01-01T00:00:00Z" });
+    for (args, changes, expired) in [(&[][..], 1, 1), (&["--restart-ttls"], 2, 0)] {
+        let out =
+            import(&machine, format!("{lease}\n{session}\n"), &[args, &["-o", "json"]].concat());
+        let counts: Value = serde_json::from_slice(&out.stdout).expect("JSON");
+        assert_eq!(counts, json!({ "changes": changes, "expired": expired }));
+        assert_eq!(take_all(&machine).len(), changes);
+    }
 }
 
 #[test]

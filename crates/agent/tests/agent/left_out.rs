@@ -83,8 +83,8 @@ fn too_few_acknowledgements_stop_neither_an_import_nor_a_delete_halfway() {
     assert_stderr(&out, 5, &["deleted 2500 keys without confirmation"]);
     assert_eq!(keys(), 0);
 
-    let out = import(lines.join("\n") + "\nnonsense");
-    assert_stderr(&out, 78, &["the 2500 changes before it are written but unconfirmed"]);
+    let out = import(lines.join("\n") + r#"{"key":"k0","value":"","if":"none"}"#);
+    assert_stderr(&out, 7, &["the 2500 changes before it are written but unconfirmed"]);
 }
 
 #[test]

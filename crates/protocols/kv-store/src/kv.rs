@@ -40,7 +40,7 @@ pub use acks::Durability;
 pub use discovery::MergeEffect;
 pub use handover::HandoverState;
 pub use mirror::Copied;
-pub use write::{Accepted, Ack, Expected, Mutation};
+pub use write::{Accepted, Ack, Expected, Mutation, check_entry};
 
 pub(crate) use self::replicate::wins_over;
 

@@ -80,7 +80,7 @@ pub use key_hash::KeyHash;
 pub use keys::KeyIndex;
 pub use kv::{
     Accepted, Ack, Copied, Durability, Event, Expected, HandoverState, Kv, MergeEffect, Mutation,
-    Timer,
+    Timer, check_entry,
 };
 pub use message::Message;
 pub use mirror::{CopyOrigin, CopyOutcome, KeyState, is_same_ttl};

@@ -1,7 +1,10 @@
-//! `bruit kv import`: streams an export into batches. It stops at the first entry that cannot be
-//! written, with all earlier entries written. Missing acknowledgements do not stop it.
+//! `bruit kv import`: checks a whole export, and then streams it into batches. It stops at the first
+//! entry that the agent refuses, with all earlier entries written. Missing acknowledgements do not
+//! stop it.
 
+mod entries;
 mod formats;
+mod input;
 mod scanner;
 
 use super::acks::Acks;
@@ -12,22 +15,19 @@ use crate::client::Failure;
 use crate::exit;
 use bruit::kv::{MAX_CHANGES, MAX_WRITE};
 use bruit_api::kv::Change;
-use bruit_daemon::BAD_CONFIG;
-use formats::Converter;
-use scanner::{Position, Scanner};
+use entries::{Entries, Entry};
+use input::Input;
+use scanner::Position;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 /// The maximum size of a batch as JSON, in bytes. The agent accepts 8 MiB per request.
 const MAX_BATCH_JSON: usize = 7 << 20;
 
-/// A valid change, with the sizes that count towards the limits of a batch.
-struct Entry {
-    change: Change,
-    value_bytes: usize,
-    json_bytes: usize,
+/// The numbers of changes that were written, and of keys that had expired.
+pub(super) struct Imported {
+    pub(super) changes: u64,
+    pub(super) expired: u64,
 }
 
 /// Changes that are written in one request.
@@ -41,17 +41,17 @@ struct Batch {
 }
 
 impl Batch {
-    fn has_room(&self, entry: &Entry) -> bool {
+    fn has_room(&self, entry: &Entry, json_bytes: usize) -> bool {
         self.changes.len() < MAX_CHANGES
             && self.value_bytes + entry.value_bytes <= MAX_WRITE
-            && self.json_bytes + entry.json_bytes <= MAX_BATCH_JSON
+            && self.json_bytes + json_bytes <= MAX_BATCH_JSON
             && !self.keys.contains(&entry.change.key)
     }
 
-    fn push(&mut self, entry: Entry, position: Position) {
+    fn push(&mut self, entry: Entry, json_bytes: usize, position: Position) {
         self.keys.insert(entry.change.key.clone());
         self.value_bytes += entry.value_bytes;
-        self.json_bytes += entry.json_bytes;
+        self.json_bytes += json_bytes;
         self.changes.push(entry.change);
         self.positions.push(position);
     }
@@ -66,75 +66,65 @@ struct Import<'a> {
     progress: Progress,
 }
 
-/// Imports `file`, or standard input for `-`. Returns the number of changes.
+/// Imports `file`, or standard input for `-`.
 pub(super) async fn run(
     agent: Option<&str>,
     file: &Path,
     conversions: Conversions,
     acks: Acks,
-) -> Result<u64, Failure> {
-    let (name, source, size): (_, Box<dyn Read>, _) = if file == Path::new("-") {
-        ("standard input".into(), Box::new(io::stdin()), None)
-    } else {
-        let name = file.display().to_string();
-        let opened = File::open(file).map_err(|e| unreadable(&name, &e, ""))?;
-        let size = opened
-            .metadata()
-            .ok()
-            .filter(|metadata| metadata.is_file())
-            .map(|metadata| metadata.len());
-        (name, Box::new(opened), size)
-    };
-    let progress = Progress::new("changes imported", size);
-    let text = bruit::text::Reader::new(BufReader::new(progress.track(source)));
-    let mut scanner = Scanner::new(BufReader::new(text));
+) -> Result<Imported, Failure> {
+    let name =
+        if file == Path::new("-") { "standard input".into() } else { file.display().to_string() };
+    let mut input = Input::open(file).map_err(|error| unreadable(&name, &error, ""))?;
+    check(&name, &mut input, conversions)?;
+    let (input, size) = input.again().map_err(|error| unreadable(&name, &error, ""))?;
+
+    let progress = Progress::new("changes imported", Some(size));
+    let mut entries = Entries::new(progress.track(input), conversions);
     let mut import = Import { agent, acks, name, written: 0, progress };
-    let mut converter = Converter::new(conversions);
     let mut batch = Batch::default();
-    let mut reserved = 0;
     let end = loop {
-        let entry = match next_entry(&mut scanner, &mut converter) {
+        let entry = match entries.next() {
             Ok(Some(entry)) => entry,
             end => break end,
         };
-        if bruit::stacks::Stack::is_reserved_in_kv(&entry.change.key) {
-            reserved += 1;
-            continue;
-        }
-        if !batch.has_room(&entry) {
+        let json_bytes = serde_json::to_vec(&entry.change).expect("a change is plain data").len();
+        if !batch.has_room(&entry, json_bytes) {
             import.write(std::mem::take(&mut batch)).await?;
         }
-        batch.push(entry, scanner.position());
+        batch.push(entry, json_bytes, entries.position());
     };
     import.write(batch).await?;
-    end.map_err(|why| {
-        import.stopped(scanner.position(), Failure::new(BAD_CONFIG, why), "the rest are not")
-    })?;
-    let mut warnings = converter.warnings(scanner.etcd_count);
-    if reserved > 0 {
-        warnings.push(format!(
-            "only agents write the ring's keys; lines that were skipped: {reserved}"
-        ));
-    }
+    // The file may have changed since it was checked.
+    end.map_err(|failure| import.stopped(entries.position(), failure, "the rest are not"))?;
     drop(import.progress);
-    for warning in warnings {
+    for warning in entries.warnings() {
         eprintln!("bruit: warning: {warning}");
     }
     let changes = counted(import.written, "change");
     import.acks.finish(&format!("imported the whole input, {changes}, without confirmation: "))?;
-    Ok(import.written)
+    Ok(Imported { changes: import.written, expired: entries.expired() })
 }
 
-fn next_entry(
-    scanner: &mut Scanner<impl BufRead>,
-    converter: &mut Converter,
-) -> Result<Option<Entry>, String> {
-    let Some((container, text)) = scanner.next()? else { return Ok(None) };
-    let change = converter.change(container, text)?;
-    let _valid = bruit_daemon::kv::write(std::slice::from_ref(&change))?;
-    let value_bytes = change.value()?.map_or(0, |value| value.len());
-    let json_bytes = serde_json::to_vec(&change).expect("a change is plain data").len();
-    Ok(Some(Entry { change, value_bytes, json_bytes }))
+/// Reads the whole input, and fails at its first mistake.
+fn check(name: &str, input: &mut Input, conversions: Conversions) -> Result<(), Failure> {
+    let progress = Progress::new("entries checked", input.size());
+    let mut entries = Entries::new(progress.track(input), conversions);
+    for count in 1.. {
+        match entries.next() {
+            Ok(Some(_)) if count % 1_000 == 0 => progress.set(count),
+            Ok(Some(_)) => {}
+            Ok(None) => break,
+            Err(Failure { code, text, .. }) => {
+                let position = entries.position();
+                return Err(Failure::new(
+                    code,
+                    format!("{name}, {position}: {text}; nothing is written"),
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Import<'_> {

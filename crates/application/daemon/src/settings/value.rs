@@ -87,7 +87,7 @@ pub(crate) fn normalize_number(text: &str) -> String {
 /// Parses a duration, which must include a unit.
 pub(crate) fn parse_duration(texts: &[String]) -> Result<Duration, Invalid> {
     let input = first_text(texts).trim();
-    humantime::parse_duration(input).map_err(|why| {
+    bruit_api::duration::parse(input).map_err(|why| {
         let help = match input.parse::<f64>() {
             Ok(_) => format!(
                 "add a unit: {input}s for seconds, {input}ms for milliseconds, {input}m for minutes"

@@ -258,7 +258,11 @@ impl Kv {
     }
 }
 
-pub(super) fn check_entry(key: &str, ttl: Option<Duration>) -> Result<(), Refused> {
+/// Checks a key and its TTL against the limits of every replica.
+///
+/// # Errors
+/// Returns the reason for which a write would be refused.
+pub fn check_entry(key: &str, ttl: Option<Duration>) -> Result<(), Refused> {
     if !is_valid_key(key) {
         return Err(Refused::Key(key.into()));
     }

@@ -118,7 +118,7 @@ pub(crate) struct SerfOptions {
         long,
         value_name = "TIME",
         default_value = "30s",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) idle: Duration,
     /// The number of events in a trial, of which the median is reported.
@@ -196,7 +196,7 @@ pub(crate) struct ServicesBenchOptions {
         long = "for",
         value_name = "TIME",
         default_value = "2s",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) span: Duration,
     /// Set by the command itself, when it has restarted in a private network namespace.
@@ -214,7 +214,7 @@ pub(crate) struct RequestsOptions {
         long = "for",
         value_name = "TIME",
         default_value = "2s",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) span: Duration,
 }
@@ -230,7 +230,7 @@ pub(crate) struct NetworkOptions {
 }
 
 fn round_trip(text: &str) -> Result<Duration, String> {
-    let rtt = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let rtt = bruit_api::duration::parse(text)?;
     let is_valid = (Duration::from_millis(2)..=Duration::from_secs(10)).contains(&rtt);
     if is_valid { Ok(rtt) } else { Err("expected a duration from 2ms to 10s".into()) }
 }
@@ -375,14 +375,14 @@ pub(crate) struct RingBenchOptions {
 #[derive(Args, Debug)]
 pub(crate) struct BenchAgentOptions {
     /// How long to measure the idle agent.
-    #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "30s", value_parser = bruit_api::duration::parse)]
     pub(crate) idle: Duration,
     /// The size of the busy agent's cluster. The members run in this process: 4000 take 15 minutes
     /// and 5 GiB.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(2..=4000))]
     pub(crate) members: u16,
     /// How long to send requests to the busy agent.
-    #[arg(long, default_value = "10s", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "10s", value_parser = bruit_api::duration::parse)]
     pub(crate) asked: Duration,
     /// Measure instead what this many concurrent readers of keys cost one agent.
     #[arg(
@@ -407,7 +407,7 @@ pub(crate) struct BenchEventsOptions {
         long = "for",
         value_name = "TIME",
         default_value = "1m",
-        value_parser = humantime::parse_duration
+        value_parser = bruit_api::duration::parse
     )]
     pub(crate) span: Duration,
     /// Give each agent a temporary data directory.
@@ -424,7 +424,7 @@ pub(crate) struct LabOptions {
     #[arg(long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
     pub(crate) nodes: Option<u32>,
     /// The virtual time for which swim runs. A rumor runs until no node forwards it.
-    #[arg(long, default_value = "30s", value_parser = humantime::parse_duration)]
+    #[arg(long, default_value = "30s", value_parser = bruit_api::duration::parse)]
     pub(crate) span: Duration,
     /// The random seed.
     #[arg(long, default_value_t = 1)]
@@ -467,7 +467,7 @@ pub(crate) struct ClusterOptions {
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
     /// Count false deaths over this much virtual time instead, such as 10h.
-    #[arg(long, value_parser = humantime::parse_duration, requires = "simulated")]
+    #[arg(long, value_parser = bruit_api::duration::parse, requires = "simulated")]
     pub(crate) soak: Option<Duration>,
 }
 

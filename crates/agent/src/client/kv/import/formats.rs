@@ -8,6 +8,7 @@ use super::scanner::{Container, FORMATS};
 use crate::cli::Conversions;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use bruit_api::export::Line;
 use bruit_api::kv::Change;
 use bruit_http::abridge;
 use serde::Deserialize;
@@ -21,6 +22,7 @@ struct Origin {
     create_revision: Option<IgnoredAny>,
     mod_revision: Option<IgnoredAny>,
     value: Option<IgnoredAny>,
+    expires: Option<String>,
 }
 
 /// An entry of `consul kv export`. The aliases are those of Consul's `GET /v1/kv/?recurse`.
@@ -59,10 +61,10 @@ impl Converter {
         Converter { conversions, ..Converter::default() }
     }
 
-    pub(super) fn change(&mut self, container: Container, entry: &[u8]) -> Result<Change, String> {
+    pub(super) fn line(&mut self, container: Container, entry: &[u8]) -> Result<Line, String> {
         let entry = std::str::from_utf8(entry).map_err(|error| error.to_string())?;
         let origin: Origin = parse(entry, "invalid JSON")?;
-        if container == Container::Etcd
+        let change = if container == Container::Etcd
             || origin.create_revision.is_some()
             || origin.mod_revision.is_some()
         {
@@ -74,6 +76,11 @@ impl Converter {
                  as in a Consul export. If it is, add `\"flags\": 0` to each entry to have it \
                  decoded. For plain text, use the format of `bruit kv export`"
                 .into())
+        } else if origin.expires.is_some() {
+            let mut fields: serde_json::Map<_, _> = parse(entry, "invalid entry")?;
+            fields.remove("expires");
+            serde_json::from_value(fields.into())
+                .map_err(|why| format!("invalid entry: {}", abridge(&why.to_string())))
         } else {
             parse(entry, "invalid entry").map(Change::repeatable).map_err(|why| {
                 format!(
@@ -81,7 +88,8 @@ impl Converter {
                      their own formats: {FORMATS}"
                 )
             })
-        }
+        }?;
+        Ok(Line::new(change, origin.expires.filter(|_| !self.conversions.restart_ttls)))
     }
 
     fn consul(&mut self, entry: ConsulEntry) -> Result<Change, String> {

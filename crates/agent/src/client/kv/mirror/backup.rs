@@ -5,6 +5,7 @@ use super::fault::{Cause, Fault};
 use super::report::log;
 use crate::client::cursor::{sync_folder, with_suffix};
 use crate::exit;
+use bruit_api::export::Line;
 use bruit_api::kv::Change;
 use bruit_api::mirror::{KeyState, Offer};
 use std::cell::RefCell;
@@ -67,7 +68,8 @@ impl Backup {
         let ttl = old.left_ms.map(|left| Duration::from_millis(left.max(1)));
         let KeyState { value, value_base64, .. } = old;
         let change = Change { value, value_base64, ..Change::put(&new.key, &[], ttl) };
-        Some(serde_json::to_string(&change).expect("a change is plain data") + "\n")
+        let line = Line::dated(change, SystemTime::now());
+        Some(serde_json::to_string(&line).expect("a change is plain data") + "\n")
     }
 
     fn append(&self, lines: &str) -> io::Result<()> {

@@ -106,7 +106,7 @@ fn next_index(seen: u64, Fingerprint(fingerprint): Fingerprint) -> u64 {
 }
 
 fn wait_time(parameters: &Parameters) -> Result<Duration, Problem> {
-    let given = parameters.get("wait").map(humantime::parse_duration).transpose();
+    let given = parameters.get("wait").map(bruit_api::duration::parse).transpose();
     let given = given
         .map_err(|_| Problem::bad_request("Invalid wait time: expected a duration such as 30s"))?;
     Ok(given.filter(|wait| !wait.is_zero()).unwrap_or(DEFAULT_WAIT).min(MAX_WAIT))

@@ -91,7 +91,7 @@ impl Fields {
             Nanoseconds(f64),
         }
         let duration = match self.take(name)? {
-            Some(Given::Text(text)) => humantime::parse_duration(&text).map_err(|_| {
+            Some(Given::Text(text)) => bruit_api::duration::parse(&text).map_err(|_| {
                 Problem::bad_request(format!(
                     "{name} is {:?}, but must be a duration such as 10s",
                     abridge(&text)

@@ -14,7 +14,7 @@ use bruit_api::kv::Change;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -234,7 +234,8 @@ fn line(write: &LostWrite) -> io::Result<Line> {
         Some(value) => Change::put(&write.key, value, write.ttl),
         None => Change::delete(&write.key),
     };
-    Ok(Line { json: serde_json::to_string(&change)?, cause: write.cause })
+    let line = bruit_api::export::Line::dated(change, SystemTime::now());
+    Ok(Line { json: serde_json::to_string(&line)?, cause: write.cause })
 }
 
 /// Adds `writes` to the file, which it opens if necessary.
