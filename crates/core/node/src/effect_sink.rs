@@ -261,7 +261,11 @@ where
         let Some(packer) = self.pack_alone(to, &message) else { return };
         let draft = self.marked_draft(PeerId::NONE, packer);
         let body = self.samples().then(|| draft[Envelope::HEADER..].to_vec());
-        let bytes = self.envelope.finish_group((0..peers.len()).map(|i| peers.get(i)), draft);
+        // The neighbours of an overlay are members outside the table.
+        let known = self.book.records().map(|(peer, _)| peer);
+        let members = known.filter(|peer| *peer != self.me && peers.is_member(*peer));
+        let listed = (0..peers.len()).map(|i| peers.get(i));
+        let bytes = self.envelope.finish_group(listed.chain(members), draft);
         if let Some(body) = body {
             self.tap(Direction::Out, to, &bytes, body);
         }

@@ -325,6 +325,7 @@ impl Encryption {
         {
             for earlier in &self.local.earlier {
                 if self.local.read(header, *earlier, packet)?.is_some() {
+                    self.sessions.set_cipher(session, header.reply_cipher);
                     let empty = self.encrypt_for(session, header.reply_cipher, true, &[]);
                     return self.reply(
                         now,
@@ -341,9 +342,11 @@ impl Encryption {
         if packet.len() < HEADER + SENDER_SIZE + TAG || !self.unverified_reply_limit.try_take(now) {
             return Err(reason);
         }
+        // Anyone can provoke this reply, so with GCM it must not vary. All hellos with one nonce are
+        // equal.
         let bytes = match known {
-            Some(cipher) => self.encrypt_for(session, cipher, true, &[]),
-            None => self.hello(),
+            Some(Cipher::Siv) => self.encrypt_for(session, Cipher::Siv, true, &[]),
+            _ => self.hello(),
         };
         self.stats.answered += 1;
         Ok(Arrival::Reply(bytes, Some(reason)))

@@ -10,8 +10,8 @@ use std::net::SocketAddr;
 /// 600 KiB.
 pub const MAX_NON_MEMBERS: usize = 1_024;
 
-/// The maximum number of retired sessions that are kept with their replay windows. At 88 bytes
-/// each, 4,096 take 352 KiB.
+/// The maximum number of retired sessions that are kept with their replay windows. At about 100
+/// bytes each, 4,096 take 400 KiB.
 pub const MAX_RETIRED: usize = 4_096;
 
 /// The number of packets without a reply after which a peer may have restarted. An ack and then a
@@ -67,6 +67,7 @@ pub(crate) struct Binding {
 #[derive(Clone, Copy, Debug)]
 struct EndedSession {
     windows: Windows,
+    cipher: Cipher,
     last_active: u64,
 }
 
@@ -221,10 +222,8 @@ impl Sessions {
         // A revived session keeps its old activity time, so that a later session from the same
         // address still takes precedence.
         let revived = self.retired.remove(&session);
-        let known = revived.map_or(new, |EndedSession { windows, last_active }| PeerSession {
-            windows,
-            last_active,
-            ..new
+        let known = revived.map_or(new, |EndedSession { windows, cipher, last_active }| {
+            PeerSession { windows, cipher, last_active, ..new }
         });
         let old = p.set_from_record(PeerSession { record_address: at, ..known });
         self.owners.insert(session, peer);
@@ -388,7 +387,7 @@ impl Sessions {
         self.owners.remove(&old.session);
         self.retired.insert(
             old.session,
-            EndedSession { windows: old.windows, last_active: old.last_active },
+            EndedSession { windows: old.windows, cipher: old.cipher, last_active: old.last_active },
         );
     }
 }

@@ -362,6 +362,18 @@ fn two_runs_from_one_snapshot_share_no_keystream() {
 }
 
 #[test]
+fn garbage_provokes_no_two_different_packets_with_one_nonce() {
+    let reply = |session: u64| {
+        let garbage = [&encrypt(&mut pair().1, ALICE, &[])[..1], &session.to_be_bytes(), &[7; 40]];
+        match pair().0.open(NOW, at(BOB), &garbage.concat()) {
+            Ok(Arrival::Reply(reply, _)) => reply,
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(reply(20), reply(99));
+}
+
+#[test]
 fn a_session_gets_gcm_until_an_authenticated_packet_has_marked_it() {
     // A datagram of 0.8.0 from node-1, whose session is 1, to the session 2.
     let old =

@@ -190,7 +190,7 @@ fn unauthenticated_input_buffers_at_most_one_record() {
     garbage.push(7);
     assert_eq!(replay(&garbage, 1_400).0, Err(Malformed("cannot decrypt a record of the stream")));
     assert_eq!(replay(&handshake[..INITIATION_SIZE - 1], 1).1.buffered(), INITIATION_SIZE - 1);
-    for first in [0xA0, 0xC0, 0xFF] {
+    for first in [0xC0, 0xE0, 0xFF] {
         assert_eq!(replay(&[first], 1).0, Err(Malformed("stream of an unknown kind or version")));
     }
 }
