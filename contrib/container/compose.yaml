@@ -9,7 +9,6 @@ x-agent: &agent
     - agent
     - --bind=0.0.0.0:7946
     - --join=bruit-1:7946,bruit-2:7946,bruit-3:7946
-    # The name of a stopped container does not exist, so an agent with an empty volume would not wait for it as a seed.
     - --bootstrap-expect=3
     - --key-file=/etc/bruit/cluster.key
     - --data-dir=/var/lib/bruit

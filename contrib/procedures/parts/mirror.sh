@@ -29,6 +29,7 @@ for machine in m1 m2; do
 done
 renew
 set_setting m1 http '"192.0.2.1:7980"'
+set_setting m1 http_auth '"require"'
 set_setting m1 tls_cert '"/etc/bruit/tls.crt"'
 set_setting m1 tls_key '"/etc/bruit/tls.key"'
 on m1 "bruit tokens generate north --scope read:kv:prices/ >>$settings"

@@ -42,6 +42,7 @@ on m1 'touch issued
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN=CA -keyout ca.key -out ca.pem'
 issue '90 days'
 set_setting m1 http '"192.0.2.1:7980"'
+set_setting m1 http_auth '"require"'
 set_setting m1 tls_cert '"/etc/bruit/tls.crt"'
 set_setting m1 tls_key '"/etc/bruit/tls.key"'
 on m1 "for name in kept revoked; do bruit tokens generate \$name --scope read >>$settings; done"

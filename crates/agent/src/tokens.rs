@@ -40,8 +40,8 @@ pub(crate) fn run(
     format.print(&result, || {
         print!("{entry}");
         eprintln!(
-            "bruit: the token is in {file}; add its entry to the end of the agent's settings, and \
-             reload"
+            "bruit: the token is in {file}; add its entry to the end of the agent's settings, put \
+             `http_auth = \"require\"` at their top unless that setting is there, and reload"
         );
     });
     Ok(ExitCode::SUCCESS)

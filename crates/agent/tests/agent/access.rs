@@ -68,12 +68,15 @@ impl Site {
         self.read(&format!("{name}.token")).trim().into()
     }
 
-    /// Writes settings that consist of the listener, the certificate and `rest`.
+    /// Writes settings that consist of the listener, the certificate and `rest`. Tokens in `rest` are
+    /// required.
     fn configure(&self, rest: &str) {
+        let needs_rule = rest.contains("[tokens.") && !rest.contains("http_auth");
+        let rule = if needs_rule { "http_auth = 'require'\n" } else { "" };
         self.write(
             "bruit.toml",
             format!(
-                "http = '127.0.0.1:{}'\ntls_cert = 'cert.pem'\ntls_key = 'key.pem'\n{rest}",
+                "http = '127.0.0.1:{}'\ntls_cert = 'cert.pem'\ntls_key = 'key.pem'\n{rule}{rest}",
                 self.port
             ),
         );

@@ -80,7 +80,7 @@ fn sigterm_ends_the_wait_for_a_network() {
 fn a_network_outside_the_bound_address_is_refused() {
     let machine = Machine::new();
     let args = ["agent", "--node", "a", "--bind", "127.0.0.1:0", "--advertise", "10.8.0.0/24"];
-    let out = machine.bruit(&args);
+    let out = machine.bruit(&[&args[..], &["--encrypt", "off", "--data-dir", "none"]].concat());
     assert_eq!(out.status.code(), Some(78));
     assert_contains_all(&text(&out.stderr), &["receives nothing in", "10.8.0.0/24", "0.0.0.0"]);
 }

@@ -151,11 +151,17 @@ fn headers_have_the_spelling_of_consul_only_on_its_listener() {
 }
 
 #[test]
-fn a_read_only_dashboard_does_not_prevent_registrations() {
-    let machine = Machine::new();
-    let api = Api::new();
-    let _agent = api.start(&machine, "a", &["--http", "127.0.0.1:0", "--http-auth", "read-only"]);
-    api.register(&serde_json::json!({ "Name": "web", "Port": 80 }));
+fn read_only_lets_only_trusted_networks_write() {
+    for (network, status) in [("", 403), ("10.0.0.0/8", 403), ("127.0.0.1", 200)] {
+        let (machine, api) = (Machine::new(), Api::new());
+        let args = ["--http-auth", "read-only", "--consul-trusted-network", network];
+        let _agent = api.start(&machine, "a", &args);
+        // Without tokens, one that a client sends is ignored.
+        api.ok("GET /v1/catalog/services?token=anonymous");
+        for path in ["kv/key", "event/fire/deploy"] {
+            assert_eq!(api.send(&format!("PUT /v1/{path}")).status, status, "{network} {path}");
+        }
+    }
 }
 
 #[test]
@@ -183,6 +189,11 @@ fn a_reader_gets_the_reason_of_a_check_in_place_of_its_output() {
         );
     }
     assert_eq!(api.ok("GET /v1/agent/checks?filter=sesame+in+Output").body.trim(), "{}");
+
+    let url = format!("http://{}/open-sesame", Api::new().0);
+    machine.stdout(&["service", "add", "hook", "--port", "80", "--check-http", &url]);
+    assert!(machine.stdout(&["service", "ls", "--checks", "-o", "json"]).contains("open-sesame"));
+    assert!(!native.ok("GET /v1/checks").body.contains("open-sesame"));
 }
 
 #[test]

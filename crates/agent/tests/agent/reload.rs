@@ -91,7 +91,7 @@ fn reload_disables_encryption_only_explicitly() {
     );
     for (contents, message) in [
         ("", "the file is empty"),
-        ("\0\0", "the file is empty"),
+        ("\0\0", "not valid text"),
         ("[tags]\nrole = \"db\"\n", "set key_file again"),
     ] {
         std::fs::write(&file, contents).expect("a file");

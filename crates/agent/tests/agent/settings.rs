@@ -28,7 +28,8 @@ fn all_invalid_settings_are_reported_at_once() {
             "--encrypt off",
             "--data-dir none",
             "--bootstrap manual",
-            "6 errors",
+            "--advertise 10.8.0.0/24",
+            "7 errors",
         ];
         assert_stderr(&out, 78, &parts);
     }
@@ -48,6 +49,8 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
             "validate",
             "--bind",
             "0.0.0.0:0",
+            "--join",
+            "192.0.2.1",
             "--data-dir=none",
             "--encrypt=off",
         ]),
@@ -61,6 +64,8 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
             "validate",
             "--bind",
             "0.0.0.0:0",
+            "--join",
+            "192.0.2.1",
             "--data-dir=none",
             "--key-file",
             &key,
@@ -73,6 +78,7 @@ fn non_loopback_bind_requires_key_or_encrypt_off() {
         "--bind",
         "0.0.0.0:0",
         "--data-dir=none",
+        "--join=192.0.2.1",
         "--key-file",
         "/no/such/file",
     ]);

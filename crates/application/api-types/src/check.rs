@@ -232,7 +232,8 @@ pub struct LocalCheck {
     pub notes: Option<String>,
     /// The kind of check.
     pub kind: CheckKind,
-    /// The address, or the URL without credentials and query. Absent for a TTL check.
+    /// The address, or the URL without credentials and query. Absent for a TTL check, and for a
+    /// client that may not change services.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
     /// The time from the start of one run to the next.

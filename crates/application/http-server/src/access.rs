@@ -232,6 +232,13 @@ impl Attempt {
             let detail = "the API is read-only without a token, because http_auth is `read-only`; \
                           use the control socket or a token";
             (ProblemCode::ReadOnly, detail.into())
+        } else if policy.without_token == WithoutToken::ReadOnlyUnlessTrusted && !scopes.is_empty()
+        {
+            let detail = format!(
+                "without a token, {client} can only read, because http_auth is `read-only`; add it \
+                 to consul.trusted_networks, or configure tokens"
+            );
+            (ProblemCode::ReadOnly, detail)
         } else if self.connection.loopback {
             let detail = "this request needs the scope `admin`, which a client without a token \
                           lacks; use the control socket or a token, or set `http_auth = \"off\"`";

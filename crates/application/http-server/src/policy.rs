@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+const ALL_BUT_ADMIN: &[Scope] = &[Scope::Read, Scope::Write, Scope::Execute];
+
 /// What a client without a token may do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WithoutToken {
@@ -14,6 +16,9 @@ pub enum WithoutToken {
     Refused,
     /// It may read, from any address.
     ReadOnly,
+    /// Only the [trusted networks](Policy::networks) may make changes. If there are any, other hosts
+    /// may not read either.
+    ReadOnlyUnlessTrusted,
     /// On a loopback listener, it has every scope but `admin`. Any other listener serves only its
     /// own host and the [trusted networks](Policy::networks).
     #[default]
@@ -65,9 +70,11 @@ impl Policy {
             WithoutToken::Refused => &[],
             WithoutToken::ReadOnly => &[Scope::Read],
             WithoutToken::Open if is_loopback_listener => &[Scope::Admin],
-            _ if is_loopback_listener || is_trusted => &[Scope::Read, Scope::Write, Scope::Execute],
-            _ if client.is_loopback() => &[Scope::Read],
-            WithoutToken::Open if networks.is_empty() => &[Scope::Read],
+            WithoutToken::Local if is_loopback_listener => ALL_BUT_ADMIN,
+            _ if is_trusted => ALL_BUT_ADMIN,
+            _ if is_loopback_listener || client.is_loopback() => &[Scope::Read],
+            WithoutToken::Local => &[],
+            _ if networks.is_empty() => &[Scope::Read],
             _ => &[],
         }
     }

@@ -26,7 +26,8 @@ pub(super) fn create_credentials(bruit: &Path, nodes: NodeSet) -> Result<()> {
     let token = command(bruit).current_dir(ROOT).args(arguments).output()?;
     let error = String::from_utf8_lossy(&token.stderr);
     ensure!(token.status.success(), "`bruit tokens generate` failed: {error}");
-    Ok(fs::write(format!("{ROOT}/office.toml"), token.stdout)?)
+    let settings = [b"http_auth = \"require\"\n", &token.stdout[..]].concat();
+    Ok(fs::write(format!("{ROOT}/office.toml"), settings)?)
 }
 
 pub(super) fn agent_arguments(node: Node) -> [String; 4] {

@@ -123,6 +123,8 @@ fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed()
     let [mut stream, mut kept_alive] = [(); 2].map(|()| TcpStream::connect(&address).unwrap());
     assert_contains(&send(&mut stream, "GET /v1/stream"), " 200 ");
     configure(&entry);
+    assert_contains(&site.run("reload", 78), "add `http_auth = \"require\"`");
+    configure(&format!("http_auth = 'require'\n{entry}"));
     assert_contains(&send(&mut kept_alive, "HEAD /v1/members"), " 200 ");
     site.run("reload", 0);
     let refusal = send(&mut kept_alive, "GET /v1/members");
@@ -237,12 +239,33 @@ fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
 }
 
 #[test]
+fn malformed_certificate_does_not_stop_a_revocation() {
+    let site = Site::new(&[("kept", "read"), ("revoked", "read")]);
+    let _agent = site.start();
+    site.write("cert.pem", "half a certificate");
+    site.run("reload", 78);
+
+    site.write("bruit.toml", site.read("bruit.toml").split("[tokens.\"revoked\"]").next().unwrap());
+    assert_contains(&site.run("reload", 0), "has kept its previous certificate");
+    for (token, code) in [("kept", 0), ("revoked", 4)] {
+        let url = site.url();
+        site.run(
+            &format!("members --agent {url} --ca-file ca.pem --token-file {token}.token"),
+            code,
+        );
+    }
+}
+
+#[test]
 fn refusals_have_the_challenges_of_rfc_6750() {
     let site = Site::new(&[]);
     let address = format!("127.0.0.1:{}", site.port);
     site.write(
         "bruit.toml",
-        format!("http = '{address}'\n{}", site.generate("app", "write:kv:app/")),
+        format!(
+            "http = '{address}'\nhttp_auth = 'require'\n{}",
+            site.generate("app", "write:kv:app/")
+        ),
     );
     let _agent = site.start();
     let token = format!("Authorization: Bearer {}\r\n", site.secret("app"));

@@ -11,12 +11,15 @@ import { press, save, untilText } from "./dashboard.mjs";
 
 const SCOPES = { editor: "read,write:kv:app/", viewer: "read", blind: "write" };
 /** The lines of the settings, by the name of their token. */
-const entries = { readOnly: 'http_auth = "read-only"\n' };
+const entries = {};
 let here, browser, server, address;
 
 const path = (name) => join(here.folder, name);
 const secret = (name) => readFileSync(path(name), "utf8").trim();
-const configure = (...names) => writeFileSync(path("bruit.toml"), names.map((name) => entries[name]).join(""));
+function configure(...names) {
+  const rule = `http_auth = "${names.includes("readOnly") ? "read-only" : "require"}"\n`;
+  writeFileSync(path("bruit.toml"), rule + names.map((name) => entries[name] ?? "").join(""));
+}
 
 before(async () => {
   [here, browser] = [machine(), await open()];

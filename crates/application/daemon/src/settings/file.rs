@@ -18,9 +18,8 @@ pub(super) fn read(path: &Path, had_settings: bool, faults: &mut Faults) -> Laye
     let (message, help) = match read_text(path) {
         Err(error) => (format!("cannot read the file: {error}"), None),
         Ok(text) => {
-            // A write to a full disk can leave a file empty or zero-filled.
-            let is_blank = text.chars().all(|c| c.is_whitespace() || c == '\0');
-            if !(had_settings && is_blank) {
+            // A write to a full disk can leave a file empty.
+            if !(had_settings && text.trim().is_empty()) {
                 return parse(&name, &text, faults);
             }
             let help = "restore the file: a full disk or a failed template may have truncated it; \

@@ -1,6 +1,7 @@
 //! The choices that an operator must make beyond loopback, where a guess could lose or leak data.
 //! On loopback, an agent needs no setting.
 
+use super::address::Advertise;
 use super::fault::{Fault, Location};
 use super::value::first_text;
 use super::{Loaded, Origin, Setting, Settings, Values, address, fault};
@@ -37,6 +38,12 @@ const ADD_BOOTSTRAP: &str = "add `bootstrap = \"manual\"` (--bootstrap manual); 
                              give each agent the others' addresses in `join` (--join HOST), and \
                              then run `bruit init` once; for a fleet whose disks are not kept, add \
                              `bootstrap = \"auto\"` (--bootstrap auto) instead";
+const ADD_ADDRESS: &str = "add this host's network, as in `advertise = [\"10.8.0.0/24\"]` \
+                           (--advertise 10.8.0.0/24), or the other agents' addresses in `join` \
+                           (--join HOST)";
+
+/// A setting whose address is not on loopback, and that address.
+type Exposed = (&'static str, String);
 
 /// Returns an error for each choice that the settings still lack. On a reload, `running` describes
 /// the running agent.
@@ -51,13 +58,12 @@ pub(super) fn missing_choices(
     let mut faults = Vec::new();
     if !is_set("key_file") && settings.encrypt != Some(Encrypt::Off) {
         let missing = has_empty_key_file.then(empty_key_file);
-        faults
-            .extend(missing.or_else(|| missing_key(settings, values, running, exposed.as_deref())));
+        faults.extend(missing.or_else(|| missing_key(settings, values, running, exposed.as_ref())));
     }
-    if let Some(address) = exposed {
+    if let Some((setting, address)) = exposed {
         let mut require = |lack: &str, help| {
             let message = format!("{address} is not a loopback address, and {lack}");
-            faults.push(fault(values, "bind", message, help));
+            faults.push(fault(values, setting, message, help));
         };
         if !is_set("data_dir") && settings.membership != Membership::Partial {
             let lack = "no data directory is set: all keys would be lost once the agents have \
@@ -65,11 +71,18 @@ pub(super) fn missing_choices(
             require(lack, ADD_DATA_DIR);
         }
         let keeps_no_disk = is_set("data_dir") && settings.data_dir.is_none();
-        let has_bootstrap = is_set("bootstrap") || is_set("bootstrap_expect");
+        let has_bootstrap = is_set("bootstrap") || settings.bootstrap_expect > 1;
         if settings.membership == Membership::Full && !keeps_no_disk && !has_bootstrap {
             let lack = "`bootstrap` is not set: an empty agent that reaches no other would create \
                         a second cluster";
             require(lack, ADD_BOOTSTRAP);
+        }
+        let bound = settings.bind.as_ref().and_then(|(host, _)| address::ip(host));
+        let is_wildcard = bound.is_some_and(|ip| ip.to_canonical().is_unspecified());
+        if is_wildcard && settings.join.is_empty() && settings.advertise.is_empty() {
+            let lack = "neither `advertise` nor `join` is set: the agent would guess which of its \
+                        addresses the others can reach";
+            require(lack, ADD_ADDRESS);
         }
     }
     for (listener, value) in values.iter().filter(|(setting, _)| setting.is_api) {
@@ -82,17 +95,24 @@ pub(super) fn missing_choices(
     faults
 }
 
-/// Returns the gossip address, configured or bound, if it is not on loopback.
+/// Returns a gossip address that is not on loopback: the configured, the bound or an advertised one.
 fn exposed_gossip(
     settings: &Settings,
     values: &Values,
     running: Option<&Running>,
-) -> Option<String> {
+) -> Option<Exposed> {
     if settings.bind.as_ref().is_some_and(|(host, _)| !is_loopback(host)) {
-        return values.iter().find(|x| x.0.name == "bind").map(|x| first_text(&x.1.texts).into());
+        let (_, value) = values.iter().find(|x| x.0.name == "bind")?;
+        return Some(("bind", first_text(&value.texts).into()));
     }
-    let bound = running?.bound;
-    (!bound.ip().to_canonical().is_loopback()).then(|| bound.to_string())
+    let is_outside = |ip: IpAddr| !ip.to_canonical().is_loopback();
+    let bound = running.map(|running| running.bound).filter(|bound| is_outside(bound.ip()));
+    let advertised = settings.advertise.iter().find(|entry| match entry {
+        Advertise::Address(address) => is_outside(address.ip()),
+        Advertise::Network(network) => is_outside(network.network()),
+    });
+    let advertised = advertised.map(|entry| ("advertise", entry.to_string()));
+    bound.map(|bound| ("bind", bound.to_string())).or(advertised)
 }
 
 /// An empty variable counts as unset, but this one usually comes from a failed template and must
@@ -116,7 +136,7 @@ fn missing_key(
     settings: &Settings,
     values: &Values,
     running: Option<&Running>,
-    exposed: Option<&str>,
+    exposed: Option<&Exposed>,
 ) -> Option<Fault> {
     if settings.encrypt.is_some() {
         let message = "encryption is enabled, but no key file is set";
@@ -128,12 +148,12 @@ fn missing_key(
         let help = "set key_file again, or set `encrypt = \"off\"` to switch to plaintext";
         return Some(fault(values, "key_file", message, help));
     }
+    let (setting, address) = exposed?;
     let message = format!(
-        "{} is not a loopback address, and no encryption key is set: any host that can reach it \
-         could read all data, join the cluster, forge members and report them as failed",
-        exposed?
+        "{address} is not a loopback address, and no encryption key is set: any host that can reach \
+         it could read all data, join the cluster, forge members and report them as failed"
     );
-    Some(fault(values, "bind", message, ADD_KEY))
+    Some(fault(values, setting, message, ADD_KEY))
 }
 
 fn open_api(values: &Values, listener: &Setting, address: &str) -> Fault {
@@ -150,8 +170,8 @@ fn open_api(values: &Values, listener: &Setting, address: &str) -> Fault {
         }
     };
     let help = format!(
-        "{networks}add a token from `bruit tokens generate`, with `tls_cert` and `tls_key`; to let \
-         every host read, add `http_auth = \"read-only\"` (--http-auth read-only)"
+        "{networks}add a token from `bruit tokens generate`, with `http_auth = \"require\"`, \
+         `tls_cert` and `tls_key`; to let every host read, add `http_auth = \"read-only\"` (--http-auth read-only)"
     );
     fault(values, listener.name, message, &help)
 }
@@ -184,13 +204,20 @@ mod tests {
 
     #[test]
     fn every_missing_choice_is_named_at_once_with_its_line() {
-        const PUBLIC: &str = "bind=0.0.0.0 encrypt=off";
+        const PUBLIC: &str = "bind=0.0.0.0 encrypt=off join=10.0.0.1";
         for (first, rest, lines) in [
             ("", "http=127.0.0.1:1 consul_address=[::1]:2", &[][..]),
             (
                 "bind=0.0.0.0",
                 "http=0.0.0.0:1 consul_address=[::]:2",
-                &["`key_file =", "`data_dir =", "`bootstrap =", "`http_auth =", "_networks ="],
+                &[
+                    "`key_file =",
+                    "`data_dir =",
+                    "`bootstrap =",
+                    "`advertise =",
+                    "`http_auth =",
+                    "_networks =",
+                ],
             ),
             (PUBLIC, "data_dir=d", &["`bootstrap = \"manual\"`"]),
             (PUBLIC, "bootstrap=auto", &["`data_dir ="]),
@@ -198,7 +225,14 @@ mod tests {
             (PUBLIC, "membership=partial", &[]),
             (PUBLIC, "data_dir=none", &[]),
             (PUBLIC, "data_dir=d bootstrap=auto", &[]),
-            (PUBLIC, "data_dir=d bootstrap_expect=1", &[]),
+            (PUBLIC, "data_dir=d bootstrap_expect=1", &["`bootstrap ="]),
+            (PUBLIC, "data_dir=d bootstrap_expect=2", &[]),
+            ("bind=[::] encrypt=off", "data_dir=none advertise=10.0.0.0/8", &[]),
+            ("bind=10.0.0.1 encrypt=off", "data_dir=none", &[]),
+            ("advertise=10.0.0.1", "", &["`key_file =", "`data_dir =", "`bootstrap ="]),
+            ("advertise=127.0.0.2", "", &[]),
+            ("consul_address=127.0.0.1:2", "http_auth=read-only", &["_networks = []`"]),
+            ("consul_address=[::1]:2 http_auth=read-only", "consul_trusted_networks=::1", &[]),
             ("http=0.0.0.0:1 consul_address=0.0.0.0:2", "http_auth=read-only", &[]),
             ("http=0.0.0.0:1 consul_address=0.0.0.0:2", "http_auth=off", &[]),
             ("consul_address=0.0.0.0:2", "consul_trusted_networks=10.0.0.0/8", &[]),

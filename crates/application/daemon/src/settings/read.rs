@@ -130,7 +130,7 @@ pub(crate) fn host_port(texts: &mut Vec<String>) -> Result<String, Invalid> {
 /// Parses networks. A single address is one too.
 pub(crate) fn networks(texts: &mut [String]) -> Result<Vec<IpNet>, Invalid> {
     let mut networks = Vec::new();
-    for text in texts {
+    for text in texts.iter_mut().filter(|text| !text.is_empty()) {
         let network =
             text.trim().parse().or_else(|_| text.trim().parse::<IpAddr>().map(IpNet::from));
         let help = || Some("give an address and a prefix length, as in 172.17.0.0/16".into());

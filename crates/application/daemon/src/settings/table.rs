@@ -117,10 +117,7 @@ const COMMON: &[Setting] = &[
         .flag("--http", "HOST:PORT")
         .takes("`host:port`")
         .serves_api()
-        .help(
-            "Also serve the HTTP API on this TCP address. Beyond loopback, this needs tokens or \
-             http_auth",
-        ),
+        .help("Also serve the HTTP API on this TCP address. Beyond loopback, this needs http_auth"),
     Setting::new("metrics", Text, |s, v| read::host_port(v).map(|x| s.metrics = Some(x)))
         .flag("--metrics", "HOST:PORT")
         .takes("`host:port`")

@@ -123,6 +123,7 @@ fn apply(http: &Http, settings: &Settings, node: Option<&str>) {
     };
     let without_token = match access.http_auth {
         _ if requires_token(settings) => WithoutToken::Refused,
+        Some(HttpAuth::ReadOnly) => WithoutToken::ReadOnlyUnlessTrusted,
         Some(_) => WithoutToken::Open,
         None => WithoutToken::Local,
     };

@@ -39,10 +39,9 @@ pub(super) const SETTINGS: &[Setting] = &[
     .takes("`require`, `read-only`, `off`")
     .reloads(reload)
     .help(
-        "What a client without a token may do on --http and --consul: nothing (require, the default \
-         if there are tokens), read (read-only, which leaves --consul writable on loopback), or \
-         read anywhere and do everything on loopback (off). If unset, it may do all but administer \
-         the agent, and only on loopback",
+        "What a client without a token may do on --http and --consul: nothing (require), read \
+         (read-only), or read anywhere and do everything on loopback (off). Tokens need this \
+         setting. If unset, a client may do all but administer the agent, and only on loopback",
     ),
     Setting::new("tokens", Tables(&tokens::TABLES), |s, v| {
         tokens::add(&mut s.edit::<AccessSettings>().tokens, v)
@@ -86,7 +85,7 @@ pub(crate) struct AccessSettings {
     pub(super) was_required: bool,
 }
 
-/// Reads the certificate.
+/// Reads the certificate. A reload that revokes a token applies even if that fails.
 pub(super) fn complete(
     settings: &mut Settings,
     values: &Values,
@@ -94,37 +93,55 @@ pub(super) fn complete(
 ) -> Result<(), Fault> {
     let access = settings.edit::<AccessSettings>();
     access.was_required = running.is_some_and(requires_token);
-    access.certificate = certificate::read(access, values)?;
-    let Some(served) =
-        running.and_then(|running| running.get::<AccessSettings>().certificate.clone())
-    else {
-        return Ok(());
+    let old = running.map(Settings::get::<AccessSettings>).unwrap_or_default();
+    let revokes = old.tokens.iter().any(|(name, token)| access.tokens.get(name) != Some(token));
+    access.certificate = match read_certificate(access, values, old.certificate.is_some()) {
+        Err(fault) if revokes => {
+            access.kept_because = Some(fault.message);
+            old.certificate.clone()
+        }
+        read => read?,
     };
-    let Some(new) = &access.certificate else {
-        let message = "the running agent serves TLS, but the new settings have no certificate";
-        return Err(fault(
-            values,
-            "tls_cert",
-            message,
-            "set tls_cert and tls_key again, or restart it to serve plaintext",
-        ));
-    };
+    let (Some(new), Some(served)) = (&access.certificate, &old.certificate) else { return Ok(()) };
     // The other settings still apply, since they may revoke a token.
-    if let (Some(refusal), None) = (expiry::refusal(new), expiry::refusal(&served)) {
+    if let (Some(refusal), None) = (expiry::refusal(new), expiry::refusal(served)) {
         access.kept_because = Some(refusal.message);
-        access.certificate = Some(served);
+        access.certificate = Some(served.clone());
     }
     Ok(())
 }
 
+fn read_certificate(
+    access: &AccessSettings,
+    values: &Values,
+    serves_tls: bool,
+) -> Result<Option<Certificate>, Fault> {
+    let certificate = certificate::read(access, values)?;
+    if serves_tls && certificate.is_none() {
+        let message = "the running agent serves TLS, but the new settings have no certificate";
+        let help = "set tls_cert and tls_key again, or restart it to serve plaintext";
+        return Err(fault(values, "tls_cert", message, help));
+    }
+    Ok(certificate)
+}
+
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let access = settings.get::<AccessSettings>();
-    let message = "tokens are configured, but http_auth is off, so they would protect nothing";
-    let is_ignored = access.http_auth == Some(HttpAuth::Off) && !access.tokens.is_empty();
-    is_ignored
-        .then(|| fault(values, "http_auth", message, "remove http_auth or the tokens"))
-        .into_iter()
-        .collect()
+    let (message, help) = match access.http_auth {
+        _ if access.tokens.is_empty() => return Vec::new(),
+        Some(HttpAuth::Require | HttpAuth::ReadOnly) => return Vec::new(),
+        Some(HttpAuth::Off) => (
+            "tokens are configured, but http_auth is off, so they would protect nothing",
+            "set `http_auth = \"require\"`, or remove the tokens",
+        ),
+        None => (
+            "tokens are configured, but http_auth is not set, so removing the last one would open \
+             the API to every local user",
+            "add `http_auth = \"require\"` (--http-auth require) at the top of the settings, above \
+             the first [table]",
+        ),
+    };
+    vec![fault(values, "http_auth", message, help)]
 }
 
 pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
@@ -145,12 +162,12 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
         });
     }
     if let Some(why) = &access.kept_because {
-        let message = format!("{why}, so the agent still serves the previous one");
+        let message = format!("{why}; the agent has kept its previous certificate, if it had one");
         warnings.push(fault(
             values,
             "tls_cert",
             message,
-            "install a current one and reload, or check this machine's clock",
+            "install a valid one and reload, or check this machine's clock",
         ));
     }
     let findings = access

@@ -1,9 +1,11 @@
 //! The settings of Consul's API.
 
-use crate::features::access::requires_token;
+use crate::features::access::{is_read_only, requires_token};
 use crate::settings::Shape::{List, Text, Word};
 use crate::settings::value::{choice, first_text};
-use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, invalid, read};
+use crate::settings::{
+    Fault, Invalid, Setting, Settings, Values, fault, invalid, is_beyond_loopback, read,
+};
 use bruit::Membership;
 use bruit::service::Address;
 use ipnet::IpNet;
@@ -122,7 +124,22 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
     let message = "Consul's API requires full membership, but membership is `partial`, which has \
                    neither services nor keys";
     let help = "remove the address, or set membership to `full`";
-    Vec::from_iter(is_refused.then(|| fault(values, "consul.address", message, help)))
+    let partial = is_refused.then(|| fault(values, "consul.address", message, help));
+    partial.into_iter().chain(undecided_writers(settings, values)).collect()
+}
+
+/// `read-only` is usually chosen for the dashboard, and would silently stop local registrations.
+fn undecided_writers(settings: &Settings, values: &Values) -> Option<Fault> {
+    let address = settings.get::<ConsulSettings>().address.clone()?;
+    let is_decided = values.iter().any(|(setting, _)| setting.name == "consul.trusted_networks");
+    let is_affected =
+        is_read_only(settings) && !requires_token(settings) && !is_beyond_loopback(&address);
+    let message = "`http_auth = \"read-only\"` also stops local clients from registering services and \
+                   writing keys through Consul's API";
+    let help = "to let them, add `consul.trusted_networks = [\"127.0.0.1\", \"::1\"]` \
+                (--consul-trusted-network 127.0.0.1); if they only read, add \
+                `consul.trusted_networks = []` (--consul-trusted-network '')";
+    (is_affected && !is_decided).then(|| fault(values, "consul.address", message, help))
 }
 
 pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {

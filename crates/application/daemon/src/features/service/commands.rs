@@ -1,6 +1,6 @@
 //! The routes of this agent's own instances and checks.
 
-use super::local::hide_outputs;
+use super::local::hide_details;
 use super::refusal::{Refusal, refused};
 use super::registry::Checks;
 use super::{Local, Removable};
@@ -125,7 +125,7 @@ pub(super) async fn checks(
     audience: Audience,
 ) -> Json<LocalChecks> {
     let mut checks = Local::of(&agent).checks();
-    hide_outputs(checks.iter_mut(), audience);
+    hide_details(checks.iter_mut(), audience);
     list(checks)
 }
 

@@ -25,23 +25,25 @@ pub(crate) struct Overview {
 }
 
 impl Overview {
-    /// Leaves out what `audience` [may not see](hide_outputs).
+    /// Leaves out what `audience` [may not see](hide_details).
     pub(crate) fn shown_to(mut self, audience: Audience) -> Overview {
         let of_instances = self.instances.iter_mut().flat_map(|instance| &mut instance.checks);
-        hide_outputs(self.node_checks.iter_mut().chain(of_instances), audience);
+        hide_details(self.node_checks.iter_mut().chain(of_instances), audience);
         self
     }
 }
 
-/// Replaces each output with the reason, unless `audience` may change services.
+/// Removes each target, and replaces each output with the reason, unless `audience` may change services.
 ///
 /// An output comes from a script or a private port, and can hold secrets that no mask recognises.
-pub(super) fn hide_outputs<'a>(
+/// So can the path of a URL.
+pub(super) fn hide_details<'a>(
     checks: impl Iterator<Item = &'a mut LocalCheck>,
     audience: Audience,
 ) {
     if !audience.may_change_services {
         for check in checks {
+            check.target = None;
             check.output = check.reason.clone().unwrap_or_default();
         }
     }

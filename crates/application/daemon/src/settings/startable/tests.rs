@@ -66,6 +66,7 @@ fn listeners_and_groups_must_not_collide() {
             load(&[
                 ("BRUIT_ENCRYPT", "off"),
                 ("BRUIT_DATA_DIR", "none"),
+                ("BRUIT_JOIN", "192.0.2.1"),
                 ("BRUIT_BIND", bind),
                 other
             ])

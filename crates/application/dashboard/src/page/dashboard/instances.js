@@ -66,7 +66,7 @@ function checkItem({ id, name, kind, target, ttl_ms, status, reason, output, cha
     "li",
     {},
     h("div", {}, h("b", {}, literal(name ?? id)), " ", statusLabel(status), h("span", { class: "soft" }, ...since)),
-    h("div", { class: "mono" }, `${kind.toUpperCase()} `, literal(target ?? age(ttl_ms ?? 0))),
+    h("div", { class: "mono" }, `${kind.toUpperCase()} `, literal(target ?? (ttl_ms ? age(ttl_ms) : ""))),
     text ? h("pre", { tabindex: 0 }, text.replace(/\r\n/g, "\n").replace(/[^\n\t]+/g, printable)) : null,
   );
 }
