@@ -415,7 +415,9 @@ fn new_event(options: &EventOptions) -> Result<NewEvent> {
         to: options.tags.clone(),
         node: options.node.clone(),
         wait: options.wait.map(|share| share.to_string()),
-        timeout_ms: options.wait.map(|_| options.timeout.as_millis() as u64),
+        timeout_ms: options
+            .wait
+            .map(|_| options.timeout.as_millis().try_into().unwrap_or(u64::MAX)),
     })
 }
 

@@ -231,6 +231,8 @@ fn keys_that_have_expired_since_the_export_are_skipped() {
         let counts: Value = serde_json::from_slice(&out.stdout).expect("JSON");
         assert_eq!(counts, json!({ "changes": changes, "expired": expired }));
         assert_eq!(take_all(&machine).len(), changes);
+        let without_ttl = r#"{"key":"s","value":"1","expires":"2999-01-01T00:00:00Z"}"#;
+        assert_stderr(&import(&machine, without_ttl, args), 78, &["`expires` needs a `ttl`"]);
     }
 }
 

@@ -24,11 +24,23 @@ impl Line {
     }
 
     /// Creates a line from the fields of an export.
-    pub fn new(change: Change, expires: Option<String>) -> Line {
-        Line { change, expires }
+    ///
+    /// # Errors
+    /// Fails if there is no `ttl` beside `expires`.
+    pub fn new(change: Change, expires: Option<String>) -> Result<Line, String> {
+        if expires.is_some() && change.ttl.is_none() {
+            return Err("`expires` needs a `ttl`".into());
+        }
+        Ok(Line { change, expires })
     }
 
-    /// Returns the change, whose TTL starts again.
+    /// Lets the TTL start again, whenever the value was due to expire.
+    #[must_use]
+    pub fn undated(self) -> Line {
+        Line { expires: None, ..self }
+    }
+
+    /// Returns the change with its TTL as it was exported.
     pub fn change(&self) -> &Change {
         &self.change
     }
@@ -37,14 +49,14 @@ impl Line {
     /// that is behind does not lengthen it.
     ///
     /// # Errors
-    /// Fails with the cause if `expires` is invalid, or has no valid `ttl` beside it.
+    /// Fails with the cause if `expires` or `ttl` is invalid.
     pub fn at(self, now: SystemTime) -> Result<Option<Change>, String> {
         let Line { change, expires } = self;
         let Some(expires) = expires else { return Ok(Some(change)) };
         let expires = humantime::parse_rfc3339(&expires).map_err(|why| {
-            format!("expires: {why}; expected a time such as 2030-01-31T12:00:00Z")
+            format!("expires: {why}; expected a time in UTC, such as 2030-01-31T12:00:00Z")
         })?;
-        let ttl = duration::parse(change.ttl.as_deref().ok_or("`expires` needs a `ttl`")?)?;
+        let ttl = duration::parse(change.ttl.as_deref().unwrap_or_default())?;
         let left = expires.duration_since(now).unwrap_or_default();
         let ttl = Some(humantime::format_duration(left.min(ttl)).to_string());
         Ok((left >= Duration::from_millis(1)).then_some(Change { ttl, ..change }))

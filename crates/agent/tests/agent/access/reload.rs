@@ -145,7 +145,7 @@ fn first_token_closes_open_connections_and_removing_the_last_keeps_them_closed()
     configure("http_auth = 'off'");
     site.run("reload", 0);
     site.run(&format!("leave --agent {address}"), 0);
-    assert_contains(&agent.wait().1, "the last token was removed");
+    assert_contains(&agent.wait().1, "no longer require a token");
 }
 
 #[test]
@@ -236,6 +236,23 @@ fn expired_certificate_stops_neither_a_start_nor_a_revocation() {
     site.issue(2100);
     site.run("reload", 0);
     assert_eq!(site.machine.health(&[])["checks"]["certificate"], true);
+}
+
+#[test]
+fn rules_for_a_new_address_do_not_open_the_old_one() {
+    let site = Site::new(&[]);
+    let members = format!("members --agent 127.0.0.1:{}", site.port);
+    site.write("bruit.toml", format!("http = '0.0.0.0:{}'\nhttp_auth = 'require'", site.port));
+    let _agent = site.start();
+    site.edit("require", "read-only");
+    site.edit("0.0.0.0", "127.0.0.1");
+    for _ in 0..2 {
+        assert_contains(&site.run("reload", 0), "until the listeners have their new addresses");
+        site.run(&members, 4);
+    }
+    site.edit("127.0.0.1", "0.0.0.0");
+    site.run("reload", 0);
+    site.run(&members, 0);
 }
 
 #[test]

@@ -31,7 +31,16 @@ pub(crate) enum Advertise {
 impl Advertise {
     pub(super) fn parse(text: &str) -> Result<Advertise, Invalid> {
         if !text.contains('/') || text.contains("://") {
-            return advertised(text).map(Advertise::Address);
+            let address = advertised(text)?;
+            if address.ip().to_canonical().is_unspecified() {
+                return Err(Invalid {
+                    message: format!("`{text}` is not an address that other nodes can reach"),
+                    help: Some(
+                        "give this host's address, or its network, as in 10.8.0.0/24".into(),
+                    ),
+                });
+            }
+            return Ok(Advertise::Address(address));
         }
         let network: IpNet = text.trim().parse().map_err(|_| Invalid {
             message: format!("`{text}` is not a network"),

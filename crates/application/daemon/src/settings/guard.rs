@@ -73,12 +73,12 @@ pub(super) fn missing_choices(
         let keeps_no_disk = is_set("data_dir") && settings.data_dir.is_none();
         let has_bootstrap = is_set("bootstrap") || settings.bootstrap_expect > 1;
         if settings.membership == Membership::Full && !keeps_no_disk && !has_bootstrap {
-            let lack = "`bootstrap` is not set: an empty agent that reaches no other would create \
-                        a second cluster";
+            let lack = "`bootstrap` is not set, nor `bootstrap_expect` above 1: an empty agent that \
+                        reaches no other would create a second cluster";
             require(lack, ADD_BOOTSTRAP);
         }
-        let bound = settings.bind.as_ref().and_then(|(host, _)| address::ip(host));
-        let is_wildcard = bound.is_some_and(|ip| ip.to_canonical().is_unspecified());
+        let mut bound = settings.bind.iter().flat_map(|(host, _)| resolve(host));
+        let is_wildcard = bound.any(|ip| ip.is_unspecified());
         if is_wildcard && settings.join.is_empty() && settings.advertise.is_empty() {
             let lack = "neither `advertise` nor `join` is set: the agent would guess which of its \
                         addresses the others can reach";
@@ -184,10 +184,15 @@ pub(crate) fn is_beyond_loopback(address: &str) -> bool {
 /// Returns whether `host` resolves only to loopback addresses. An unresolvable host passes, because
 /// binding it fails anyway.
 fn is_loopback(host: &str) -> bool {
-    let loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
-    let all = || format!("{host}:0").to_socket_addrs();
-    address::ip(host)
-        .map_or_else(|| all().map_or(true, |mut all| all.all(|at| loopback(at.ip()))), loopback)
+    resolve(host).iter().all(IpAddr::is_loopback)
+}
+
+fn resolve(host: &str) -> Vec<IpAddr> {
+    let resolved = || format!("{host}:0").to_socket_addrs().into_iter().flatten();
+    match address::ip(host) {
+        Some(ip) => vec![ip.to_canonical()],
+        None => resolved().map(|at| at.ip().to_canonical()).collect(),
+    }
 }
 
 #[cfg(test)]
@@ -231,6 +236,8 @@ mod tests {
             ("bind=10.0.0.1 encrypt=off", "data_dir=none", &[]),
             ("advertise=10.0.0.1", "", &["`key_file =", "`data_dir =", "`bootstrap ="]),
             ("advertise=127.0.0.2", "", &[]),
+            ("advertise=0.0.0.0:7946", "", &["not an address that other nodes can reach"]),
+            ("bind=0:7946 encrypt=off", "data_dir=none", &["`advertise ="]),
             ("consul_address=127.0.0.1:2", "http_auth=read-only", &["_networks = []`"]),
             ("consul_address=[::1]:2 http_auth=read-only", "consul_trusted_networks=::1", &[]),
             ("http=0.0.0.0:1 consul_address=0.0.0.0:2", "http_auth=read-only", &[]),

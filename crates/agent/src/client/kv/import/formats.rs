@@ -89,7 +89,8 @@ impl Converter {
                 )
             })
         }?;
-        Ok(Line::new(change, origin.expires.filter(|_| !self.conversions.restart_ttls)))
+        let line = Line::new(change, origin.expires)?;
+        Ok(if self.conversions.restart_ttls { line.undated() } else { line })
     }
 
     fn consul(&mut self, entry: ConsulEntry) -> Result<Change, String> {

@@ -5,7 +5,7 @@ mod expiry;
 mod settings;
 pub(crate) mod tokens;
 
-use super::consul::trust;
+use super::consul::{self, Trust, trust};
 use super::{
     Agent, CallError, Exposition, Fault, Feature, Freshness, Health, Launch, Node, Outcome,
     Problem, Setting, Settings, Stopped, Values, async_trait,
@@ -109,25 +109,61 @@ pub(super) fn is_read_only(settings: &Settings) -> bool {
 
 /// Returns whether `--http` requires a token for changes, even on loopback.
 pub(super) fn protects_changes(settings: &Settings) -> bool {
-    requires_token(settings) || is_read_only(settings)
+    matches!(Rules::of(settings).on_http, WithoutToken::Refused | WithoutToken::ReadOnly)
+}
+
+/// Returns whether `--http` requires a token even for reading.
+pub(super) fn protects_reads(settings: &Settings) -> bool {
+    Rules::of(settings).on_http == WithoutToken::Refused
+}
+
+/// What a client without a token may do on each listener.
+#[derive(Clone, Debug, PartialEq)]
+struct Rules {
+    on_http: WithoutToken,
+    on_consul: WithoutToken,
+    trust: Trust,
+}
+
+impl Rules {
+    /// Returns the rules that are in force.
+    fn of(settings: &Settings) -> Rules {
+        let kept = settings.get::<AccessSettings>().kept_rules.clone();
+        kept.unwrap_or_else(|| Rules::stated(settings))
+    }
+
+    fn stated(settings: &Settings) -> Rules {
+        let on_consul = match settings.get::<AccessSettings>().http_auth {
+            _ if requires_token(settings) => WithoutToken::Refused,
+            Some(HttpAuth::ReadOnly) => WithoutToken::ReadOnlyUnlessTrusted,
+            Some(_) => WithoutToken::Open,
+            None => WithoutToken::Local,
+        };
+        let on_http = if is_read_only(settings) { WithoutToken::ReadOnly } else { on_consul };
+        Rules { on_http, on_consul, trust: trust(settings) }
+    }
+
+    /// Returns the running rules if a reload must keep them: the new ones were chosen for other
+    /// addresses, which take a restart, and could open the present ones.
+    fn kept(running: &Settings, new: &Settings) -> Option<Rules> {
+        let moves = |address: fn(&Settings) -> Option<String>| {
+            address(running).is_some_and(|old| address(new) != Some(old))
+        };
+        let (old, stated) = (Rules::of(running), Rules::stated(new));
+        let is_at_risk = moves(|settings| settings.http.clone()) || moves(consul::address);
+        (is_at_risk && stated.on_http != WithoutToken::Refused && stated != old).then_some(old)
+    }
 }
 
 fn apply(http: &Http, settings: &Settings, node: Option<&str>) {
     let access = settings.get::<AccessSettings>();
     http.certificate.send_replace(access.certificate.clone());
-    let trust = trust(settings);
+    let Rules { on_http, on_consul, trust } = Rules::of(settings);
     let policy = |without_token, networks| {
         let host_names = trust.host_names.iter().cloned().chain(node.map(Into::into)).collect();
         Policy { without_token, host_names, networks, ..Policy::default() }
             .with_tokens(access.tokens.values().cloned())
     };
-    let without_token = match access.http_auth {
-        _ if requires_token(settings) => WithoutToken::Refused,
-        Some(HttpAuth::ReadOnly) => WithoutToken::ReadOnlyUnlessTrusted,
-        Some(_) => WithoutToken::Open,
-        None => WithoutToken::Local,
-    };
-    http.other_access.set_policy(policy(without_token, Some(trust.networks.clone())));
-    let on_http = if is_read_only(settings) { WithoutToken::ReadOnly } else { without_token };
+    http.other_access.set_policy(policy(on_consul, Some(trust.networks.clone())));
     http.access.set_policy(policy(on_http, None));
 }

@@ -1,6 +1,7 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{certificate, expiry, requires_token, tokens};
+use super::{Rules, certificate, expiry, requires_token, tokens};
+use crate::features::consul;
 use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::{choice, first_text};
 use crate::settings::{
@@ -83,6 +84,8 @@ pub(crate) struct AccessSettings {
     pub(crate) tokens: BTreeMap<String, Token>,
     /// Whether the agent required a token before this reload. Only `http_auth = "off"` ends that.
     pub(super) was_required: bool,
+    /// The rules that stay in force until a listener has moved.
+    pub(super) kept_rules: Option<Rules>,
 }
 
 /// Reads the certificate. A reload that revokes a token applies even if that fails.
@@ -91,8 +94,10 @@ pub(super) fn complete(
     values: &Values,
     running: Option<&Settings>,
 ) -> Result<(), Fault> {
+    settings.edit::<AccessSettings>().was_required = running.is_some_and(requires_token);
+    let kept_rules = running.and_then(|running| Rules::kept(running, settings));
     let access = settings.edit::<AccessSettings>();
-    access.was_required = running.is_some_and(requires_token);
+    access.kept_rules = kept_rules;
     let old = running.map(Settings::get::<AccessSettings>).unwrap_or_default();
     let revokes = old.tokens.iter().any(|(name, token)| access.tokens.get(name) != Some(token));
     access.certificate = match read_certificate(access, values, old.certificate.is_some()) {
@@ -152,14 +157,29 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
             missing_certificate(settings, values, setting, first_text(&value.texts))
         })
         .collect();
-    if access.was_required && access.tokens.is_empty() && access.http_auth.is_none() {
+    let opens = match access.http_auth {
+        None => Some("the API"),
+        Some(HttpAuth::ReadOnly) => consul::address(settings).map(|_| "Consul's API"),
+        Some(HttpAuth::Require | HttpAuth::Off) => None,
+    };
+    if let Some(api) = opens.filter(|_| access.was_required && access.tokens.is_empty()) {
         warnings.push(Fault {
-            message: "the last token was removed: the API refuses every request for data now, \
-                      but only until the agent restarts"
-                .into(),
+            message: format!(
+                "the settings no longer require a token: {api} refuses every request for data now, \
+                 but only until the agent restarts"
+            ),
             at: Location::Argument("tokens".into()),
-            help: Some("set `http_auth = \"require\"` to keep it closed".into()),
+            help: Some(
+                "set `http_auth = \"require\"` to keep it closed; otherwise run `bruit config \
+                 validate` before the restart"
+                    .into(),
+            ),
         });
+    }
+    if access.kept_rules.is_some() {
+        let message = "the rules for clients without a token do not change until the listeners have \
+                       their new addresses";
+        warnings.push(fault(values, "http_auth", message, "restart the agent"));
     }
     if let Some(why) = &access.kept_because {
         let message = format!("{why}; the agent has kept its previous certificate, if it had one");

@@ -31,7 +31,7 @@ pub(super) use definitions::Definitions;
 pub(super) use keys::Keys;
 pub(super) use registration::SeparateCheck;
 pub use router::routes;
-pub(super) use settings::{datacenter, trust};
+pub(super) use settings::{Trust, address, datacenter, trust};
 
 use super::{
     Agent, Event, Exposition, Fault, Feature, Launch, Node, Outcome, Problem, Setting, Settings,

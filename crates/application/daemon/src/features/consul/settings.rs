@@ -72,7 +72,7 @@ pub(super) struct ConsulSettings {
 }
 
 /// The host names and networks that are accepted from clients without a token.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Trust {
     pub(crate) host_names: Vec<String>,
     pub(crate) networks: Vec<IpNet>,
@@ -80,6 +80,10 @@ pub(crate) struct Trust {
 
 pub(crate) fn trust(settings: &Settings) -> Trust {
     settings.get::<ConsulSettings>().trust.clone()
+}
+
+pub(crate) fn address(settings: &Settings) -> Option<String> {
+    settings.get::<ConsulSettings>().address.clone()
 }
 
 fn edit_trust(settings: &mut Settings) -> &mut Trust {
@@ -130,7 +134,7 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
 
 /// `read-only` is usually chosen for the dashboard, and would silently stop local registrations.
 fn undecided_writers(settings: &Settings, values: &Values) -> Option<Fault> {
-    let address = settings.get::<ConsulSettings>().address.clone()?;
+    let address = address(settings)?;
     let is_decided = values.iter().any(|(setting, _)| setting.name == "consul.trusted_networks");
     let is_affected =
         is_read_only(settings) && !requires_token(settings) && !is_beyond_loopback(&address);
@@ -138,7 +142,8 @@ fn undecided_writers(settings: &Settings, values: &Values) -> Option<Fault> {
                    writing keys through Consul's API";
     let help = "to let them, add `consul.trusted_networks = [\"127.0.0.1\", \"::1\"]` \
                 (--consul-trusted-network 127.0.0.1); if they only read, add \
-                `consul.trusted_networks = []` (--consul-trusted-network '')";
+                `consul.trusted_networks = []` (--consul-trusted-network ''); in a table [consul], \
+                omit `consul.`";
     (is_affected && !is_decided).then(|| fault(values, "consul.address", message, help))
 }
 
@@ -152,7 +157,7 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
         |message: &str, help| vec![fault(values, "consul.trusted_networks", message, help)];
     if requires_token(settings) {
         warning(
-            "the trusted networks have no effect, because --consul requires a token of every client",
+            "the trusted networks have no effect while --consul requires a token of every client",
             "give their clients a token, and remove the networks",
         )
     } else if networks.iter().any(|network| network.prefix_len() == 0) {

@@ -1,7 +1,7 @@
 //! The health report, and the liveness and readiness probes.
 
 use crate::agent::Agent;
-use crate::features::access::{is_read_only, requires_token};
+use crate::features::access::protects_reads;
 use crate::health::Health;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -73,10 +73,7 @@ async fn readyz(
 /// without a token.
 fn may_read(caller: &Caller, agent: &Agent) -> bool {
     match caller {
-        Caller::Network { .. } => {
-            let settings = &agent.loaded().settings;
-            is_read_only(settings) || !requires_token(settings)
-        }
+        Caller::Network { .. } => !protects_reads(&agent.loaded().settings),
         _ => caller.has(&Scope::Read),
     }
 }
