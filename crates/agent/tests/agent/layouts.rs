@@ -79,7 +79,7 @@ struct Layout {
     steps: &'static [Step],
 }
 
-const LAYOUTS: [Layout; 15] = [
+const LAYOUTS: [Layout; 16] = [
     Layout {
         name: "a late VPN, which then fails on all hosts",
         edit: unchanged,
@@ -111,7 +111,12 @@ const LAYOUTS: [Layout; 15] = [
     },
     Layout {
         name: "Vagrant with `bruit join`, and a restart without seeds",
-        edit: |settings, _| settings.replace("join =", "# join ="),
+        edit: |settings, _| settings.replace("join =", "advertise = '10.0.0.0/24'\n# join ="),
+        steps: &[up(&[ETH1, VAGRANT, PRIVATE], AT_PRIVATE), restart(up(&[], AT_PRIVATE))],
+    },
+    Layout {
+        name: "Vagrant with `bruit join`, and a restart whose only seed is on loopback",
+        edit: |settings, _| settings.replace("join =", "join = ['127.0.0.1']\n# join ="),
         steps: &[up(&[ETH1, VAGRANT, PRIVATE], AT_PRIVATE), restart(up(&[], AT_PRIVATE))],
     },
     Layout {
@@ -282,7 +287,9 @@ fn check(index: usize, layout: &Layout) {
     }
     for step in layout.steps {
         if step.is_restart {
-            for (n, ip) in HOSTS.into_iter().zip(step.addresses) {
+            // Only an agent that chooses its address stores it.
+            let chooses = |&(n, _): &(u32, &str)| !settings(n).contains("\nadvertise =");
+            for (n, ip) in HOSTS.into_iter().zip(step.addresses).filter(chooses) {
                 let file = site.machine.path(&format!("data{n}/address"));
                 until(&file, || std::fs::read_to_string(&file).is_ok_and(|it| it.trim() == ip));
             }
@@ -295,7 +302,8 @@ fn check(index: usize, layout: &Layout) {
             agents.extend(HOSTS.map(|n| site.start(n, &settings(n))));
         }
         if step.is_connected && !std::mem::replace(&mut has_cluster, true) {
-            site.init(settings(1).contains("\njoin ="));
+            let is_remote = |line: &str| line.starts_with("join =") && !line.contains("127.0.0.1");
+            site.init(settings(1).lines().any(is_remote));
         }
         for (n, ip) in HOSTS.into_iter().zip(step.addresses) {
             let expected = std::net::SocketAddr::new(ip.parse().expect("an address"), 7946);

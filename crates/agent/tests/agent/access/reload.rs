@@ -193,7 +193,7 @@ fn reload_rereads_the_certificate_and_keeps_the_old_one_if_it_is_bad() {
     site.issue(2001);
     assert_contains(
         &site.run("reload", 0),
-        "expired at 2001-01-01T00:00:00Z, so the agent still serves the previous one",
+        "expired at 2001-01-01T00:00:00Z; the agent has kept its previous certificate",
     );
     site.edit("tls_cert = 'cert.pem'\n", "");
     assert_refused("tls_key is set, but tls_cert is not");
