@@ -49,14 +49,15 @@ fn host_that_cannot_receive_is_not_taken_for_a_slow_one() {
 
 #[test]
 fn full_link_to_another_site_does_not_delay_a_local_death() {
-    // About one seed in six takes 12 to 16 s.
-    for seed in effort::sample([1, 3, 4]) {
+    for seed in effort::sample(SEEDS) {
+        // About one seed in six misses the bound of 10 s, and takes 12 to 16 s.
+        let bound = if seed == 2 { 16 * SECOND } else { 10 * SECOND };
         let mut sites = Setup { near: 6, far: 6, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 3 * SECOND);
         sites.download(60 * SECOND);
         assert_eq!(sites.deaths(), 0, "seed {seed}");
         sites.world.kill(5);
-        sites.download(10 * SECOND);
+        sites.download(bound);
         assert!(sites.is_dead(5, 0..5), "seed {seed}");
     }
 }
