@@ -40,6 +40,7 @@ use crate::output;
 use anyhow::{Context, Result};
 use bruit_api::activity::{Activity, ActivityKind};
 use bruit_api::aggregate::Coverage;
+use bruit_api::duration::millis;
 use bruit_api::events::{NewEvent, SentEvent};
 use bruit_api::failure_detection::Reachability;
 use bruit_api::health::Health;
@@ -415,9 +416,7 @@ fn new_event(options: &EventOptions) -> Result<NewEvent> {
         to: options.tags.clone(),
         node: options.node.clone(),
         wait: options.wait.map(|share| share.to_string()),
-        timeout_ms: options
-            .wait
-            .map(|_| options.timeout.as_millis().try_into().unwrap_or(u64::MAX)),
+        timeout_ms: options.wait.map(|_| millis(options.timeout)),
     })
 }
 

@@ -7,6 +7,7 @@ use crate::cli::{Format, QueryCommand};
 use crate::exit;
 use crate::output;
 use bruit::query::MAX_PAYLOAD;
+use bruit_api::duration::millis;
 use bruit_api::query::{NewQuery, Outcome, QueryEvent, QueryStart};
 use bruit_terminal::signals::signal;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -83,7 +84,7 @@ fn new_query(command: &QueryCommand) -> Result<NewQuery, Failure> {
         )?)),
         nodes: command.nodes.clone(),
         tags: command.tags.clone(),
-        timeout_ms: Some(command.timeout.as_millis() as u64),
+        timeout_ms: Some(millis(command.timeout)),
         parallel: command.parallel,
         stop_on_failure: command.stop_on_failure,
     })

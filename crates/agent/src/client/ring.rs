@@ -2,6 +2,7 @@
 
 use super::{Request, http};
 use crate::cli::RingCommand;
+use bruit_api::duration::millis;
 use bruit_api::ring::{Drain, NewStatus, RingStatus};
 
 const RING: &str = "/v1/ring";
@@ -17,7 +18,7 @@ pub(super) fn request(command: &RingCommand) -> Request {
             Request::with_body("PUT", RING, &NewStatus { standing: RingStatus::Ready })
         }
         RingCommand::Drain { name, within } => {
-            let body = Drain { name: name.clone(), within_ms: within.as_millis() as u64 };
+            let body = Drain { name: name.clone(), within_ms: millis(*within) };
             Request::with_body("POST", format!("{RING}/drain"), &body)
         }
     }

@@ -8,12 +8,12 @@ use crate::cli::{
 use crate::exit;
 use bruit::service::Service;
 use bruit_api::check::{CheckReport, CheckStatus};
+use bruit_api::duration::millis;
 use bruit_api::problem::ProblemCode;
 use bruit_api::service::{Check, FailureReport, Registration, Secret};
 use bruit_daemon::settings::read_text;
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 /// Returns the path of a service, or of an instance of this agent.
 fn path(name: &str) -> String {
@@ -121,10 +121,6 @@ pub(super) fn require_support(reply: Reply) -> Result<Reply, Failure> {
     Ok(reply)
 }
 
-fn millis(time: Option<Duration>) -> Option<u64> {
-    time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
-}
-
 fn registration(options: &AddOptions) -> Result<Registration, Failure> {
     check_name(&options.name, options.verbatim)?;
     if options.name.contains('.') {
@@ -141,7 +137,7 @@ fn registration(options: &AddOptions) -> Result<Registration, Failure> {
         weight: options.weight,
         warning_weight: options.warning_weight,
         meta: last_values("--meta", &options.meta, "")?,
-        remove_after_ms: millis(options.remove_after),
+        remove_after_ms: options.remove_after.map(millis),
         ..Registration::default()
     };
     if options.verbatim {
@@ -190,8 +186,8 @@ fn last_values(
 /// first, and the agent refuses it.
 fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
     let shared = Check {
-        interval_ms: millis(options.interval),
-        timeout_ms: millis(options.timeout),
+        interval_ms: options.interval.map(millis),
+        timeout_ms: options.timeout.map(millis),
         success_threshold: options.success_threshold,
         failure_threshold: options.failure_threshold,
         warning_threshold: options.warning_threshold,
@@ -211,7 +207,7 @@ fn checks(options: &AddOptions) -> Result<Vec<Check>, Failure> {
         .check_tcp
         .iter()
         .map(|address| Check { tcp: Some(address.clone()), ..shared.clone() });
-    let ttl = options.check_ttl.map(|ttl| Check { ttl_ms: millis(Some(ttl)), ..shared.clone() });
+    let ttl = options.check_ttl.map(|ttl| Check { ttl_ms: Some(millis(ttl)), ..shared.clone() });
     let grpc = options
         .check_grpc
         .iter()

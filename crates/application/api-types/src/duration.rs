@@ -17,6 +17,11 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     })
 }
 
+/// Converts a duration for a field in milliseconds. One that is too long becomes the longest.
+pub fn millis(duration: Duration) -> u64 {
+    duration.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
 /// Splits `text` before each number that follows a unit.
 fn terms(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
@@ -39,6 +44,12 @@ mod tests {
         {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
         }
+    }
+
+    #[test]
+    fn milliseconds_do_not_wrap_around() {
+        assert_eq!(millis(Duration::from_micros(1_999)), 1);
+        assert_eq!(millis(Duration::from_secs(1 << 61)), u64::MAX);
     }
 
     #[test]

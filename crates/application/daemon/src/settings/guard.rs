@@ -171,7 +171,8 @@ fn open_api(values: &Values, listener: &Setting, address: &str) -> Fault {
     };
     let help = format!(
         "{networks}add a token from `bruit tokens generate`, with `http_auth = \"require\"`, \
-         `tls_cert` and `tls_key`; to let every host read, add `http_auth = \"read-only\"` (--http-auth read-only)"
+         `tls_cert` and `tls_key`; to let every host read, add `http_auth = \"read-only\"` \
+         (--http-auth read-only)"
     );
     fault(values, listener.name, message, &help)
 }

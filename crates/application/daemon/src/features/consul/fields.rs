@@ -103,7 +103,7 @@ impl Fields {
             Some(Given::Nanoseconds(count)) => Duration::from_nanos(count as u64),
             None => Duration::ZERO,
         };
-        Ok((!duration.is_zero()).then(|| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
+        Ok((!duration.is_zero()).then(|| bruit_api::duration::millis(duration)))
     }
 
     /// Drops the fields that have no effect here, and refuses any other that is left.

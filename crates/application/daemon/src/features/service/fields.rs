@@ -4,6 +4,7 @@ use super::credentials::is_secret_name;
 use super::definition::Definition;
 use crate::settings::value::{decode_tag, number, parse_duration, same_name, word};
 use crate::settings::{Invalid, invalid, misplaced, nearest};
+use bruit_api::duration;
 use bruit_api::service::{Check, Registration, Secret, parse_tags};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -169,10 +170,7 @@ fn pair(text: &str) -> Result<(String, String), Invalid> {
 }
 
 fn set_check_field(check: &mut Check, field: &str, text: &str) -> Result<(), Invalid> {
-    let millis = || {
-        parse_duration(&[text.to_owned()])
-            .map(|time| Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
-    };
+    let millis = || parse_duration(&[text.to_owned()]).map(duration::millis).map(Some);
     let count = || number(&mut [text.to_owned()], "a positive integer").map(Some);
     let switch = || word(text, &[("true", true), ("false", false)]).map(|(_, is_on)| is_on);
     match field {

@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use bruit::kv::{PurgeError, PurgeOptions, PurgeProgress, PurgeRefusal, PurgeStage};
+use bruit_api::duration::millis;
 use bruit_api::purge::{self as api, NewPurge, Purge};
 use bruit_http::{Body, JsonResult, Problem, ProblemCode, body_json};
 use std::sync::Arc;
@@ -66,7 +67,7 @@ fn describe(progress: PurgeProgress, tombstones_before: u64) -> Purge {
             _ => api::PurgeStage::Replicating,
         },
         dry_run: status.options.dry_run,
-        older_than_ms: status.options.older_than.as_millis().try_into().unwrap_or(u64::MAX),
+        older_than_ms: millis(status.options.older_than),
         tombstones: status.tombstones,
         bytes: status.bytes,
         too_young: tombstones_before.saturating_sub(status.tombstones),
