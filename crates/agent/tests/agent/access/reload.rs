@@ -247,12 +247,26 @@ fn rules_for_a_new_address_do_not_open_the_old_one() {
     site.edit("require", "read-only");
     site.edit("0.0.0.0", "127.0.0.1");
     for _ in 0..2 {
-        assert_contains(&site.run("reload", 0), "until the listeners have their new addresses");
+        assert_contains(&site.run("reload", 78), "would apply to its old one");
         site.run(&members, 4);
     }
     site.edit("127.0.0.1", "0.0.0.0");
     site.run("reload", 0);
     site.run(&members, 0);
+}
+
+#[test]
+fn withdrawing_a_trusted_network_is_not_ignored_while_a_listener_moves() {
+    let site = Site::new(&[]);
+    let settings = "[consul]\naddress = '127.0.0.1:0'\ntrusted_networks = ['10.0.0.0/8']";
+    site.write("bruit.toml", settings);
+    let _agent = site.start();
+    site.edit("127.0.0.1", "127.0.0.2");
+    site.run("reload", 0);
+    site.edit("'10.0.0.0/8'", "");
+    assert_contains(&site.run("reload", 78), "would apply to its old one");
+    site.edit("[consul]", "http_auth = 'require'\n[consul]");
+    site.run("reload", 0);
 }
 
 #[test]

@@ -109,16 +109,16 @@ pub(super) fn is_read_only(settings: &Settings) -> bool {
 
 /// Returns whether `--http` requires a token for changes, even on loopback.
 pub(super) fn protects_changes(settings: &Settings) -> bool {
-    matches!(Rules::of(settings).on_http, WithoutToken::Refused | WithoutToken::ReadOnly)
+    requires_token(settings) || is_read_only(settings)
 }
 
 /// Returns whether `--http` requires a token even for reading.
 pub(super) fn protects_reads(settings: &Settings) -> bool {
-    Rules::of(settings).on_http == WithoutToken::Refused
+    requires_token(settings) && !is_read_only(settings)
 }
 
 /// What a client without a token may do on each listener.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(PartialEq)]
 struct Rules {
     on_http: WithoutToken,
     on_consul: WithoutToken,
@@ -126,13 +126,7 @@ struct Rules {
 }
 
 impl Rules {
-    /// Returns the rules that are in force.
     fn of(settings: &Settings) -> Rules {
-        let kept = settings.get::<AccessSettings>().kept_rules.clone();
-        kept.unwrap_or_else(|| Rules::stated(settings))
-    }
-
-    fn stated(settings: &Settings) -> Rules {
         let on_consul = match settings.get::<AccessSettings>().http_auth {
             _ if requires_token(settings) => WithoutToken::Refused,
             Some(HttpAuth::ReadOnly) => WithoutToken::ReadOnlyUnlessTrusted,
@@ -142,17 +136,17 @@ impl Rules {
         let on_http = if is_read_only(settings) { WithoutToken::ReadOnly } else { on_consul };
         Rules { on_http, on_consul, trust: trust(settings) }
     }
+}
 
-    /// Returns the running rules if a reload must keep them: the new ones were chosen for other
-    /// addresses, which take a restart, and could open the present ones.
-    fn kept(running: &Settings, new: &Settings) -> Option<Rules> {
-        let moves = |address: fn(&Settings) -> Option<String>| {
-            address(running).is_some_and(|old| address(new) != Some(old))
-        };
-        let (old, stated) = (Rules::of(running), Rules::stated(new));
-        let is_at_risk = moves(|settings| settings.http.clone()) || moves(consul::address);
-        (is_at_risk && stated.on_http != WithoutToken::Refused && stated != old).then_some(old)
-    }
+/// Returns whether a reload could open a listener: its rules were chosen for another address, which
+/// takes a restart.
+fn opens_old_address(running: &Settings, new: &Settings) -> bool {
+    let moves = |address: fn(&Settings) -> Option<String>| {
+        address(running).is_some_and(|old| address(new) != Some(old))
+    };
+    (moves(|settings| settings.http.clone()) || moves(consul::address))
+        && !protects_reads(new)
+        && Rules::of(new) != Rules::of(running)
 }
 
 fn apply(http: &Http, settings: &Settings, node: Option<&str>) {

@@ -1,6 +1,6 @@
 //! The settings of TLS and tokens, and the combinations of them that are invalid or unsafe.
 
-use super::{Rules, certificate, expiry, requires_token, tokens};
+use super::{certificate, expiry, opens_old_address, requires_token, tokens};
 use crate::features::consul;
 use crate::settings::Shape::{Tables, Text, Word};
 use crate::settings::value::{choice, first_text};
@@ -84,8 +84,6 @@ pub(crate) struct AccessSettings {
     pub(crate) tokens: BTreeMap<String, Token>,
     /// Whether the agent required a token before this reload. Only `http_auth = "off"` ends that.
     pub(super) was_required: bool,
-    /// The rules that stay in force until a listener has moved.
-    pub(super) kept_rules: Option<Rules>,
 }
 
 /// Reads the certificate. A reload that revokes a token applies even if that fails.
@@ -95,9 +93,13 @@ pub(super) fn complete(
     running: Option<&Settings>,
 ) -> Result<(), Fault> {
     settings.edit::<AccessSettings>().was_required = running.is_some_and(requires_token);
-    let kept_rules = running.and_then(|running| Rules::kept(running, settings));
+    if running.is_some_and(|running| opens_old_address(running, settings)) {
+        let message = "a listener's new address takes a restart, so the new rules for clients without \
+                       a token would apply to its old one";
+        let help = "restart the agent, or reload with the old address or `http_auth = \"require\"`";
+        return Err(fault(values, "http_auth", message, help));
+    }
     let access = settings.edit::<AccessSettings>();
-    access.kept_rules = kept_rules;
     let old = running.map(Settings::get::<AccessSettings>).unwrap_or_default();
     let revokes = old.tokens.iter().any(|(name, token)| access.tokens.get(name) != Some(token));
     access.certificate = match read_certificate(access, values, old.certificate.is_some()) {
@@ -175,11 +177,6 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
                     .into(),
             ),
         });
-    }
-    if access.kept_rules.is_some() {
-        let message = "the rules for clients without a token do not change until the listeners have \
-                       their new addresses";
-        warnings.push(fault(values, "http_auth", message, "restart the agent"));
     }
     if let Some(why) = &access.kept_because {
         let message = format!("{why}; the agent has kept its previous certificate, if it had one");
