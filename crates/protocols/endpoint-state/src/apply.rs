@@ -188,6 +188,7 @@ impl State {
             status: Status::Running,
             above: 0,
             heartbeat: 0,
+            end: 0,
             age: 0,
             values,
             node: delta.node,

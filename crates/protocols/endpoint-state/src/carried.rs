@@ -52,8 +52,9 @@ impl State {
 
     fn is_unconfirmed(&self, node: PeerId, generation: u64) -> bool {
         self.endpoint(node).is_some_and(|held| {
-            let is_complete = held.heart_beat.version > 0;
-            held.heart_beat.generation == generation && is_complete && held.has_carried_over()
+            held.heart_beat.generation == generation
+                && held.is_complete()
+                && held.has_carried_over()
         })
     }
 

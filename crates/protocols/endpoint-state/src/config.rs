@@ -119,9 +119,9 @@ pub enum BadConfig {
 impl Config {
     /// The upper bound of [`Config::nodes`]. The digests of 10,000 nodes fill 130 packets.
     pub const MAX_NODES: usize = 10_000;
-    /// The lower bound of [`Config::packet`]: the message header (26 bytes), a delta header and the
-    /// largest value (947 bytes).
-    pub const MIN_PACKET: usize = 26 + Delta::HEADER + 947;
+    /// The lower bound of [`Config::packet`]: the message header (26 bytes), a delta header, the
+    /// largest value (947 bytes) and the end of a piece.
+    pub const MIN_PACKET: usize = 26 + Delta::HEADER + 947 + Delta::END_SIZE;
 
     /// Validates the settings.
     ///

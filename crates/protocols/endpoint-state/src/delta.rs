@@ -4,15 +4,20 @@ use crate::endpoint::{Endpoint, Status};
 use crate::heart_beat::HeartBeat;
 use crate::notation;
 use crate::value::{Key, Value};
+use crate::wire::MAX_LIST;
 use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Rng, mutant, varint_size};
 use std::fmt;
+
+/// The maximum number of deltas in a message. A piece takes two places in its list.
+const MAX_DELTAS: usize = MAX_LIST as usize / 2;
 
 /// An update to the state of one node: its values in version order, for a receiver that has all
 /// versions up to `above`.
 ///
 /// A delta that does not fit into a packet is truncated at the end and loses its heartbeat. A
-/// version therefore always implies that all earlier versions are present.
+/// version therefore always implies that all earlier versions are present, except for keys that
+/// have been written again. So a piece also states the version at which the whole ends.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Delta {
     /// The node whose state this is.
@@ -26,6 +31,9 @@ pub struct Delta {
     pub above: u64,
     /// The version of the heartbeat, or zero if the delta was truncated.
     pub heartbeat: u64,
+    /// The version of the node's last value, if this delta has only earlier ones. Otherwise it is
+    /// zero, as it always is from 0.8.0.
+    pub end: u64,
     /// The seconds since the node's last sign of life, or zero if the sender considers it alive.
     pub age: u32,
     /// The values, in ascending version order.
@@ -36,6 +44,9 @@ impl Delta {
     /// The maximum size of a delta without its values, in bytes: node 8, flags 1, generation, above
     /// and heartbeat 7 each, age 5, count 2.
     pub(crate) const HEADER: usize = 37;
+    /// The maximum size that [`end`](Delta::end) adds to a message: node 8, flags 1, generation and
+    /// version 7 each, heartbeat 1.
+    pub(crate) const END_SIZE: usize = 24;
 
     /// Returns the encoded size of the header in a message whose base generation is `base`, at most
     /// this delta's generation.
@@ -66,6 +77,7 @@ impl Delta {
             status: endpoint.status,
             above: endpoint.floor(above),
             heartbeat: endpoint.heart_beat.version,
+            end: 0,
             age,
             values: endpoint
                 .above(above)
@@ -73,28 +85,32 @@ impl Delta {
                 .map(|(key, value)| (key.clone(), value.clone()))
                 .collect(),
         };
+        if !delta.values.is_empty() {
+            delta.end = endpoint.awaited_version().unwrap_or(0);
+        }
         delta.truncate(Endpoint::MAX_VALUES);
         delta
     }
 
     /// Returns whether the node has further values, which the sender may have.
     pub(crate) fn is_truncated(&self) -> bool {
-        self.heartbeat == 0 && !self.values.is_empty()
+        self.end > 0 || (self.heartbeat == 0 && !self.values.is_empty())
     }
 
     /// Returns a delta without the values, which a receiver that lacks them requests as a gap.
     pub(crate) fn into_offer(self) -> Delta {
         let above = self.values.last().map_or(self.above, |(_, value)| value.version);
-        Delta { above, values: Vec::new(), ..self }
+        Delta { above, end: 0, values: Vec::new(), ..self }
     }
 
     /// Returns whether the delta has every value of its node.
     pub(crate) fn is_whole(&self) -> bool {
-        self.above == 0 && self.heartbeat > 0
+        self.above == 0 && self.heartbeat > 0 && self.end == 0
     }
 
     fn truncate(&mut self, len: usize) {
-        if len < self.values.len() {
+        if let [.., (_, last)] = &self.values[len.min(self.values.len())..] {
+            self.end = self.end.max(last.version);
             self.values.truncate(len);
             self.heartbeat =
                 if mutant("a delta that was cut keeps its heartbeat") { self.heartbeat } else { 0 };
@@ -148,8 +164,13 @@ pub(crate) fn fit(
     for i in (1..all.len()).rev() {
         all.swap(i, rng.below(i as u32 + 1) as usize);
     }
-    let mut budget =
-        Budget { taken: vec![None; all.len()], left: room, values: config.values, base };
+    let mut budget = Budget {
+        taken: vec![None; all.len()],
+        left: room,
+        deltas: MAX_DELTAS,
+        values: config.values,
+        base,
+    };
     match config.order {
         Order::Depth => {
             all.sort_by_key(|delta| std::cmp::Reverse(delta.values.len()));
@@ -198,6 +219,8 @@ struct Budget {
     taken: Vec<Option<usize>>,
     /// The remaining bytes.
     left: usize,
+    /// The remaining number of deltas.
+    deltas: usize,
     /// The remaining number of values.
     values: usize,
     base: u64,
@@ -208,17 +231,20 @@ impl Budget {
     /// call. Returns `false` if the delta is complete or the piece does not fit.
     fn take(&mut self, i: usize, delta: &Delta) -> bool {
         let next = self.taken[i].unwrap_or(0);
+        let is_first = self.taken[i].is_none();
         let piece = delta.values.get(next);
         let value = piece.map_or(0, |(key, value)| value.size(key));
-        let cost = match self.taken[i] {
-            None => delta.header(self.base) + value,
-            Some(_) => value,
-        };
-        let done = self.taken[i].is_some() && next >= delta.values.len();
-        if done || cost > self.left || (piece.is_some() && self.values == 0) {
+        // The room for the end is reserved with the header, and returned if nothing is left out.
+        let is_piece = delta.end > 0 || next + 1 < delta.values.len();
+        let end = if is_piece { Delta::END_SIZE } else { 0 };
+        let room = if is_first { self.left } else { self.left + Delta::END_SIZE };
+        let cost = value + end + if is_first { delta.header(self.base) } else { 0 };
+        let is_exhausted = if is_first { self.deltas == 0 } else { piece.is_none() };
+        if is_exhausted || cost > room || (piece.is_some() && self.values == 0) {
             return false;
         }
-        self.left -= cost;
+        self.left = room - cost;
+        self.deltas -= usize::from(is_first);
         self.values -= usize::from(piece.is_some());
         self.taken[i] = Some((next + 1).min(delta.values.len()));
         true
@@ -269,18 +295,20 @@ mod tests {
                 versions.len() == [2, 5, 9][delta.node.0 as usize - 1],
                 "the heartbeat comes last"
             );
+            let end = if delta.heartbeat == 0 { [2, 5, 9][delta.node.0 as usize - 1] } else { 0 };
+            assert_eq!(delta.end, end, "a piece states where the whole ends");
         }
     }
 
-    /// A value takes 27 bytes, a header 13.
+    /// A value takes 27 bytes, a header 13, and the end of a piece 24.
     #[test]
     fn breadth_shares_the_packet_and_depth_prefers_the_largest_delta() {
         check(Order::Breadth, 1000, [2, 5, 9]);
         check(Order::Depth, 1000, [2, 5, 9]);
-        check(Order::Breadth, 3 * 13 + 6 * 27, [2, 2, 2]);
-        check(Order::Breadth, 3 * 13 + 9 * 27, [2, 3, 4]);
+        check(Order::Breadth, 3 * 13 + 6 * 27 + 2 * 24, [2, 2, 2]);
+        check(Order::Breadth, 3 * 13 + 9 * 27 + 2 * 24, [2, 3, 4]);
         check(Order::Depth, 13 + 9 * 27, [0, 0, 9]);
-        check(Order::Depth, 2 * 13 + 11 * 27, [0, 2, 9]);
+        check(Order::Depth, 2 * 13 + 11 * 27 + 24, [0, 2, 9]);
     }
 
     #[test]

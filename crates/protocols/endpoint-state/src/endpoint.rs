@@ -42,6 +42,8 @@ struct Values {
     bytes: usize,
     /// The version up to which values have arrived.
     latest: u64,
+    /// The version that the copy must reach to be complete, or zero once it has.
+    end: u64,
     /// Whether some values may be carried over from the previous generation. They have version 0,
     /// and remain until the current generation has arrived completely.
     has_carried_over: bool,
@@ -75,9 +77,37 @@ impl Endpoint {
         self.heart_beat.generation == 0 || self.max_version() == 0
     }
 
-    /// Returns whether only the first part of the current generation has arrived.
+    /// Returns whether the copy has had a value for every key of its generation: a heartbeat has
+    /// arrived, and so has the highest version that any of its pieces has named as the end.
+    pub fn is_complete(&self) -> bool {
+        self.heart_beat.version > 0 && self.awaited_version().is_none()
+    }
+
+    /// Returns whether only a part of the current generation has arrived.
     pub(crate) fn is_partial(&self) -> bool {
-        self.heart_beat.version == 0 && self.status != Status::Removed && !self.is_blank()
+        !self.is_complete() && self.status != Status::Removed && !self.is_blank()
+    }
+
+    /// Returns the end of the whole, if the pieces so far stop short of it.
+    pub(crate) fn awaited_version(&self) -> Option<u64> {
+        self.values.as_ref().map(|values| values.end).filter(|end| *end > self.max_version())
+    }
+
+    /// Records the `end` of a piece that is about to be applied. A complete copy stays complete: it
+    /// has an older value of every key that a piece omits.
+    pub(crate) fn expect(&mut self, end: u64) {
+        if end > 0 && !self.is_complete() {
+            let values = self.values.get_or_insert_default();
+            values.end = values.end.max(end);
+        }
+    }
+
+    /// Forgets an end that has been reached, so that the copy equals its original.
+    pub(crate) fn clear_reached_end(&mut self) {
+        let end = self.awaited_version().unwrap_or(0);
+        if let Some(values) = &mut self.values {
+            values.end = end;
+        }
     }
 
     pub(crate) fn has_shared_values(&self) -> bool {
@@ -187,6 +217,7 @@ impl Endpoint {
                 value.version = 0;
             }
             values.latest = 0;
+            values.end = 0;
             values.hidden = Vec::new();
             values.has_carried_over = true;
             values.carried_over_from = carried_over_from;

@@ -110,14 +110,12 @@ impl State {
         let mut wants = Vec::new();
         let mut is_new = false;
         for delta in deltas {
-            if self.may_complete_too_early(delta) {
-                continue;
-            }
             let has_advanced = self.apply_delta(cx, from, delta, push, &mut wants)
                 && self.missing_above(delta.node, delta.generation) >= delta.digest();
             is_new |= has_advanced;
-            if has_advanced && delta.is_truncated() && (self.config.spread || !self.config.beats())
-            {
+            let has_more =
+                delta.is_truncated() || self.endpoint(delta.node).is_some_and(Endpoint::is_partial);
+            if has_advanced && has_more && (self.config.spread || !self.config.beats()) {
                 wants.push(delta.digest());
             }
         }
@@ -132,18 +130,6 @@ impl State {
             }
         }
         is_new
-    }
-
-    /// Returns whether `delta` would complete a copy whose rest has been requested. It may be older
-    /// than the parts that have arrived, which lack the keys that were written again since. The
-    /// copy would then seem complete without them, so only the reply may complete it.
-    fn may_complete_too_early(&self, delta: &Delta) -> bool {
-        let is_continued =
-            |held: &Endpoint| held.is_partial() && held.heart_beat.generation == delta.generation;
-        delta.above > 0
-            && delta.heartbeat > 0
-            && self.fetches.requested.contains_key(&delta.node)
-            && self.endpoint(delta.node).is_some_and(is_continued)
     }
 
     /// Returns the digest above which the state of `node` is missing, in `generation` or later.
@@ -179,7 +165,10 @@ impl State {
                 continue;
             }
             let sample = cx.now.since(request.since);
-            fetches.round_trip = (fetches.round_trip * 3 + sample) / 4;
+            // Karn's rule: the reply to a repeated request may answer any of its copies.
+            if request.attempts == 1 {
+                fetches.round_trip = (fetches.round_trip * 3 + sample) / 4;
+            }
             fetches.requested.remove(&delta.node);
             fetches.prompt_replies =
                 if sample > SLOW_REPLY { 0 } else { fetches.prompt_replies + 1 };

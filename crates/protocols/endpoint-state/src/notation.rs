@@ -134,6 +134,9 @@ pub fn delta(delta: &Delta, name: &dyn Fn(PeerId) -> String) -> String {
     if delta.heartbeat > 0 {
         let _ = write!(out, " heartbeat:{}", delta.heartbeat);
     }
+    if delta.end > 0 {
+        let _ = write!(out, " end:{}", delta.end);
+    }
     match delta.status {
         Status::Running => {}
         Status::Shutdown => out.push_str(" shutdown"),

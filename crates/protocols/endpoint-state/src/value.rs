@@ -66,8 +66,8 @@ pub struct Value {
 impl Value {
     /// The upper bound of [`Config::value`](crate::Config::value), in bytes. With the longest key,
     /// lengths, version and timestamp, a value takes 800 + 128 + 4 + 7 + 8 = 947 bytes. With a
-    /// message header of 26 bytes and a delta header of 37, it fits into the smallest allowed
-    /// packet, [`Config::MIN_PACKET`](crate::Config::MIN_PACKET).
+    /// message header of 26 bytes, a delta header of 37 and an end of 24, it fits into the smallest
+    /// allowed packet, [`Config::MIN_PACKET`](crate::Config::MIN_PACKET).
     pub const MAX: usize = 800;
 
     /// Returns the encoded size of this value together with `key`.

@@ -45,12 +45,15 @@ pub(crate) const SUM_MASK: u64 = (1 << 48) - 1;
 ///    not linked       the same, with the flags 3 and empty lists
 ///    batch            the same, with the flags 2 and only deltas
 /// 60 ack2             flags 1 (1 more) | base varint | deltas
+///    push of a piece  the same, with the flags 0, and only the piece's end and then the piece
 /// 61 push             delta, with a base of zero
 /// 62 echo             generation varint
 /// 63 echo reply       generation varint
 ///    digests count varint, then node 8 | generation - base varint | version varint each;
 ///            in a syn by ascending node
-///    deltas  count varint, then delta each
+///    deltas  count varint, then delta each; a piece is followed by its end, which also counts
+///    end     a delta of the same generation without values, age or heartbeat, whose `above` is
+///            the end. To 0.8.0 it is a gap, so that release requests the rest
 ///    delta   node 8 | flags 1 (0-2 status, 4 age, 8 values) | generation - base varint
 ///            | above varint | heartbeat varint
 ///            | [age varint, s] | [count varint, then value each by ascending version]
@@ -87,6 +90,13 @@ impl Wire for Message {
                 put_varint(out, base);
                 put_deltas(out, base, &ack2.deltas);
             }
+            Message::Push(delta) if delta.end > 0 => {
+                out.extend([ACK2, 0]);
+                put_varint(out, delta.generation);
+                put_varint(out, 2);
+                put_delta(out, delta.generation, &end_of(delta));
+                put_delta(out, delta.generation, delta);
+            }
             Message::Push(delta) => {
                 out.push(PUSH);
                 put_delta(out, 0, delta);
@@ -111,13 +121,7 @@ impl Wire for Message {
             RANGE_CHECKSUMS => range_checksums(input)?,
             SYN => syn(input)?,
             ACK => ack(input)?,
-            ACK2 => {
-                let flags = flags(input, MORE)?;
-                let base = generation(input, 0)?;
-                let deltas = list(input, |input| delta(input, base))?;
-                check_base(base, &[], &deltas)?;
-                Message::Ack2(Ack2 { deltas, more: flags & MORE != 0 })
-            }
+            ACK2 => ack2(input)?,
             PUSH => Message::Push(delta(input, 0)?),
             ECHO => Message::Echo { generation: generation(input, 0)? },
             ECHO_REPLY => Message::EchoReply { generation: generation(input, 0)? },
@@ -131,7 +135,7 @@ impl Wire for Message {
                 + list.iter().map(|d| digest_size(d, base)).sum::<usize>()
         };
         let deltas = |base: u64, list: &[Delta]| {
-            varint_size(list.len() as u64) + list.iter().map(|d| delta_size(d, base)).sum::<usize>()
+            varint_size(entries(list)) + list.iter().map(|d| delta_size(d, base)).sum::<usize>()
         };
         let ranges = |count: usize| 8 + varint_size(count as u64) + 12 * count;
         let syn = |syn: &Syn| {
@@ -155,6 +159,9 @@ impl Wire for Message {
                 let base = base(&[], &ack2.deltas);
                 1 + varint_size(base) + deltas(base, &ack2.deltas)
             }
+            Message::Push(delta) if delta.end > 0 => {
+                2 + varint_size(delta.generation) + delta_size(delta, delta.generation)
+            }
             Message::Push(delta) => delta_size(delta, 0),
             Message::Echo { generation } | Message::EchoReply { generation } => {
                 varint_size(*generation)
@@ -169,7 +176,44 @@ pub(crate) fn digest_size(digest: &Digest, base: u64) -> usize {
 }
 
 pub(crate) fn delta_size(delta: &Delta, base: u64) -> usize {
-    delta.header(base) + delta.values.iter().map(|(key, value)| value.size(key)).sum::<usize>()
+    let values: usize = delta.values.iter().map(|(key, value)| value.size(key)).sum();
+    delta.header(base) + values + if delta.end > 0 { end_of(delta).header(base) } else { 0 }
+}
+
+/// Returns the length of a list of deltas on the wire.
+fn entries(deltas: &[Delta]) -> u64 {
+    deltas.iter().map(|delta| 1 + u64::from(delta.end > 0)).sum()
+}
+
+/// Returns the entry of a list that carries the end of `piece`.
+fn end_of(piece: &Delta) -> Delta {
+    Delta {
+        node: piece.node,
+        generation: piece.generation,
+        status: Status::Running,
+        above: piece.end,
+        heartbeat: 0,
+        end: 0,
+        age: 0,
+        values: Vec::new(),
+    }
+}
+
+/// Sets the end of `piece` if `entry` carries it. Returns whether it does.
+fn take_end(piece: &mut Delta, entry: &Delta) -> bool {
+    if piece.end > 0 || piece.values.is_empty() || entry.above <= piece.digest().version {
+        return false;
+    }
+    let is_end = *entry == Delta { above: entry.above, ..end_of(piece) };
+    if is_end {
+        piece.end = entry.above;
+    }
+    is_end
+}
+
+fn join_ends(mut entries: Vec<Delta>) -> Vec<Delta> {
+    entries.dedup_by(|entry, piece| take_end(piece, entry));
+    entries
 }
 
 /// The size of a SYN header: tag, range, base, count. An ACK header is smaller: tag, flags, base,
@@ -253,9 +297,12 @@ fn put_digests(out: &mut Vec<u8>, base: u64, digests: &[Digest]) {
 }
 
 fn put_deltas(out: &mut Vec<u8>, base: u64, deltas: &[Delta]) {
-    put_varint(out, deltas.len() as u64);
-    for delta in deltas.iter() {
+    put_varint(out, entries(deltas));
+    for delta in deltas {
         put_delta(out, base, delta);
+        if delta.end > 0 {
+            put_delta(out, base, &end_of(delta));
+        }
     }
 }
 
@@ -363,7 +410,7 @@ fn ack(input: &mut Reader<'_>) -> Result<Message, Malformed> {
     let flags = flags(input, MORE | TREE)?;
     let base = generation(input, 0)?;
     let wants = list(input, |input| digest(input, base))?;
-    let deltas = list(input, |input| delta(input, base))?;
+    let deltas = join_ends(list(input, |input| delta(input, base))?);
     check_base(base, &wants, &deltas)?;
     let more = flags & MORE != 0;
     if flags & TREE == 0 {
@@ -375,6 +422,19 @@ fn ack(input: &mut Reader<'_>) -> Result<Message, Malformed> {
         (false, [], _) => Ok(Message::Batch { deltas }),
         _ => Err(Malformed("unknown flag")),
     }
+}
+
+fn ack2(input: &mut Reader<'_>) -> Result<Message, Malformed> {
+    let more = flags(input, MORE)? != 0;
+    let base = generation(input, 0)?;
+    let mut entries = list(input, |input| delta(input, base))?;
+    check_base(base, &[], &entries)?;
+    if let (false, [end, piece]) = (more, &mut entries[..])
+        && take_end(piece, end)
+    {
+        return Ok(Message::Push(entries.remove(1)));
+    }
+    Ok(Message::Ack2(Ack2 { deltas: join_ends(entries), more }))
 }
 
 fn digest(input: &mut Reader<'_>, base: u64) -> Result<Digest, Malformed> {
@@ -415,7 +475,7 @@ fn delta(input: &mut Reader<'_>, base: u64) -> Result<Delta, Malformed> {
     if values.len() > Endpoint::MAX_VALUES || (status == Status::Removed && !values.is_empty()) {
         return Err(Malformed("too many values for one node"));
     }
-    Ok(Delta { node, generation, status, above, heartbeat, age, values })
+    Ok(Delta { node, generation, status, above, heartbeat, end: 0, age, values })
 }
 
 fn value(input: &mut Reader<'_>) -> Result<(Key, Value), Malformed> {

@@ -9,7 +9,6 @@ use super::availability::{Availability, Phase};
 use super::encoding::{self, Content, Header};
 use super::{Catalog, Instance, Service, is_from_other_process, node_checks};
 use crate::Event;
-use crate::arrival::endpoint::is_complete;
 use crate::arrival::{Arrivals, STATE_TIMEOUT};
 use crate::lifecycle::Lifecycle;
 use bruit_proto::{Duration, PeerId, Record, Time, mutant};
@@ -63,12 +62,14 @@ impl<'a> Sources<'a> {
     fn is_arriving(self, peer: PeerId) -> bool {
         peer != self.swim.me().id()
             && self.state.endpoint(peer).is_some_and(|endpoint| {
-                !is_complete(endpoint) && endpoint.status != state::Status::Removed
+                !endpoint.is_complete() && endpoint.status != state::Status::Removed
             })
     }
 
+    /// Returns the heartbeat of a member's state, if that is complete.
     fn heartbeat(self, peer: PeerId) -> Option<HeartBeat> {
-        self.state.endpoint(peer).map(|endpoint| endpoint.heart_beat)
+        let endpoint = self.state.endpoint(peer)?;
+        endpoint.is_complete().then_some(endpoint.heart_beat)
     }
 }
 

@@ -55,6 +55,14 @@ fn all_members_list_the_services_once_they_are_published() {
     }
 }
 
+/// The last piece of a state may arrive by gossip while a request for it is open.
+#[test]
+fn state_of_several_packets_is_listed_once_published_despite_heavy_loss() {
+    for seed in effort::sample(0..8) {
+        assert!(is_rolling_restart_safe(8, seed, 64, 25), "seed {seed}");
+    }
+}
+
 #[test]
 fn readiness_without_confirmation_is_detected() {
     plant("ready before peers have its services");

@@ -196,6 +196,7 @@ fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
         status: state::Status::Running,
         above: 0,
         heartbeat: 1,
+        end: 0,
         age: 0,
         values,
     };

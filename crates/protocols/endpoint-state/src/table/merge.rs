@@ -201,6 +201,7 @@ impl Table {
         let node = delta.node;
         let mut keys = KeyChanges::default();
         let mut last_rejected = 0;
+        self.change(node, |endpoint| endpoint.expect(delta.end));
         for (key, value) in &delta.values {
             let is_outdated = self.get(node).is_some_and(|entry| {
                 entry.endpoint.latest(key).is_some_and(|old| old.version >= value.version)
@@ -229,7 +230,10 @@ impl Table {
                 return false;
             }
             endpoint.heart_beat.version = heartbeat.max(last_rejected);
-            endpoint.has_carried_over() && endpoint.carried_over().next().is_none()
+            endpoint.clear_reached_end();
+            endpoint.is_complete()
+                && endpoint.has_carried_over()
+                && endpoint.carried_over().next().is_none()
         });
         if is_final == Some(true) {
             self.drop_values(node, &mut keys, Endpoint::drop_carried_over);
@@ -313,6 +317,7 @@ mod tests {
             status: Status::Running,
             above,
             heartbeat,
+            end: 0,
             age: 0,
             values,
         }
@@ -381,6 +386,22 @@ mod tests {
         assert_eq!(apply(delta(5, 0, 99, &[3])), Effect::Duplicate);
         assert_eq!(apply(delta(6, 0, 1, &[])), new_generation(true));
         assert_eq!(apply(removal(5)), Effect::Duplicate);
+    }
+
+    /// `k2` was written again as version 12, so the first piece lacks it, and so does the rest of
+    /// the earlier state.
+    #[test]
+    fn copy_is_complete_at_the_highest_end_of_its_pieces() {
+        let mut table = Table::new(2);
+        let mut apply = |delta: Delta| {
+            table.apply(&delta, NOW, &mut |_, _| true);
+            let copy = &table.get(PeerId(7)).unwrap().endpoint;
+            (copy.is_complete(), table.delta(PeerId(7), 0, NOW).unwrap().end)
+        };
+        assert_eq!(apply(Delta { end: 12, ..delta(5, 0, 0, &[1, 3]) }), (false, 12));
+        assert_eq!(apply(delta(5, 3, 6, &[4, 5])), (false, 12));
+        assert_eq!(apply(delta(5, 5, 6, &[12])), (true, 0));
+        assert_eq!(apply(Delta { end: 14, ..delta(5, 12, 0, &[13]) }), (true, 0));
     }
 
     #[test]

@@ -16,6 +16,7 @@ fn samples() -> Vec<Message> {
         status: Status::Running,
         above: 3,
         heartbeat: 12,
+        end: 0,
         age: 0,
         values: vec![own, shared],
     };
@@ -27,6 +28,8 @@ fn samples() -> Vec<Message> {
         above: 0,
         ..delta.clone()
     };
+    let piece =
+        Delta { heartbeat: 0, end: 20, values: delta.values[..1].to_vec(), ..delta.clone() };
     let (from, to) = (PeerId(1), PeerId(12));
     let removed = digest(5, 1_900_000_000, HeartBeat::REMOVED);
     vec![
@@ -47,6 +50,8 @@ fn samples() -> Vec<Message> {
         Message::RenewalRequest { node: PeerId(5), generation: 9 },
         Message::NotLinked,
         Message::Batch { deltas: vec![gone] },
+        Message::Ack2(Ack2 { deltas: vec![piece.clone()], more: false }),
+        Message::Push(piece),
     ]
 }
 
@@ -119,6 +124,8 @@ const VECTORS: &str = "
 3a00000000000000050000000000000005090100000000000000050080808080808040
 3b03000000
 3b02ace8fe89070001000000000000000506000000f0a204
+3c00ace8fe8907020000000000000005080003000100046c6f61640903302e35000000000000000500001400
+3c00ace8fe8907020000000000000005000014000000000000000005080003000100046c6f61640903302e35
 ";
 
 /// The sizes that determine idle traffic: a digest, a delta with only a heartbeat, and a

@@ -25,6 +25,7 @@ fn delta(node: u64, generation: u64, version: u64) -> Delta {
         status: Status::Running,
         above: 0,
         heartbeat: version + 1,
+        end: 0,
         age: 0,
         values,
     }
@@ -38,6 +39,7 @@ fn samples() -> Vec<Message> {
         status: Status::Removed,
         values: vec![],
         heartbeat: 0,
+        end: 0,
         age: 3,
         ..delta(node, 1, 2)
     };

@@ -179,6 +179,7 @@ fn a_late_shadow_answer_is_never_applied() {
         status: Status::Running,
         above: 0,
         heartbeat: 999,
+        end: 0,
         age: 0,
         values: vec![(
             bruit_state::Key::own("load"),
@@ -270,6 +271,7 @@ fn a_forged_generation_is_refused() {
         status: Status::Running,
         above: 0,
         heartbeat: 1,
+        end: 0,
         age: 0,
         values: vec![],
     };

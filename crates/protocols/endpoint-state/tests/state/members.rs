@@ -19,6 +19,7 @@ fn forge_value(members: &mut Members, key: Key, value: &str, stamp: Option<Hlc>)
         status: Status::Running,
         above: 0,
         heartbeat: 0,
+        end: 0,
         age: 0,
         values,
     };

@@ -50,6 +50,7 @@ impl Feeder {
             status: state::Status::Running,
             above: 0,
             heartbeat: 1,
+            end: 0,
             age: 0,
             values: services.iter().zip(2..).map(instance).collect(),
         };
