@@ -58,7 +58,7 @@ impl Swim {
             .filter(|suspicion| suspicion.incarnation == incarnation);
         let trusts_gossip = is_credible && self.active.suspicions.count() <= MAX_GOSSIPED_SUSPECTS;
         let is_confirmed = suspicion.is_some_and(|suspicion| {
-            suspicion.pinged.is_some_and(|at| at + timeout / 2 <= cx.now)
+            suspicion.pinged.is_some_and(|at| at + timeout <= cx.now)
                 || (trusts_gossip && suspicion.since + timeout <= cx.now)
         });
         let is_early =
@@ -74,7 +74,7 @@ impl Swim {
         }
         self.accuse(cx, peer, incarnation, &[by], from.peer);
         match self.active.suspicions.get(peer).and_then(|suspicion| suspicion.pinged) {
-            Some(at) => verdict.at = at + timeout / 2,
+            Some(at) => verdict.at = at + timeout,
             None if self.admit_check(Limited::VerdictCheck, cx.now) => {
                 self.last_call(cx, peer);
                 self.check_pause(cx, peer);

@@ -86,12 +86,11 @@ fn failing_seeds_with_delay(n: u32, delay: Duration) -> Vec<u64> {
     (0..60).filter(fails).collect()
 }
 
-/// A gossiped verdict waits only half a probe timeout for the answer to an earlier ping. The deaths
-/// of slower members are the fault that `docs/known-issues.md` describes.
+/// A gossiped verdict waits a whole probe timeout for the answer to a ping.
 #[test]
-fn healing_kills_a_member_only_if_it_answers_slowly() {
+fn healing_kills_a_member_only_if_it_answers_after_the_probe_timeout() {
     for n in effort::sample([12, 24]) {
-        assert_eq!(failing_seeds_with_delay(n, Duration::from_millis(140)), [], "{n} nodes");
+        assert_eq!(failing_seeds_with_delay(n, Duration::from_millis(280)), [], "{n} nodes");
         assert_ne!(failing_seeds_with_delay(n, Duration::from_millis(600)), [], "{n} nodes");
     }
 }
