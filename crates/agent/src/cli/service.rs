@@ -67,7 +67,7 @@ pub(crate) enum ServiceCommand {
     Check(ScriptOptions),
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct ServiceListOptions {
     /// Show only this service.
     #[arg(value_parser = service_name)]
@@ -143,7 +143,7 @@ pub(crate) struct ReportTarget {
 }
 
 /// Which instances of a service a command reads.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ServiceSelection {
     /// Only instances with this tag. Can be repeated, and all must match.
     #[arg(long = "tag", value_name = "WORD|K=V", value_parser = NonEmpty::new())]

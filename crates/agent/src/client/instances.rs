@@ -3,11 +3,11 @@
 use super::http::{Socket, decode};
 use super::service::require_support;
 use super::{Failure, Reply, Request};
-use crate::cli::ServiceListOptions;
+use crate::cli::{ServiceCommand, ServiceListOptions, ServiceSelection};
 use bruit::Tags;
 use bruit_api::check::{CheckStatus, LocalChecks};
 use bruit_api::process::Info;
-use bruit_api::service::{Instance, InstanceStatus, Instances};
+use bruit_api::service::{Instance, Instances};
 use serde_json::{Value, json};
 
 /// Returns the agent's listing, with the field `checks` if there are any to show.
@@ -17,9 +17,19 @@ pub(super) async fn list(
     options: &ServiceListOptions,
 ) -> Result<Reply, Failure> {
     let mut agent = socket.into_checked_connection().await?;
-    let mut value = require_support(agent.request(request).await?)?.into_body()?;
-    if let Some(Value::Array(all)) = value.get_mut("instances") {
-        all.retain(|one| decode(one).map_or(true, |one| is_selected(&one, options)));
+    let mut select = async |request: &Request| {
+        let mut value = require_support(agent.request(request).await?)?.into_body()?;
+        if let Some(Value::Array(all)) = value.get_mut("instances") {
+            all.retain(|one| decode(one).map_or(true, |one| is_selected(&one, options)));
+        }
+        Ok::<_, Failure>(value)
+    };
+    let mut value = select(request).await?;
+    // A preference never empties a result.
+    if options.selection.prefer_zone && value["instances"] == json!([]) {
+        let selection = ServiceSelection { prefer_zone: false, ..options.selection.clone() };
+        let options = ServiceListOptions { selection, ..options.clone() };
+        value = select(&super::service::request(&ServiceCommand::Ls(options))?).await?;
     }
     let Instances { mut instances, .. } = decode(&value)?;
     let LocalChecks { mut checks } = agent.request(&Request::get("/v1/checks")).await?.decode()?;
@@ -39,15 +49,9 @@ pub(super) async fn list(
     Ok(Reply { status: 200, value })
 }
 
-/// Returns the status that the table shows. The last one that a dead node published may be
-/// `passing`.
-pub(super) fn status(instance: &Instance) -> &str {
-    let was_serving = matches!(instance.status, InstanceStatus::Passing | InstanceStatus::Warning);
-    if was_serving && !instance.healthy { "dead" } else { instance.status.as_str() }
-}
-
 fn is_selected(instance: &Instance, options: &ServiceListOptions) -> bool {
-    (options.status.is_empty() || options.status.iter().any(|wanted| wanted == status(instance)))
+    (options.status.is_empty()
+        || options.status.iter().any(|wanted| wanted == instance.status.as_str()))
         && options.node.as_ref().is_none_or(|glob| glob.matches(&instance.node, &Tags::default()))
 }
 

@@ -311,9 +311,11 @@ fn the_own_zone_is_preferred_while_it_has_a_passing_instance() {
     let _b = machine.start("b", &["--join", &seed]);
     assert_exit(&machine.run("service add web --port 80 --address 10.0.0.2 --agent b"), 0);
     wait_for_records(port, "web.service.bruit", &["10.0.0.2"]);
-    for (command, expected) in
-        [("add web --port 80 --address 10.0.0.1", "10.0.0.1\n"), ("drain web", "10.0.0.2\n")]
-    {
+    for (command, expected) in [
+        ("add web --port 80 --address 2001:db8::1", "10.0.0.2\n"),
+        ("add web --port 80 --address 10.0.0.1", "10.0.0.1\n"),
+        ("drain web", "10.0.0.2\n"),
+    ] {
         assert_exit(&machine.run(&format!("service {command} --agent a")), 0);
         assert_eq!(dig(port, "+short web.service.bruit"), expected);
     }

@@ -111,7 +111,7 @@ fn another_agent_sees_an_instance_fail_drain_and_go() {
     run(&machine, "service ls web --agent a", 6);
     wait_for(&machine, "db", "passing");
     drop(b);
-    wait_for(&machine, "db", "passing: the node is dead");
+    wait_for(&machine, "db", "dead: the node is dead");
     assert!(run(&machine, "service ls --agent a", 0).contains("  dead  "));
 }
 

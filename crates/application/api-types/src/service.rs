@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 pub use crate::check::{Check, FailureReport, ReportQuery, Secret};
 
 keywords! {
-    /// The status that an instance's agent has published for it.
+    /// The status of an instance.
     pub enum InstanceStatus {
         Passing = "passing",
         Failing = "failing",
         Draining = "draining",
         Warning = "warning",
+        Dead = "dead",
     }
 }
 
@@ -96,9 +97,9 @@ pub struct Instance {
     /// The tag `zone` of the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// The status that the node last published.
+    /// The status. It is `dead` while the node is, unless the instance was drained.
     pub status: InstanceStatus,
-    /// Whether the status is `passing` or `warning`, and the node is alive or suspect.
+    /// Whether the status is `passing` or `warning`.
     pub healthy: bool,
     /// Why the check fails, or that the node is down.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -140,7 +141,8 @@ pub struct InstanceQuery {
     /// List only the instances with this tag: a plain word, or `key=value`. Can be repeated, and
     /// all must match.
     pub tag: Vec<String>,
-    /// List only the instances in the agent's zone, as long as one of them is healthy.
+    /// List only the instances in the agent's zone, as long as one of them is healthy and the other
+    /// parameters select any of them.
     pub prefer_zone: bool,
     /// Accept a name that only a verbatim registration can have, even if it has no instances.
     pub verbatim: bool,

@@ -149,9 +149,14 @@ impl Instance {
         self.0.service.tags()
     }
 
-    /// Returns the status that the member last published.
+    /// Returns the status of the instance. While its member is dead, that is
+    /// [`Failing`](Status::Failing) unless it was drained. Its [`definition`](Instance::definition)
+    /// has the status that the member last published.
     pub fn status(&self) -> Status {
-        self.0.service.status()
+        match self.0.service.status() {
+            status if status.is_serving() && !self.is_member_up() => Status::Failing,
+            status => status,
+        }
     }
 
     /// Returns the reason that the member gave for the status, if any.
@@ -167,7 +172,7 @@ impl Instance {
 
     /// Returns whether the instance is passing or has a warning, and its member is up.
     pub fn is_healthy(&self) -> bool {
-        self.is_member_up() && self.status().is_serving()
+        self.status().is_serving()
     }
 }
 

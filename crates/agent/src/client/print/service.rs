@@ -2,7 +2,6 @@
 
 use super::{Failure, decode, sanitize, table};
 use crate::cli::{DrainTarget, ReportTarget, ServiceCommand};
-use crate::client::instances::status;
 use bruit_api::check::{LocalCheck, LocalChecks};
 use bruit_api::service::{Instance, InstanceStatus, Instances, LocalService, NodeDrain};
 use humantime::{format_duration, format_rfc3339_seconds};
@@ -95,7 +94,7 @@ fn instances(list: Instances) {
             &instance.id,
             &instance.endpoint(),
             &weight,
-            status(instance),
+            instance.status.as_str(),
             &instance.listed_tags().join(","),
             &reason,
         ]

@@ -69,6 +69,18 @@ fn the_initial_status_of_a_file_does_not_return_at_a_restart() {
 }
 
 #[test]
+fn validation_says_that_a_removed_instance_of_a_file_stays_away() {
+    let machine = Machine::new();
+    let directory = machine.path("d");
+    std::fs::create_dir(&directory).unwrap();
+    let check = json!({"ttl": "1h", "deregister_critical_service_after": "1m"});
+    machine.write("d/web.json", json!({"service": {"name": "web", "check": check}}).to_string());
+    let validated = machine.bruit(&["config", "validate", "--services-dir", &directory]);
+    assert_exit(&validated, 0);
+    assert_contains_all(&text(&validated.stderr), &["`web`", "stays away until a reload"]);
+}
+
+#[test]
 fn validation_names_every_faulty_file() {
     let machine = Machine::new();
     std::fs::create_dir(machine.path("d")).unwrap();

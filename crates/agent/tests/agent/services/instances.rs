@@ -84,6 +84,7 @@ fn commands_select_by_tag_and_prefer_the_own_zone() {
     assert_eq!(ids(&machine, "--tag v=1 --tag canary --prefer-zone"), ["far"]);
     assert_eq!(ids(&machine, "--tag üx"), ["far"]);
     assert_eq!(ids(&machine, "--prefer-zone"), ["near"]);
+    assert_eq!(ids(&machine, "--prefer-zone --node b"), ["far"]);
 
     let mut watch =
         machine.follow(&["watch", "service", "web", "--prefer-zone", "--agent", "a", "--", "cat"]);

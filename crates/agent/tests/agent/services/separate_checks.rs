@@ -71,6 +71,7 @@ fn a_refused_request_changes_no_check() {
         ("PUT", "new?instance=db", TTL, "unknown-service"),
         ("PUT", "new", r#"{"ttl_ms":1000,"remove_after_ms":1000}"#, "a registered instance"),
         ("PUT", "new", r#"{"ttl_ms":1000,"id":"other"}"#, "another `id`"),
+        ("PUT", "new", r#"{"grpc":"127.0.0.1:1/a?token=x"}"#, "cannot have a `?`"),
         ("PUT", "queue", TTL, "check-id-taken"),
         ("PUT", "disk", TTL, "settings"),
         ("DELETE", "disk", "", "settings"),

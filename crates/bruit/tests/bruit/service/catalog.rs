@@ -96,8 +96,9 @@ fn instances_of_a_dead_member_are_unhealthy_and_then_expire() {
     let dead = &catalog.instances("web")[2];
     assert_eq!(
         (dead.status(), dead.is_member_up(), catalog.node_address("node-002")),
-        (Status::Passing, false, None)
+        (Status::Failing, false, None)
     );
+    assert_eq!(dead.definition().status(), Status::Passing);
     cluster.run(secs(3700));
     assert_eq!(cluster.node(0).services().catalog().unwrap().len(), 2);
 }

@@ -8,7 +8,7 @@ mod vanished;
 use super::{Agent, Event, Exposition, Feature, Outcome, Paths, Problem, Routes, async_trait};
 use crate::api::Rule::{FullMembership, WaitsForCluster};
 use axum::routing::get;
-use bruit::service::{Instance, Status};
+use bruit::service::Instance;
 use bruit_api::dashboard::ChangeStatus;
 use std::sync::Arc;
 
@@ -61,13 +61,6 @@ impl Feature for DashboardFeature {
     }
 }
 
-/// A drained instance stays so when its node dies, because it was not expected to serve.
 fn status_of(instance: &Instance) -> ChangeStatus {
-    match instance.status() {
-        Status::Draining => ChangeStatus::Draining,
-        _ if !instance.is_member_up() => ChangeStatus::Dead,
-        Status::Passing => ChangeStatus::Passing,
-        Status::Warning => ChangeStatus::Warning,
-        _ => ChangeStatus::Failing,
-    }
+    super::service::status_of(instance).as_str().into()
 }

@@ -42,23 +42,39 @@ pub(super) fn answer<D: Directory>(
         return Err(Ignored::Response);
     }
     let request = Request::read(&header, &mut decoder);
+    let mut answer =
+        |zone: &Zone| answer_request(&header, &request, transport, zone, directory, rng, buffer);
+    let preferred = answer(zone);
+    // A preference never empties an answer, whichever filter has left nothing in the agent's zone.
+    if zone.prefers_zone && preferred.code == ResponseCode::NoError && !preferred.has_data {
+        return Ok(answer(&Zone { prefers_zone: false, ..zone.clone() }));
+    }
+    Ok(preferred)
+}
+
+fn answer_request<D: Directory>(
+    header: &Header,
+    request: &Request,
+    transport: Transport,
+    zone: &Zone,
+    directory: Option<&D>,
+    rng: &mut Rng,
+    buffer: &mut Vec<u8>,
+) -> Summary {
     let mut respond = |status, fill: &mut dyn FnMut(&mut Response<'_>)| {
-        let mut response = Response::new(buffer, (&header, &request), transport, zone.ttl, status);
+        let mut response = Response::new(buffer, (header, request), transport, zone.ttl, status);
         fill(&mut response);
         response.finish()
     };
-    let (question, directory) =
-        match (refusal(&header, &request, zone), &request.question, directory) {
-            (Some(status), _, _) => return Ok(respond(status, &mut |_| {})),
-            (None, None, _) => return Ok(respond((ResponseCode::FormErr, None), &mut |_| {})),
-            (None, _, None) => {
-                return Ok(respond(
-                    (ResponseCode::ServFail, Some(ExtendedError::NotReady)),
-                    &mut |_| {},
-                ));
-            }
-            (None, Some(question), Some(directory)) => (question, directory),
-        };
+    let (question, directory) = match (refusal(header, request, zone), &request.question, directory)
+    {
+        (Some(status), _, _) => return respond(status, &mut |_| {}),
+        (None, None, _) => return respond((ResponseCode::FormErr, None), &mut |_| {}),
+        (None, _, None) => {
+            return respond((ResponseCode::ServFail, Some(ExtendedError::NotReady)), &mut |_| {});
+        }
+        (None, Some(question), Some(directory)) => (question, directory),
+    };
     let entry = zone.find(question.name(), directory);
     let (code, if_stale) = match entry {
         Some(_) => (ResponseCode::NoError, ExtendedError::StaleAnswer),
@@ -77,7 +93,7 @@ pub(super) fn answer<D: Directory>(
             response.add_authority(&zone.domain, &zone.soa());
         }
     });
-    Ok(match &entry {
+    match &entry {
         // HAProxy ignores the truncation flag, and would replace servers whenever it got another
         // random selection.
         Some(Entry::Service(selection))
@@ -90,7 +106,7 @@ pub(super) fn answer<D: Directory>(
             })
         }
         _ => summary,
-    })
+    }
 }
 
 /// Returns the error for a request that this server never answers.

@@ -55,7 +55,7 @@ impl Counters {
             Transport::Udp => self.udp.increment(),
             Transport::Tcp => self.tcp.increment(),
         }
-        let Ok(Summary { code, extended_error, is_truncated }) = outcome else {
+        let Ok(Summary { code, extended_error, is_truncated, .. }) = outcome else {
             return self.malformed.increment();
         };
         if let Some(index) = CODES.iter().position(|known| known.0 == code) {

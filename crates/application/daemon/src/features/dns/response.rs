@@ -42,6 +42,8 @@ pub(super) struct Summary {
     pub(super) extended_error: Option<ExtendedError>,
     /// Whether records other than additional ones were left out.
     pub(super) is_truncated: bool,
+    /// Whether there is an answer other than an alias.
+    pub(super) has_data: bool,
 }
 
 /// A response that is being encoded. Sections must be added in order: answers, authority,
@@ -107,7 +109,7 @@ impl<'a> Response<'a> {
             0
         };
         let limit = usize::from(max_size) - reserved;
-        let summary = Summary { code, extended_error, is_truncated: false };
+        let summary = Summary { code, extended_error, is_truncated: false, has_data: false };
         Response {
             encoder,
             header: Header { metadata, counts },
@@ -134,6 +136,7 @@ impl<'a> Response<'a> {
     pub(super) fn add_answer_for(&mut self, target: Option<&Name>, data: &RData) -> bool {
         let fits = self.add(target, data);
         self.header.counts.answers += u16::from(fits);
+        self.summary.has_data |= !matches!(data, RData::CNAME(_));
         self.summary.is_truncated |= !fits;
         fits
     }

@@ -126,7 +126,7 @@ impl Selection {
 struct Key {
     service: String,
     tag: String,
-    /// The agent's own zone.
+    /// The agent's own zone, if that is preferred.
     zone: Option<String>,
 }
 
@@ -150,7 +150,7 @@ impl Selections {
         prefers_zone: bool,
         directory: &impl Directory,
     ) -> Arc<Selection> {
-        let zone = directory.zone().map(Into::into);
+        let zone = if prefers_zone { directory.zone().map(Into::into) } else { None };
         let key = Key { service: service.into(), tag: tag.into(), zone };
         let version = directory.version(service);
         let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);

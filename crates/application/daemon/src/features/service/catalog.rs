@@ -146,15 +146,20 @@ pub(super) fn select(
 ) -> Vec<Instance> {
     let mut selected = Vec::new();
     for name in service.map_or_else(|| catalog.names().collect(), |name| vec![name]) {
-        let selector = query
-            .tag
-            .iter()
-            .fold(Selector::new(name).prefer_zone(query.prefer_zone), Selector::tag);
+        let selector = query.tag.iter().fold(Selector::new(name), Selector::tag);
         let is_wanted = |instance: &&Instance| {
             query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy)
                 && query.node.as_ref().is_none_or(|node| instance.node() == node)
         };
-        selected.extend(catalog.select(&selector).filter(is_wanted).cloned());
+        let before = selected.len();
+        if query.prefer_zone {
+            let preferred = selector.clone().prefer_zone(true);
+            selected.extend(catalog.select(&preferred).filter(is_wanted).cloned());
+        }
+        // A preference never empties a result.
+        if selected.len() == before {
+            selected.extend(catalog.select(&selector).filter(is_wanted).cloned());
+        }
     }
     selected
 }
@@ -177,7 +182,7 @@ pub(super) fn describe(instance: &Instance) -> api::Instance {
         tag_list: Vec::new(),
         meta: to_map(service.meta()),
         zone: instance.zone().map(Into::into),
-        status: status(instance.status()),
+        status: status_of(instance),
         healthy: instance.is_healthy(),
         reason: if instance.is_member_up() { instance.reason() } else { Some("the node is dead") }
             .map(Into::into),
@@ -188,6 +193,15 @@ pub(super) fn describe(instance: &Instance) -> api::Instance {
         described.tag_list = tag_list;
     }
     described
+}
+
+/// Returns the status that every interface shows. A drained instance stays so when its node dies,
+/// because it was not expected to serve.
+pub(crate) fn status_of(instance: &Instance) -> InstanceStatus {
+    match instance.status() {
+        Status::Failing if !instance.is_member_up() => InstanceStatus::Dead,
+        other => status(other),
+    }
 }
 
 pub(super) fn status(status: Status) -> InstanceStatus {

@@ -12,6 +12,8 @@ use humantime::format_duration;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+pub(super) const GRPC_QUERY: &str = "the target of a gRPC check cannot have a `?`";
+
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_THRESHOLD: u32 = 2;
@@ -151,6 +153,12 @@ impl Check {
         } else {
             self.given.initially_passing.then_some(Verdict::Passing)
         }
+    }
+
+    /// Returns whether this is a gRPC check with a `?`. New definitions are refused for that, since
+    /// the log would show a secret after it. Those that 0.8.0 has saved must still load.
+    pub(super) fn has_grpc_query(&self) -> bool {
+        self.given.grpc.as_ref().is_some_and(|target| target.contains('?'))
     }
 
     pub(super) fn probe(&self) -> Option<&Probe> {

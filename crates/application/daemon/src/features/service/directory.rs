@@ -87,11 +87,7 @@ fn add_json(path: &Path, settings: &mut ServiceSettings) -> Result<Vec<SeparateC
     let Definitions { services, checks } = serde_json::from_str(&text).map_err(|error| {
         if error.is_data() { error.to_string() } else { format!("invalid JSON: {error}") }
     })?;
-    for (name, mut registration) in services {
-        for check in &mut registration.checks {
-            // An instance stays for as long as its file does.
-            check.remove_after_ms = None;
-        }
+    for (name, registration) in services {
         let definition = Definition::new(&name, registration)
             .map_err(|why| format!("service `{name}`: {why}"))?;
         settings.add_instance(definition)?;
@@ -104,7 +100,6 @@ fn add_check(
     settings: &mut ServiceSettings,
 ) -> Result<(), String> {
     check.id = Some(id.clone());
-    check.remove_after_ms = None;
     let Some(instance) = instance else { return settings.add_node_check(&id, Check::new(&check)?) };
     let owner = settings
         .configured

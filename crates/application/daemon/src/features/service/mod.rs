@@ -34,7 +34,7 @@ mod table;
 mod target;
 mod tls;
 
-pub(super) use catalog::problem;
+pub(super) use catalog::{problem, status_of};
 pub use credentials::mask_arguments;
 pub(super) use local::{InstanceOverview, Local, Overview};
 pub(super) use registry::Registry;

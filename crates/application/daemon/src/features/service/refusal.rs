@@ -1,6 +1,7 @@
 //! Why the registry refuses a change, and how the APIs say so.
 
 use super::catalog::problem;
+use super::check::GRPC_QUERY;
 use super::target::TargetError;
 use axum::http::StatusCode;
 use bruit::service::ServiceError;
@@ -26,6 +27,8 @@ pub(super) enum Refusal {
     IsProbe,
     /// A check that removes its instance has no registered one.
     NothingToRemove,
+    /// The target of a gRPC check has a `?`.
+    GrpcQuery,
     CheckLimit {
         amount: usize,
         what: &'static str,
@@ -112,6 +115,7 @@ pub(super) fn refused(id: &str, refusal: Refusal) -> Problem {
         Refusal::NothingToRemove => {
             return Problem::bad_request("removal after a failure requires a registered instance");
         }
+        Refusal::GrpcQuery => return Problem::bad_request(GRPC_QUERY),
         Refusal::CheckLimit { amount, what, limit } => {
             return Problem::bad_request(format!(
                 "there would be {amount} {what}, but the limit is {limit}"

@@ -158,6 +158,9 @@ impl Registry {
     }
 
     async fn verify_targets(&self, checks: &[Check]) -> Result<(), Refusal> {
+        if checks.iter().any(Check::has_grpc_query) {
+            return Err(Refusal::GrpcQuery);
+        }
         let reach = self.table().runner.api_reach.clone();
         let lookups = checks.iter().filter_map(|check| check.probe()).map(|probe| {
             let mut resolver = Resolver::new(reach.clone());

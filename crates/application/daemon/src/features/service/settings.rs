@@ -1,6 +1,6 @@
 //! The `[services.ID]` and `[checks.ID]` tables, and the stale time.
 
-use super::check::{Check, MAX_CHECKS};
+use super::check::{Check, GRPC_QUERY, MAX_CHECKS};
 use super::definition::Definition;
 use super::fields::{
     CHECK_FIELDS, FIELDS, check_to_fields, listed_tags, parse, parse_check, to_fields,
@@ -207,7 +207,18 @@ pub(super) fn warnings(settings: &Settings, values: &Values) -> Vec<Fault> {
         let message = format!("service `{id}`: the tag {tag:?} is not published as it is written");
         fault(values, "services", message, "add `verbatim = true` to the service")
     };
-    settings.get::<ServiceSettings>().altered_tags.iter().map(warning).collect()
+    let removal = |id: &String| {
+        let message = format!(
+            "service `{id}`: once deregister_critical_service_after has removed it, it stays away \
+             until a reload or a restart, even if it recovers"
+        );
+        fault(values, "services_dir", message, "delete the field to keep the instance listed")
+    };
+    let own = settings.get::<ServiceSettings>();
+    let removable = own.configured.iter().filter_map(|(id, definition)| {
+        definition.checks.iter().any(|check| check.remove_after.is_some()).then_some(id)
+    });
+    own.altered_tags.iter().map(warning).chain(removable.map(removal)).collect()
 }
 
 pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
@@ -217,6 +228,12 @@ pub(super) fn errors(settings: &Settings, values: &Values) -> Vec<Fault> {
         let message = "services require full membership, but membership is `partial`";
         let help = "remove the [services] and [checks] tables, or set membership to `full`";
         faults.push(fault(values, "membership", message, help));
+    }
+    let listed =
+        own.configured.iter().flat_map(|(id, one)| one.checks.iter().map(move |it| (id, it)));
+    for (id, _) in listed.chain(&own.node_checks).filter(|(_, check)| check.has_grpc_query()) {
+        let help = "write host:port or host:port/service";
+        faults.push(fault(values, "services", format!("`{id}`: {GRPC_QUERY}"), help));
     }
     if let Err(error) = check_capacity(own.configured.values().map(|one| &one.service)) {
         faults.push(fault(values, "services", error.to_string(), "remove some from the file"));
