@@ -60,7 +60,9 @@ pub(super) enum Outcome {
     Exited(ExitStatus),
     TimedOut(Duration),
     Cancelled,
-    /// The command could not be started or awaited.
+    /// The command had started when its supervisor ended.
+    Interrupted,
+    /// The command could not be started.
     Error(io::Error),
 }
 
@@ -195,6 +197,7 @@ async fn wait_for_end(reports: ReadHalf<'_>) -> (Outcome, bool) {
     }
     if let Some(group) = running {
         _ = kill_process_group(group, Signal::KILL);
+        return (Outcome::Interrupted, false);
     }
     (Outcome::Error(io::Error::other("its supervisor ended unexpectedly")), false)
 }
@@ -277,6 +280,7 @@ impl fmt::Display for Outcome {
                 write!(f, "timed out after {}", humantime::format_duration(*limit))
             }
             Outcome::Cancelled => f.write_str("was cancelled"),
+            Outcome::Interrupted => f.write_str("was interrupted: its supervisor has ended"),
             Outcome::Error(error) => write!(f, "could not be run: {error}"),
         }
     }

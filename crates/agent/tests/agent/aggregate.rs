@@ -47,11 +47,11 @@ fn query_aggregates_all_members() {
         "average  2\nsum      6\ncount    3\nmin      1  a\nmax      3  c\n3 of 3 responded\n";
     assert_eq!(run_ok(&["agg", "get", "x"]), shown);
     for (function, line) in [
-        ("avg", "2  (3 of 3 responded)\n"),
+        ("avg", "2  (3 of 3 responded, 3 with a value)\n"),
         ("p0", "1  ("),
-        ("max", "3  (3 of 3 responded)\n"),
-        ("count", "3  (3 of 3 responded)\n"),
-        ("top:2", "3 c  2 b  (3 of 3 responded)\n"),
+        ("max", "3  (3 of 3 responded, 3 with a value)\n"),
+        ("count", "3  (3 of 3 responded, 3 with a value)\n"),
+        ("top:2", "3 c  2 b  (3 of 3 responded, 3 with a value)\n"),
     ] {
         assert!(run_ok(&["agg", "get", "x", "--fn", function]).starts_with(line), "{function}");
     }
@@ -61,11 +61,11 @@ fn query_aggregates_all_members() {
     assert!(p95.is_some_and(|found| (2.97..=3.0).contains(&found)), "{p95:?}");
     assert_eq!(
         run_ok(&["agg", "get", "x", "--fn", "sum", "--tag", "role=w*"]),
-        "2  (1 of 1 responded)\n"
+        "2  (1 of 1 responded, 1 with a value)\n"
     );
     assert_eq!(
         run_ok(&["agg", "get", "x", "--fn", "sum", "--node", "?"]),
-        "6  (3 of 3 responded)\n"
+        "6  (3 of 3 responded, 3 with a value)\n"
     );
 }
 
@@ -151,7 +151,7 @@ fn query_reports_paused_member_as_missing_and_ignores_dead_member() {
     let out = machine.bruit(&["agg", "get", "x", "--fn", "sum", "--wait", "4s", "--agent", "a"]);
     c.signal("-CONT");
     assert_exit(&out, 5);
-    assert_eq!(text(&out.stdout), "3  (2 of 3 responded; missing: c)\n");
+    assert_eq!(text(&out.stdout), "3  (2 of 3 responded, 2 with a value; missing: c)\n");
     until(&machine, "a", &[], |all| all["answered"] == 3);
     drop(b);
     machine.wait_for_status("a", "b", "dead");
@@ -171,22 +171,22 @@ fn watch_survives_crash_of_querying_agent() {
         .map(|name| machine.follow(&["agg", "watch", "x", "--fn", "sum", "--agent", name]));
     let mut tops = machine.follow(&["agg", "watch", "x", "--fn", "top:1", "--agent", "b"]);
     for watch in &mut watches {
-        watch.wait_for_line("6  (3 of 3 responded)");
+        watch.wait_for_line("6  (3 of 3 responded, 3 with a value)");
     }
-    tops.wait_for_line("3 c  (3 of 3 responded)");
+    tops.wait_for_line("3 c  (3 of 3 responded, 3 with a value)");
     assert_exit(&machine.bruit(&["agg", "set", "x", "10", "--agent", "a"]), 0);
     for watch in &mut watches {
-        watch.wait_for_line("15  (3 of 3 responded)");
+        watch.wait_for_line("15  (3 of 3 responded, 3 with a value)");
     }
     // Two of the three agents crash in turn. The querying agent is either one of them or the
     // survivor.
     let [_, watch_b, watch_c] = &mut watches;
     drop(a);
-    watch_b.wait_for_line("5  (2 of 2 responded; 1 dead and not asked: a)");
-    watch_c.wait_for_line("5  (2 of 2 responded; 1 dead and not asked: a)");
+    watch_b.wait_for_line("5  (2 of 2 responded, 2 with a value; 1 dead and not asked: a)");
+    watch_c.wait_for_line("5  (2 of 2 responded, 2 with a value; 1 dead and not asked: a)");
     drop(c);
-    watch_b.wait_for_line("2  (1 of 1 responded; 2 dead and not asked: a, c)");
-    tops.wait_for_line("2 b  (1 of 1 responded; 2 dead and not asked: a, c)");
+    watch_b.wait_for_line("2  (1 of 1 responded, 1 with a value; 2 dead and not asked: a, c)");
+    tops.wait_for_line("2 b  (1 of 1 responded, 1 with a value; 2 dead and not asked: a, c)");
 }
 
 /// A standing query from `aggregate.keep` is exported as metrics, survives peer crashes, and is

@@ -31,7 +31,7 @@ pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failu
             let [first, rest @ ..] =
                 figures(&summary).map(|(name, number, holder)| [name.to_owned(), number, holder]);
             table(first, rest.into_iter());
-            println!("{}", coverage(&summary.coverage));
+            println!("{}", coverage(&summary.coverage, None));
         }
         AggregateCommand::Get { .. } | AggregateCommand::Watch { .. } => {
             println!("{}", line(&decode(body)?))
@@ -48,7 +48,7 @@ pub(super) fn text(command: &AggregateCommand, body: &Value) -> Result<(), Failu
             let rows =
                 gauges.numbers.iter().map(|gauge| [sanitize(&gauge.name), gauge.nodes.to_string()]);
             table(["NAME", "NODES"].map(str::to_owned), rows);
-            println!("{}", coverage(&gauges.coverage));
+            println!("{}", coverage(&gauges.coverage, None));
         }
     }
     Ok(())
@@ -93,17 +93,19 @@ pub(in crate::client) fn line(summary: &Summary) -> String {
         Some(AggregateValue::Number(value)) => number(*value, digits),
         Some(AggregateValue::Top(_)) | None => "-".into(),
     };
-    format!("{result}  ({})", coverage(&summary.coverage))
+    format!("{result}  ({})", coverage(&summary.coverage, Some(summary.count)))
 }
 
-/// Formats how many of the queried members responded, which did not, and which were left out.
-fn coverage(coverage: &Coverage) -> String {
+/// Formats how many of the queried members responded, how many of those have a value, which did
+/// not respond, and which were left out.
+fn coverage(coverage: &Coverage, count: Option<u32>) -> String {
     let Coverage { answered, of, missing, unnamed, disabled, disabled_members, left_out } =
         coverage;
     let missing = members("missing", missing, *unnamed);
     let named = &disabled_members[..disabled_members.len().min(MAX_NAMED_DISABLED)];
     let disabled = members("without aggregates", named, disabled.saturating_sub(named.len()));
-    format!("{answered} of {of} responded{missing}{disabled}{}", left_out.suffix())
+    let count = count.map(|count| format!(", {count} with a value")).unwrap_or_default();
+    format!("{answered} of {of} responded{count}{missing}{disabled}{}", left_out.suffix())
 }
 
 /// Formats a labelled list of members, or nothing if there are none.
@@ -167,8 +169,8 @@ mod tests {
             line(&decode(&all).unwrap())
         };
         assert_eq!(
-            with(json!({ "fn": "avg", "value": 1.5 })),
-            "1.5  (2 of 5 responded; missing: c\\u{1b}, 2 more)"
+            with(json!({ "fn": "avg", "value": 1.5, "count": 1 })),
+            "1.5  (2 of 5 responded, 1 with a value; missing: c\\u{1b}, 2 more)"
         );
         let top = json!([{ "value": 3.0, "node": "b" }, { "value": 2.0, "node": "a" }]);
         assert!(with(json!({ "fn": "top:2", "value": top })).starts_with("3 b  2 a  ("));

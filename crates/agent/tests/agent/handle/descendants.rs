@@ -120,6 +120,16 @@ fn daemon_of_a_finished_run_survives_the_interruption_of_the_next() {
 }
 
 #[test]
+fn run_whose_supervisor_is_killed_is_interrupted() {
+    let (machine, _a) = start_one(&[]);
+    // The supervisor reports the start before it writes the input.
+    let script = "cat; kill -KILL $PPID; sleep 600";
+    let handler = Process::handle(&machine, &["user"], &["--", "sh", "-c", script]);
+    send(&machine, "a", "any");
+    handler.wait_for_log("was interrupted");
+}
+
+#[test]
 fn supervisor_is_kept_until_it_is_killed_or_a_run_leaves_a_process_behind() {
     let (machine, _a) = start_one(&[]);
     let script = "[ $SERF_USER_EVENT = daemon ] && (setsid sleep 600 >&- 2>&- & echo $! > pid); \

@@ -59,7 +59,10 @@ fn await_all_features(cluster: &Cluster) {
     cluster.await_members(&["a", "b"], 4);
     for agent in ["a", "b"] {
         for (line, expected) in [
-            ("agg get jobs --fn sum", "7  (3 of 3 responded; without aggregates: plain)"),
+            (
+                "agg get jobs --fn sum",
+                "7  (3 of 3 responded, 3 with a value; without aggregates: plain)",
+            ),
             ("kv put key value --ack 3", ""),
             ("service ls web", "full"),
             ("ring ls", "full"),

@@ -119,29 +119,35 @@ struct Flapping {
 fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<Flapping> {
     let recoveries = current(swim.recoveries(peer), now)?;
     let evidence = recoveries.detail;
-    let was_stalled = 2 * evidence.pauses >= recoveries.count;
-    let cause = if was_stalled {
-        format!(
-            "its host accepted connections meanwhile, so it was probably stalled; look there for \
-             {STALL_CAUSES}"
-        )
-    } else if recoveries.count < MIN_FLAPS {
+    let stalls = evidence.pauses.min(recoveries.count);
+    let others = recoveries.count - stalls;
+    if stalls == 0 && others < MIN_FLAPS {
         return None;
-    } else if evidence.is_confirmed {
-        "its messages get out, but probes of it fail; look for packet loss, a firewall that drops \
-         its incoming traffic, or a wrong `advertise`, and run `bruit health` there"
-            .into()
-    } else {
-        let accuser = swim.member(evidence.accuser?)?.name();
-        format!(
-            "only {accuser} suspected it, so the fault may be at {accuser} or between the two; \
-             run `bruit health` on both"
-        )
+    }
+    let stall = format!(
+        "its host accepted connections meanwhile, so it was probably stalled; look there for \
+         {STALL_CAUSES}"
+    );
+    let other = match evidence.accuser.and_then(|accuser| swim.member(accuser)) {
+        Some(accuser) if !evidence.is_confirmed => format!(
+            "only {0} suspected it, so the fault may be at {0} or between the two; run `bruit \
+             health` on both",
+            accuser.name()
+        ),
+        _ => "its messages get out, but probes of it fail; look for packet loss, a partition, a \
+              firewall that drops its incoming traffic, or a wrong `advertise`, and run `bruit \
+              health` there"
+            .into(),
+    };
+    let causes = match (stalls, others) {
+        (_, 0) => format!(": {stall}"),
+        (0, _) => format!(": {other}"),
+        _ => format!(". In {stalls} of these, {stall}. In the other {others}, {other}"),
     };
     let frequency = frequency(&recoveries, now);
     Some(Flapping {
-        text: format!("fell silent and returned without a restart {frequency}: {cause}"),
-        is_unreachable: !was_stalled && evidence.is_confirmed,
+        text: format!("fell silent and returned without a restart {frequency}{causes}"),
+        is_unreachable: others >= MIN_FLAPS && evidence.is_confirmed,
     })
 }
 
@@ -191,6 +197,24 @@ mod tests {
             sleep(70 * SECOND).await;
             let found = findings(&c, "a").await;
             assert!(found.contains("MTU"), "{found}");
+        });
+    }
+
+    #[test]
+    fn each_cause_of_silence_is_counted() {
+        for_each_seed([1], async |network| {
+            let [a, _b, _c] = start(&network).await;
+            network.partition(["c"]);
+            sleep(4 * SECOND).await;
+            network.heal();
+            sleep(20 * SECOND).await;
+            network.host("c").pause();
+            sleep(6 * SECOND).await;
+            network.host("c").resume();
+            sleep(20 * SECOND).await;
+            let found = findings(&a, "c").await;
+            assert!(found.contains("In 1 of these, its host accepted"), "{found}");
+            assert!(found.contains("In the other 1, "), "{found}");
         });
     }
 
