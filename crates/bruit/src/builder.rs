@@ -6,6 +6,7 @@ pub(crate) mod starting;
 use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
 use crate::node::broadcast::Acceptances;
+use crate::node::diagnosis::LostName;
 use crate::node::diagnosis::log_splits;
 use crate::node::disruption_log::DisruptionLog;
 use crate::node::events::{
@@ -180,6 +181,8 @@ impl Builder {
             let mut extensions = Extensions::default();
             let transitions = Transitions::default();
             extensions.add(transitions.clone());
+            let lost_name = LostName::default();
+            extensions.add(lost_name.clone());
             let (local_record, update_local_record) = LocalRecord::new(bound.record());
             extensions.add(local_record);
             let (acceptances, mut update_acceptances) = Acceptances::new();
@@ -212,6 +215,7 @@ impl Builder {
                 map_event: Box::new(move |stack: &Stack, event| {
                     let event = from_stack_event(stack, event)?;
                     transitions.count(&event);
+                    lost_name.observe(&event);
                     log_member_change(stack, &event);
                     Some(event)
                 }),
@@ -220,6 +224,7 @@ impl Builder {
                 inspect,
                 on_damage: rewrite_log,
                 has_left,
+                must_stop: |stack| stack.swim().has_lost_name(),
             };
             let (handle, gate) = bound.spawn(loaded, make, hooks)?;
             extensions.add(StartTime(handle.platform().wall_clock()));

@@ -165,7 +165,9 @@ pub use types::{capture, protocols};
 /// Whether a node has found its cluster, as [`Node::lifecycle`] reports it.
 pub mod lifecycle {
     pub use crate::node::identity::{InitError, RefusedCluster};
-    pub use bruit_stacks::lifecycle::{Bootstrap, InitRefusal, Obstacle, Phase, Status, Wait};
+    pub use bruit_stacks::lifecycle::{
+        Bootstrap, InitRefusal, Obstacle, Phase, Status, Unready, Wait,
+    };
 }
 
 pub use bruit_disk_log::Damage;

@@ -6,6 +6,7 @@ mod basics;
 pub(crate) mod broadcast;
 pub(crate) mod join;
 pub(crate) mod lifecycle;
+mod readiness;
 
 pub(crate) mod diagnosis;
 pub(crate) mod disruption_log;

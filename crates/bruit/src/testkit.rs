@@ -53,7 +53,7 @@
 //! # use std::time::Duration;
 //! let mut cluster = Cluster::new(3).kv(bruit::kv::Config::default());
 //! for i in 0..3 {
-//!     assert!(cluster.node(i).kv().ready(Duration::from_secs(30))?);
+//!     cluster.node(i).kv().ready(Duration::from_secs(30))?;
 //! }
 //! cluster.partition(&[0]);
 //! cluster.node(0).kv().put("colour", "blue")?;

@@ -43,13 +43,13 @@ impl trial::Cluster for Cluster {
             cluster.add().await?;
         }
         for node in &cluster.nodes {
-            ensure!(node.kv().ready(READY_TIMEOUT).await?, "a node did not finish bootstrapping");
+            node.kv().ready(READY_TIMEOUT).await?;
         }
         Ok(cluster)
     }
 
     async fn watch(&self) -> Result<mpsc::Receiver<String>> {
-        let mut watch = self.nodes[1].kv().watch("timed/", None).await?;
+        let mut watch = self.nodes[1].kv().watch_from("timed/", self.nodes[1].kv().cursor().await?)?;
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             while let Some(event) = watch.next().await {

@@ -44,6 +44,7 @@ keywords! {
         Isolated = "isolated",
         Reconnected = "reconnected",
         RingAlone = "ring-alone",
+        RingUnowned = "ring-unowned",
         RingDiffers = "ring-differs",
         RingHealthy = "ring-well",
         RunState = "runs",

@@ -91,6 +91,9 @@ checks! {
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     Ring => ring: Option<bool>,
+    /// A running member of the ring owns slots. Only on members of the ring.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    RingOwned => ring_owned: Option<bool>,
     /// No repair of keys, services or events is stalled.
     Progress => progress: bool,
     /// The local health score is 0, and the agent is not being stalled repeatedly.

@@ -21,9 +21,7 @@ pub(crate) enum Phase {
     Leaving,
     /// The node has left or stopped, and the control socket is closing.
     Gone,
-    /// An older running node has the same name.
-    NameTaken,
-    /// The node's task ended unexpectedly.
+    /// The node has stopped by itself.
     Lost,
 }
 
@@ -84,13 +82,9 @@ impl Agent {
         }
     }
 
-    /// Records the node's events until it stops. Shuts the agent down on a name conflict or when
-    /// the node stops.
+    /// Records the node's events until it stops. Then shuts the agent down.
     pub(super) async fn record_events(self: Arc<Agent>, source: Events<Event>) {
         let on_event = |event: &Event| {
-            if matches!(event, Event::NameTaken) {
-                self.transition_to(Phase::NameTaken);
-            }
             for feature in FEATURES {
                 feature.on_event(&self, event);
             }

@@ -77,9 +77,14 @@ impl Health {
 
     /// Returns the name and problem of each failed check. The lack of a cluster is reported once.
     pub(super) fn problems(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let dependent =
-            [HealthCheck::Catalog, HealthCheck::Ring, HealthCheck::Services, HealthCheck::KvSynced]
-                .map(HealthCheck::name);
+        let dependent = [
+            HealthCheck::Catalog,
+            HealthCheck::Ring,
+            HealthCheck::RingOwned,
+            HealthCheck::Services,
+            HealthCheck::KvSynced,
+        ]
+        .map(HealthCheck::name);
         self.checks
             .iter()
             .filter_map(|(name, problem)| Some((*name, problem.as_deref()?)))

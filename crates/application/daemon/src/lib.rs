@@ -30,6 +30,7 @@ pub use metrics::{Exposition, escaped};
 
 use agent::{Agent, Phase};
 use anyhow::{Context, Result, anyhow};
+use bruit::lifecycle::Obstacle;
 use bruit::stacks::lifecycle::Departure;
 use bruit::{Node, StartError, Starting, lifecycle};
 use bruit_http::{ConnectionLimit, HeaderCase, Listener, Server, connections};
@@ -234,7 +235,10 @@ async fn serve(
         node.events()
     };
     let (node, events) = node.start_now_with(subscribe).await?;
-    let state = State::start(&mut listening.launch, prepared, &node).await?;
+    let state = match State::start(&mut listening.launch, prepared, &node).await {
+        Ok(state) => state,
+        Err(error) => return Err(name_conflict(&node).await.unwrap_or(error)),
+    };
     let http = listening.launch.http.clone();
     let agent = Arc::new(Agent::new(node, options, loaded, log, http, state));
     // This copy would keep encryption keys in memory after a reload has replaced them.
@@ -274,18 +278,24 @@ async fn run_until_exit(agent: &Agent) -> Result<()> {
         .await
         .context("the agent's lifecycle channel closed unexpectedly")?;
     match phase {
-        Phase::NameTaken => {
+        Phase::Lost => {
             stop(agent).await;
-            let name = agent.node.name();
-            Err(anyhow!(
-                "the name {name:?} is in use by another running node, which keeps it: give this \
-                 agent another name with --node; `bruit members` on any member shows the owner's \
-                 address"
-            ))
+            Err(name_conflict(&agent.node)
+                .await
+                .unwrap_or(anyhow!("the node stopped unexpectedly")))
         }
-        Phase::Lost => Err(anyhow!("the node stopped unexpectedly")),
         Phase::Running | Phase::Leaving | Phase::Gone => leave(agent).await,
     }
+}
+
+/// Returns the error of a node that has stopped because its name is taken.
+async fn name_conflict(node: &bruit::Node) -> Option<anyhow::Error> {
+    let Ok(Some(Obstacle::NameTaken { by: None })) = node.obstacle().await else { return None };
+    Some(anyhow!(
+        "the name {:?} is in use by another running node, which keeps it: give this agent another \
+         name with --node; `bruit members` on any member shows the owner's address",
+        node.name()
+    ))
 }
 
 const LEAVE_UNCONFIRMED: &str = "no member has acknowledged the leave; if they list this agent as \

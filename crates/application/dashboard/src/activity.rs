@@ -110,6 +110,7 @@ pub(crate) async fn describe(
         Event::Isolated(false) => Activity::new(Kind::Reconnected),
         Event::Ring(Health::Well) => Activity::new(Kind::RingHealthy),
         Event::Ring(Health::Alone) => Activity::new(Kind::RingAlone),
+        Event::Ring(Health::Unowned) => Activity::new(Kind::RingUnowned),
         Event::Ring(Health::Differs { member, why }) => Activity {
             name: Some(member.to_string()),
             why: Some(why.to_string()),
@@ -202,6 +203,7 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
         Kind::RingAlone => {
             warn!(target: LOG, "this agent is the only ring member and serves all keys")
         }
+        Kind::RingUnowned => warn!(target: LOG, "no running member of the ring owns any slot"),
         Kind::RingHealthy => info!(target: LOG, "the ring agrees with the other members"),
         Kind::RingDiffers => {
             warn!(target: LOG, member, why, "a member's ring differs from the local ring")

@@ -10,8 +10,8 @@ use bruit_api::problem::{ProblemCode, ProblemDetails, SettingError};
 use std::borrow::Cow;
 
 /// Replaces the library's message, whose remedy is a call.
-const NO_RING: &str = "the ring is not enabled on this agent; start it with `--ring ready`, or \
-                       set `ring = \"ready\"`";
+const NO_RING: &str = "this agent is not in the ring; ask a member of the ring instead. Start it \
+                       with `--ring ready` only if it should take over a share of the slots";
 
 /// The longest scope in a challenge. A scope may quote a key, and proxies limit the size of
 /// headers.

@@ -42,13 +42,13 @@ impl Cache {
         Ok(cache)
     }
 
-    /// Stops in the reverse order. Returns whether all entries were handed over.
-    pub(crate) async fn shut_down(self) -> Result<bool> {
+    /// Stops in the reverse order. Fails, once it has left, if some entries were not handed over.
+    pub(crate) async fn shut_down(self) -> Result<()> {
         self.node.services().deregister("cache").await?;
-        let is_complete =
-            self.node.ring().hand_over(HANDOVER_TIMEOUT, |plan| self.transfer(plan)).await?;
+        let handover =
+            self.node.ring().hand_over(HANDOVER_TIMEOUT, |plan| self.transfer(plan)).await;
         self.node.leave().await?;
-        Ok(is_complete)
+        Ok(handover?)
     }
 
     /// Writes go to the planned owner, because the current one may have handed its data over.

@@ -47,7 +47,7 @@ fn concurrent_joins_and_leaves_lose_nothing() {
         let [a, b, c] = filled(&network, ["a", "b", "c"]).await;
         let leave = async |cache: Cache| {
             random_delay(&network, 600).await;
-            assert!(cache.shut_down().await.unwrap());
+            cache.shut_down().await.unwrap();
         };
         let join = async |name| {
             random_delay(&network, 600).await;
@@ -76,8 +76,8 @@ fn a_handover_outlives_the_crash_of_a_receiver() {
             random_delay(&network, 400).await;
             network.host("c").crash().await;
         };
-        let (is_complete, ()) = tokio::join!(b.shut_down(), crash);
-        assert!(is_complete.unwrap());
+        let (outcome, ()) = tokio::join!(b.shut_down(), crash);
+        outcome.unwrap();
         assert_readable(&network, &a, keys).await;
     });
 }

@@ -1,7 +1,7 @@
 //! Workers announce where they serve and whether they are ready, and a router follows them.
 
 use bruit::state::MemberState;
-use bruit::{Builder, Event, Node};
+use bruit::{Builder, Node};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -14,18 +14,7 @@ pub(crate) type Pool = BTreeMap<String, String>;
 
 /// Starts a worker that is not ready yet, whatever its previous process has published.
 pub(crate) async fn start_worker(builder: Builder, address: &str) -> Result<Node> {
-    let builder = builder.state_key("worker/address", address);
-    let (worker, mut events) = builder.start_with(Node::events).await?;
-    let node = worker.clone();
-    worker.spawn(async move {
-        while let Some(event) = events.next().await {
-            // This worker was replaced while it was frozen, or its predecessor is still running.
-            if matches!(event, Event::NameTaken) {
-                node.stop().await;
-            }
-        }
-    });
-    Ok(worker)
+    Ok(builder.state_key("worker/address", address).start().await?)
 }
 
 /// Adds a worker that has warmed up to every pool.

@@ -17,15 +17,18 @@
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::bind("127.0.0.1:0").kv(Config::default()).start().await?;
 //! let kv = node.kv();
-//! assert!(kv.ready(Duration::from_secs(30)).await?);
+//! kv.ready(Duration::from_secs(30)).await?;
 //!
 //! kv.put("config/colour", "blue").await?;
 //! assert_eq!(kv.get("config/colour").await?.map(|entry| entry.value), Some(b"blue".to_vec()));
 //!
-//! let mut watch = kv.watch("sessions/", None).await?;
-//! kv.write(Write::new().put("sessions/17", "alice").ttl(Duration::from_secs(600))).await?;
+//! let mut watch = kv.watch_from("sessions/", kv.cursor().await?)?;
+//! kv.write(Write::new().put_with_ttl("sessions/17", "alice", Duration::from_secs(600))).await?;
 //! let event = watch.next().await;
 //! assert!(matches!(event, Some(WatchEvent::Put(entry)) if entry.key == "sessions/17"));
+//!
+//! let config = node.kv().snapshot("config/").await?;
+//! assert_eq!(config.get("config/colour")?.as_deref(), Some(&b"blue"[..]));
 //! # Ok(()) }
 //! ```
 
@@ -38,6 +41,7 @@ pub(super) mod metrics;
 mod mirror;
 pub(crate) mod purge;
 pub(super) mod setup;
+mod snapshot;
 pub(crate) mod watch;
 pub(crate) mod write;
 
@@ -46,6 +50,7 @@ pub use self::delete::{DeleteError, DeletePrefix, Deleted};
 pub use self::health::Verdicts;
 pub use self::memory::{max_for_memory, memory_for_max};
 pub use self::purge::{PurgeError, PurgeProgress, Tombstones};
+pub use self::snapshot::{LiveSnapshot, Values};
 pub use self::watch::{Watch, WatchEvent};
 pub use self::write::{Versions, Write};
 pub use crate::types::write::{InvalidWrite, Written};
@@ -61,6 +66,7 @@ pub use bruit_stacks::kv::{
     SyncStatus, Version,
 };
 use bruit_stacks::kv::{HandoverState, Kv, Row};
+use bruit_stacks::lifecycle::Unready;
 use bruit_stacks::{Stack, kv};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,21 +74,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The maximum number of entries in a page of [`Database::list`]. Reading a full page occupies the
-/// node's task for 0.2 ms.
+/// The maximum number of entries that are read at a time. That occupies the node's task for 0.2 ms.
 pub const PAGE: usize = 1000;
 /// A page ends once its values reach this many bytes. It always has room for one entry.
 const PAGE_BYTES: usize = 1 << 20;
-
-/// Limits `rows` to one page.
-fn page<'a>(rows: impl Iterator<Item = &'a Row>) -> impl Iterator<Item = &'a Row> {
-    let mut left = PAGE_BYTES;
-    rows.take(PAGE).take_while(move |row| {
-        let fits = left > 0;
-        left = left.saturating_sub(row.value().len());
-        fits
-    })
-}
 
 /// The pending writes and watches that wait for events from the replica.
 #[derive(Debug, Default)]
@@ -169,18 +164,39 @@ impl Entry {
     pub(crate) fn get(kv: &Kv, key: &str) -> Result<Option<Entry>, Refused> {
         Ok(kv.get(key)?.map(|row| Entry::new(kv, row)))
     }
+}
 
-    pub(crate) fn list(
+/// The result of [`Database::list`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Listing {
+    /// The entries, in the byte order of their keys.
+    pub entries: Vec<Entry>,
+    /// Whether more keys match than the limit allowed. To read them, pass the last key as `after`.
+    pub more: bool,
+}
+
+impl Listing {
+    /// Reads up to `limit` entries, and stops early once their values have `max_bytes`.
+    pub(crate) fn read(
         kv: &Kv,
         prefix: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<Entry>, Refused> {
+        max_bytes: usize,
+    ) -> Result<Listing, Refused> {
         kv.check_readable()?;
-        Ok(page(kv.table().scan(prefix, after))
-            .take(limit)
-            .map(|row| Entry::new(kv, row))
-            .collect())
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        for row in kv.table().scan(prefix, after) {
+            if entries.len() == limit || bytes >= max_bytes {
+                return Ok(Listing { entries, more: true });
+            }
+            bytes += row.value().len();
+            entries.push(Entry::new(kv, row));
+        }
+        Ok(Listing { entries, more: false })
     }
 }
 
@@ -285,21 +301,24 @@ impl Database<'_> {
         }
     }
 
-    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready), and returns
-    /// whether it did.
+    /// Waits at most `within` for the replica to become [ready](SyncStatus::ready).
+    /// [`Node::wait_until_ready`](crate::Node::wait_until_ready) waits for all features.
     ///
     /// A node without seeds and data starts a new cluster, and is ready when it has started. Once
     /// [`join`](crate::Node::join) has returned, it is not ready until it has the cluster's data.
     /// [`sync_status`](Database::sync_status) shows what a node is waiting for.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the store is not enabled or the node has stopped.
+    /// Returns [`CallError::NotReady`] after `within`. Also fails if the store is not enabled or
+    /// the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn ready(&self, within: Duration) -> Result<bool, CallError> {
+    pub async fn ready(&self, within: Duration) -> Result<(), CallError> {
         let ready = self.wait_for(|kv| kv.is_ready().then_some(()));
-        tokio::time::timeout(within, ready).await.map_or(Ok(false), |ready| ready.map(|()| true))
+        tokio::time::timeout(within, ready)
+            .await
+            .map_err(|_| CallError::NotReady(Unready::Store))?
     }
 
     /// Returns the sync state of the replica, what it is waiting for, and how far it lags.
@@ -354,9 +373,7 @@ impl Database<'_> {
     /// Returns up to `limit` entries whose keys start with `prefix`, in byte order, starting after
     /// the key `after` if given.
     ///
-    /// A page holds at most [`PAGE`] entries or about 1 MiB, so it may be shorter than `limit` even
-    /// if more keys match. To read all keys, pass the last key of each page as `after` until a page
-    /// is empty.
+    /// A long listing is read one [`PAGE`] at a time, so it is not a snapshot of one instant.
     ///
     /// # Errors
     /// Returns [`CallError::Kv`] with [`Refused::ReplicaUnavailable`] if the replica is not
@@ -369,10 +386,20 @@ impl Database<'_> {
         prefix: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<Entry>, CallError> {
-        let prefix = prefix.to_owned();
-        let after = after.map(str::to_owned);
-        Ok(self.inspect(move |kv| Entry::list(kv, &prefix, after.as_deref(), limit)).await??)
+    ) -> Result<Listing, CallError> {
+        let mut entries: Vec<Entry> = Vec::new();
+        loop {
+            let prefix = prefix.to_owned();
+            let after = entries.last().map(|last| &*last.key).or(after).map(str::to_owned);
+            let count = PAGE.min(limit - entries.len());
+            let read =
+                move |kv: &Kv| Listing::read(kv, &prefix, after.as_deref(), count, PAGE_BYTES);
+            let page = self.inspect(read).await??;
+            entries.extend(page.entries);
+            if !page.more || entries.len() == limit {
+                return Ok(Listing { entries, more: page.more });
+            }
+        }
     }
 
     /// Sets the value of a key. Returns once the local replica has stored it; replication continues
@@ -400,22 +427,35 @@ impl Database<'_> {
         self.write(Write::new().delete(key)).await
     }
 
-    /// Watches the keys that start with `prefix`: from now on, or `from` the
-    /// [cursor](Watch::cursor) of an earlier watch. `Cursor::default()` starts with a snapshot. On
-    /// a node that is not synced, the watch waits.
+    /// Watches the keys that start with `prefix`. The watch begins with a
+    /// [snapshot](WatchEvent::Gap) of them. On a node that is not synced, it waits.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NoKv`] if the store is not enabled.
+    pub fn watch(&self, prefix: &str) -> Result<Watch, CallError> {
+        self.watch_from(prefix, Cursor::default())
+    }
+
+    /// Watches the changes under `prefix` that follow the cursor of [an earlier
+    /// watch](Watch::cursor) or of [the replica](Database::cursor). If those are no longer known,
+    /// the watch begins with a snapshot.
+    ///
+    /// # Errors
+    /// Returns [`CallError::NoKv`] if the store is not enabled.
+    pub fn watch_from(&self, prefix: &str, cursor: Cursor) -> Result<Watch, CallError> {
+        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
+        Ok(Watch::new(self.handle.commands().clone(), waiters, prefix, cursor))
+    }
+
+    /// Returns the cursor from which [a watch](Database::watch_from) gets only future changes.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn watch(&self, prefix: &str, from: Option<Cursor>) -> Result<Watch, CallError> {
-        let waiters = Arc::clone(self.waiters.ok_or(CallError::NoKv)?);
-        let cursor = match from {
-            Some(cursor) => cursor,
-            None => self.inspect(|kv| kv.table().cursor()).await?,
-        };
-        Ok(Watch::new(self.handle.commands().clone(), waiters, prefix, cursor))
+    pub async fn cursor(&self) -> Result<Cursor, CallError> {
+        self.inspect(|kv| kv.table().cursor()).await
     }
 
     /// Returns the size, health and counters of the local replica.

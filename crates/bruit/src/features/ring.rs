@@ -47,6 +47,7 @@ use crate::runtime::request::ChangeWaiter;
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
 use bruit_stacks::Stack;
+use bruit_stacks::ring::control::Lifetime;
 use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use futures_core::Stream;
 use std::collections::BTreeMap;
@@ -90,13 +91,28 @@ impl RingHandle<'_> {
         &self,
         status: RingStatus,
         drain: Option<Duration>,
+        lifetime: Lifetime,
     ) -> Result<RingStatus, CallError> {
         self.state()?;
-        Ok(self
-            .node
-            .handle()
-            .command(move |stack, cx| stack.command_ring(cx, status, drain))
+        let handle = self.node.handle();
+        Ok(handle
+            .command(move |stack, cx| stack.command_ring(cx, status, drain, lifetime))
             .await??)
+    }
+
+    /// Sets this node's status, and waits until its own ring shows the result.
+    async fn change_status(
+        &self,
+        status: RingStatus,
+        drain: Option<Duration>,
+        lifetime: Lifetime,
+    ) -> Result<(), CallError> {
+        let status = self.command(status, drain, lifetime).await?;
+        let me = self.node.handle().record().id();
+        self.wait_for(|snapshot| {
+            snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())
+        })
+        .await
     }
 
     /// Returns this node's current snapshot of the ring. It is empty once the node has left the
@@ -147,12 +163,7 @@ impl RingHandle<'_> {
     /// # Cancel safety
     /// The status may or may not have been set.
     pub async fn set_status(&self, status: RingStatus) -> Result<(), CallError> {
-        let status = self.command(status, None).await?;
-        let me = self.node.handle().record().id();
-        self.wait_for(|snapshot| {
-            snapshot.get(me).is_some_and(|me| me.standing == status && me.is_live())
-        })
-        .await
+        self.change_status(status, None, Lifetime::Stored).await
     }
 
     /// Makes a member, possibly this node, give up its slots after `within`, and returns its
@@ -168,7 +179,7 @@ impl RingHandle<'_> {
     pub async fn drain(&self, member: &str, within: Duration) -> Result<RingStatus, CallError> {
         let id = PeerId::named(member);
         if id == self.node.handle().record().id() {
-            self.command(RingStatus::Leaving, Some(within)).await?;
+            self.command(RingStatus::Leaving, Some(within), Lifetime::Stored).await?;
         } else if self
             .snapshot()?
             .get(id)

@@ -10,6 +10,7 @@ use bruit_proto::{PeerId, Tags};
 use bruit_stacks::events::Filter;
 use bruit_stacks::swim::Member;
 use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
 
 impl Node {
     /// Returns a builder for a node on `host:port`. UDP and TCP use the same port; port 0 selects
@@ -25,7 +26,8 @@ impl Node {
 
     /// Returns all known members, starting with this node and including those that are dead or have
     /// left. A member that has left stays listed for a day, unless it is
-    /// [pruned](Node::prune_left).
+    /// [pruned](Node::prune_left). To count or divide by the members, use
+    /// [`live_members`](Node::live_members).
     ///
     /// # Errors
     /// Returns [`Stopped`] if the node has stopped.
@@ -34,6 +36,20 @@ impl Node {
     /// This method is cancel safe.
     pub async fn members(&self) -> Result<Vec<Member>, Stopped> {
         self.handle.inspect(|stack| stack.swim().members().cloned().collect()).await
+    }
+
+    /// Returns the members that are alive or suspect, starting with this node.
+    ///
+    /// # Errors
+    /// Returns [`Stopped`] if the node has stopped.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn live_members(&self) -> Result<Vec<Member>, Stopped> {
+        let live = |member: &&Member| member.is_live();
+        self.handle
+            .inspect(move |stack| stack.swim().members().filter(live).cloned().collect())
+            .await
     }
 
     /// Returns the member with this name, if it is known.
@@ -92,6 +108,12 @@ impl Node {
     /// Returns the node's name.
     pub fn name(&self) -> &str {
         self.handle.record().name()
+    }
+
+    /// Returns the time of day, to the millisecond, by the clock that orders this node's writes.
+    /// Unlike [`SystemTime::now`], it is that of the node's host in a simulation.
+    pub fn wall_clock(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.handle.platform().wall_clock().0)
     }
 
     /// Returns the address that the node is bound to.

@@ -1,15 +1,20 @@
 //! Finds the mistake in a setup that keeps a node from its cluster.
 
 use crate::node::Node;
+use crate::node::extension::Extension;
 use crate::node::identity::find_refused;
 use crate::runtime::handle::CommandSender;
 use crate::runtime::task::LOG_TARGET;
-use crate::types::error::Stopped;
+use crate::types::error::{CallError, Stopped};
+use crate::types::event::Event;
 use bruit_node::{Mismatch, Refusal};
 use bruit_proto::Time;
 use bruit_stacks::Stack;
 use bruit_stacks::lifecycle::Obstacle;
+use bruit_stacks::lifecycle::Wait;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tracing::warn;
 
@@ -17,6 +22,20 @@ use tracing::warn;
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum time between two warnings about another cluster.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Whether the node has stopped because another process has its name.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LostName(Arc<AtomicBool>);
+
+impl Extension for LostName {}
+
+impl LostName {
+    pub(crate) fn observe(&self, event: &Event) {
+        if matches!(event, Event::NameTaken) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+}
 
 impl Node {
     /// Returns the mistake in the setup that keeps this node from a seed or from its cluster, if it
@@ -27,12 +46,12 @@ impl Node {
     /// wait by itself.
     ///
     /// # Errors
-    /// Returns [`Stopped`] if the node has stopped.
+    /// Returns [`Stopped`] if the node has stopped, unless that is because its name is taken.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn obstacle(&self) -> Result<Option<Obstacle>, Stopped> {
-        if self.has_lost_name().await? {
+        if self.has_lost_name() {
             return Ok(Some(Obstacle::NameTaken { by: None }));
         }
         // A seed in the other part of a split may have rejected this node too, which says less.
@@ -48,8 +67,16 @@ impl Node {
         Ok(self.handle.inspect(is_seed_unknown).await?.then_some(Obstacle::UnknownSeed))
     }
 
-    pub(super) async fn has_lost_name(&self) -> Result<bool, Stopped> {
-        self.handle.inspect(|stack| stack.swim().has_lost_name()).await
+    pub(super) fn has_lost_name(&self) -> bool {
+        self.extension::<LostName>().is_some_and(|lost| lost.0.load(Ordering::Relaxed))
+    }
+
+    /// Returns the error of a wait for the cluster if the node has lost its name.
+    pub(super) fn check_name(&self) -> Result<(), CallError> {
+        if self.has_lost_name() {
+            return Err(CallError::NoCluster(Wait::Blocked(Obstacle::NameTaken { by: None })));
+        }
+        Ok(())
     }
 
     /// Examines the last connections to each seed that has not answered and, if the node is not in

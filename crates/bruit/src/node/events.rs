@@ -149,7 +149,7 @@ pub(crate) fn from_core_event(stack: &Stack, event: bruit_stacks::Event) -> Opti
             warn!(
                 target: SETUP_LOG_TARGET,
                 name,
-                "another running node has this name; stop this node or rename it"
+                "another running node has this name, so this node stops; give it another name"
             );
             Some(Event::NameTaken)
         }

@@ -32,7 +32,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`JoinError`] that names each failed seed, after [`JOIN_MAX`](Node::JOIN_MAX) at
-    /// most. The node keeps running.
+    /// most. The node keeps running, unless a member has its name.
     ///
     /// # Cancel safety
     /// The join continues in the background.
@@ -40,10 +40,17 @@ impl Node {
         &self,
         seeds: impl IntoIterator<Item = S>,
     ) -> Result<(), JoinError> {
+        let seeds = seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
+        let outcome = self.join_through(seeds).await;
+        if self.has_lost_name() {
+            return Err(JoinError::NameTaken { name: self.name().into() });
+        }
+        outcome
+    }
+
+    async fn join_through(&self, seeds: Vec<String>) -> Result<(), JoinError> {
         let started = self.now();
         let end = Instant::now() + Node::JOIN_MAX;
-        let seeds: Vec<String> =
-            seeds.into_iter().flat_map(|text| address::seeds(text.as_ref())).collect();
         let mut addresses = Vec::new();
         let mut failed = JoinFailures::default();
         let mut unresolved = None;
@@ -85,7 +92,6 @@ impl Node {
                         return Ok(self.complete_join(SeedAddress { contact, address }).await?);
                     }
                 }
-                Event::NameTaken => return Err(JoinError::NameTaken { name: self.name().into() }),
                 Event::Gone => return Err(Stopped.into()),
                 Event::JoinFailed { contact, why } => {
                     let mismatch = self.handle.mismatch(contact).await?;

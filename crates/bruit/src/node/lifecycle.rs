@@ -55,7 +55,7 @@ impl Node {
     /// Returns [`CallError::NoCluster`] with the cause after `within`, or [`CallError::Stopped`].
     /// The cause is [`Wait::Blocked`] for a wrong or missing key, a duplicate name or another
     /// [`Obstacle`], [`Wait::Seeds`] for a silent seed, and [`Wait::Lookup`] for a failed lookup.
-    /// The node keeps trying, unless it has lost its name to a member, which ends the wait at once.
+    /// The node keeps trying, unless it has lost its name to a member, which stops it at once.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -69,6 +69,12 @@ impl Node {
         &self,
         within: Duration,
     ) -> Result<Duration, CallError> {
+        let outcome = self.wait_for_contact(within).await;
+        self.check_name()?;
+        outcome
+    }
+
+    async fn wait_for_contact(&self, within: Duration) -> Result<Duration, CallError> {
         if !self.is_running() {
             return Err(Stopped.into());
         }
@@ -77,24 +83,13 @@ impl Node {
             return Ok(within);
         }
         let start = Instant::now();
-        if let Ok(result) = timeout(within, self.wait_for_contact()).await {
+        let contact = self.wait_for_lifecycle(|status| status.wait.is_none());
+        if let Ok(result) = timeout(within, contact).await {
             result?;
         } else if let Some(wait) = self.diagnose_wait().await? {
             return Err(CallError::NoCluster(wait));
         }
         Ok(within.saturating_sub(start.elapsed()).max(MIN_TIME_LEFT))
-    }
-
-    /// Waits without a limit. Fails if the node loses its name, after which it cannot join.
-    async fn wait_for_contact(&self) -> Result<(), CallError> {
-        let is_decided = |status: Status| status.wait.is_none() || status.phase.is_departing();
-        if self.wait_for_lifecycle(is_decided).await?.phase.is_departing() {
-            if self.has_lost_name().await? {
-                return Err(CallError::NoCluster(Wait::Blocked(Obstacle::NameTaken { by: None })));
-            }
-            self.wait_for_lifecycle(|status| status.wait.is_none()).await?;
-        }
-        Ok(())
     }
 
     /// Returns what the node waits for. To the lifecycle, a peer that rejects the node looks the

@@ -47,16 +47,16 @@ async fn lifecycle(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     }
     let read = node.handle().call(|node, now| {
         let stack = node.protocol();
-        (stack.lifecycle().status().phase, stack.unready(now.mono), Verdicts::of(stack, now.mono))
+        (stack.lifecycle().status().phase, Verdicts::of(stack, now.mono))
     });
-    let (current, unready, verdicts) = read.await?;
+    let (current, verdicts) = read.await?;
     page.family(
         "lifecycle_phase",
         "gauge",
         "1 for the current phase of the node's lifecycle, and 0 for the others.",
         PHASES.map(|phase| (format!("phase=\"{phase}\""), u8::from(phase == current))),
     );
-    page.readiness(unready.is_empty());
+    page.readiness(node.readiness().await.is_ok());
     page.check("running", verdicts.running);
     page.check("joined", verdicts.joined);
     page.check("connected", verdicts.connected);

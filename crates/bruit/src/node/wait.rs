@@ -68,6 +68,7 @@ impl Coverage {
 /// The result of [`Node::event_wait`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[must_use = "the event may not have reached its coverage; check `met`"]
 pub struct DeliveryReport {
     /// The id of the event.
     pub id: EventId,

@@ -308,6 +308,7 @@ impl Driver {
             inspect,
             on_damage: |_, _| {},
             has_left: |_, _| false,
+            must_stop: |_| false,
         };
         let (handle, gate) = bound.spawn(loaded, |local| make(local), hooks)?;
         let subscribed = subscribe(&handle);

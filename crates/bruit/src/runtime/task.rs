@@ -77,6 +77,8 @@ pub(crate) struct Hooks<P: Stack, E> {
     pub(crate) on_damage: fn(&mut P, &mut bruit_proto::Context<'_, P>),
     /// Returns whether this node, or the given peer, has announced its leave.
     pub(crate) has_left: fn(&P, Option<PeerId>) -> bool,
+    /// Returns whether the node must stop.
+    pub(crate) must_stop: fn(&P) -> bool,
 }
 
 /// A request from a handle to the node's task.
@@ -181,6 +183,9 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             self.execute_outputs();
             self.publish_mismatches();
             self.log_failures();
+            if (self.hooks.must_stop)(self.node.protocol()) {
+                return self.write_ahead.settle().await;
+            }
             let is_due = self.is_due();
             if more || is_due {
                 tokio::task::yield_now().await;

@@ -6,10 +6,12 @@ use crate::features::kv::{
     Config, Cursor, Entry, LostWrite, PurgeError, PurgeOptions, PurgeProgress, Status, Tombstones,
     Waiters, WatchEvent, Write, Written, purge, watch,
 };
+use crate::kv::Listing;
 use crate::types::error::CallError;
 use bruit_proto::Context;
 use bruit_stacks::Stack;
 use bruit_stacks::kv::Kv;
+use bruit_stacks::lifecycle::Unready;
 use bruit_stacks::state::Key;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,15 +55,16 @@ impl SimDatabase<'_> {
         pending.result(outcome)
     }
 
-    /// Waits at most `within` for the replica to become ready, and returns whether it did.
+    /// Waits at most `within` for the replica to become ready.
     ///
     /// # Errors
     /// Fails like [`Database::ready`](crate::kv::Database::ready).
-    pub fn ready(&mut self, within: Duration) -> Result<bool, CallError> {
+    pub fn ready(&mut self, within: Duration) -> Result<(), CallError> {
         self.replica()?;
-        Ok(self.0.wait_until(within, |node| {
+        let is_ready = self.0.wait_until(within, |node| {
             node.stack().is_ok_and(|stack| stack.kv().is_some_and(Kv::is_ready))
-        }))
+        });
+        if is_ready { Ok(()) } else { Err(CallError::NotReady(Unready::Store)) }
     }
 
     /// Reads a key from the local replica. Returns `None` if the key has no value.
@@ -72,8 +75,8 @@ impl SimDatabase<'_> {
         Ok(Entry::get(self.replica()?, key)?)
     }
 
-    /// Returns a page of up to `limit` entries whose keys start with `prefix`, starting after the
-    /// key `after` if given.
+    /// Returns up to `limit` entries whose keys start with `prefix`, starting after the key
+    /// `after` if given.
     ///
     /// # Errors
     /// Fails like [`Database::list`](crate::kv::Database::list).
@@ -82,8 +85,8 @@ impl SimDatabase<'_> {
         prefix: &str,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<Entry>, CallError> {
-        Ok(Entry::list(self.replica()?, prefix, after, limit)?)
+    ) -> Result<Listing, CallError> {
+        Ok(Listing::read(self.replica()?, prefix, after, limit, usize::MAX)?)
     }
 
     /// Sets the value of a key, and waits until it is on the node's disk.

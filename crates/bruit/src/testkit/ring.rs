@@ -7,6 +7,7 @@ use crate::features::ring::{
 use crate::types::error::{CallError, Stopped};
 use bruit_proto::PeerId;
 use bruit_stacks::Stack;
+use bruit_stacks::ring::control::Lifetime;
 use bruit_stacks::ring_membership::{DRAIN_PORT, drain_message};
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,7 +69,9 @@ impl SimRing<'_> {
         drain: Option<Duration>,
     ) -> Result<RingStatus, CallError> {
         self.0.ring_state()?;
-        Ok(self.0.command(|stack, cx| stack.command_ring(cx, status, drain))??)
+        Ok(self
+            .0
+            .command(|stack, cx| stack.command_ring(cx, status, drain, Lifetime::Stored))??)
     }
 
     fn wait_for(&mut self, condition: impl Fn(&RingSnapshot) -> bool) {

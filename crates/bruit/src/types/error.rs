@@ -409,6 +409,15 @@ pub enum CallError {
     /// The key-value store is not enabled on this node.
     #[error("the key-value store is not enabled; call `Builder::kv`")]
     NoKv,
+    /// The node is not ready for traffic, for this reason.
+    #[error("the node is not ready: {0}")]
+    NotReady(bruit_stacks::lifecycle::Unready),
+    /// The node has given up its ring slots before their data was handed over.
+    #[error("the data of this node's ring slots was not handed over within {timeout:?}")]
+    SlotsNotHandedOver {
+        /// The time that was allowed.
+        timeout: std::time::Duration,
+    },
     /// No member of the ring owns any keys.
     #[cfg(feature = "ring")]
     #[error(transparent)]

@@ -116,9 +116,8 @@ pub enum Event {
         /// The resolver's error message.
         why: Arc<str>,
     },
-    /// Another process has the same node name and won the conflict. Stop this node, and start it
-    /// again once that process has ended, or under another name. If it keeps running, it does not
-    /// rejoin, and peers may alternate between the two.
+    /// Another process has the same node name and won the conflict, so this node stops. Start it
+    /// again once that process has ended, or under another name.
     NameTaken,
     /// This node's graceful leave was acknowledged or timed out.
     Gone,

@@ -31,12 +31,6 @@ pub enum InvalidWrite {
          change that it applies to"
     )]
     AmbiguousOption(&'static str),
-    /// The delete of this key has a TTL.
-    #[error(
-        "the delete of {0:?} has a TTL, which applies only to a value: call `ttl` directly after \
-         a `put`"
-    )]
-    TtlOnDelete(String),
     /// The change of this key has two different `only_if` conditions.
     #[error(
         "{0:?} has two different `only_if` conditions, which cannot both hold: use `if_match` to \

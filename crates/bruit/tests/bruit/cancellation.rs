@@ -63,11 +63,11 @@ fn abandoned_requests_do_not_block_the_node() {
 #[test]
 fn database_watch() {
     in_simulation(async || {
-        use bruit::kv::{Config, Cursor, WatchEvent};
+        use bruit::kv::{Config, WatchEvent};
 
         let node = named("a").kv(Config::default()).start().await.unwrap();
-        assert!(node.kv().ready(DEADLINE).await.unwrap());
-        let mut watch = node.kv().watch("", Some(Cursor::default())).await.unwrap();
+        node.kv().ready(DEADLINE).await.unwrap();
+        let mut watch = node.kv().watch("").unwrap();
         assert_thread_safe(&watch);
         assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Gap));
         assert_eq!(retry(|| poll_once(watch.next())).await, Some(WatchEvent::Caught));

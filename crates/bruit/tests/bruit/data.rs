@@ -403,7 +403,7 @@ async fn store_refuses_writes_while_any_log_is_missing() {
     let check = async |log: &str| {
         let dir = Dir::new();
         let node = named("a").data_dir(dir.of("a")).kv(Config::default()).start().await.unwrap();
-        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.kv().ready(TIMEOUT).await.unwrap();
         node.kv().put("k", "old").await.unwrap();
         std::fs::rename(dir.of("a").join(log), dir.of("moved")).unwrap();
         tokio::time::timeout(TIMEOUT, node.handle().wait_for_storage(true))
@@ -431,7 +431,7 @@ async fn shared_key_is_acknowledged_only_once_it_is_on_disk() {
     let dir = Dir::new();
     let builder = named("a").data_dir(dir.of("a")).state(bruit::StateConfig::default());
     let node = builder.kv(Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(TIMEOUT).await.unwrap());
+    node.kv().ready(TIMEOUT).await.unwrap();
     node.state().set_in("ns", "k", "stored-value").await.unwrap();
     let log = std::fs::read(dir.of("a").join("kv")).unwrap();
     assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
@@ -461,7 +461,7 @@ fn shared_key_is_refused_by_a_store_that_has_handed_over() {
             .start()
             .await
             .unwrap();
-        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.kv().ready(TIMEOUT).await.unwrap();
         node.state().set_in("ns", "k", "1").await.unwrap();
         node.kv().hand_over(TIMEOUT).await.unwrap();
         assert!(matches!(
@@ -489,7 +489,10 @@ async fn shared_key_is_stored_by_a_replica_that_is_not_synced() {
         .await
         .unwrap();
     node.state().set_in("ns", "k", "stored-value").await.unwrap();
-    assert!(!node.kv().ready(std::time::Duration::ZERO).await.unwrap());
+    assert_eq!(
+        node.kv().ready(std::time::Duration::ZERO).await,
+        Err(bruit::CallError::NotReady(bruit::lifecycle::Unready::Store))
+    );
     let log = std::fs::read(dir.of("a").join("kv")).unwrap();
     assert!(log.windows(12).any(|bytes| bytes == b"stored-value"));
     node.stop().await;

@@ -90,7 +90,11 @@ fn the_name_of_a_member_is_taken_which_ends_the_wait() {
         assert_fails(&twin, Wait::Blocked(taken), "same name").await;
         assert!(network.elapsed() - before < WAIT);
         assert_eq!(twin.obstacle().await, Ok(Some(taken)));
-        assert!(twin.metrics().await.unwrap().contains("\nbruit_ready 0\n"));
+        assert_eq!(
+            twin.wait_until_ready(WAIT).await,
+            Err(CallError::NoCluster(Wait::Blocked(taken)))
+        );
+        assert!(!twin.is_running());
         b.wait_for_cluster(WAIT).await.unwrap();
     });
 }

@@ -3,9 +3,9 @@
 
 use crate::effort;
 use crate::network::{SECOND, start, start_all};
-use bruit::ring::{RingSnapshot, RingStatus};
+use bruit::ring::{Health, RingSnapshot, RingStatus};
 use bruit::testkit::for_each_seed;
-use bruit::{Builder, Node};
+use bruit::{Builder, CallError, Node};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
@@ -34,7 +34,7 @@ fn nodes_that_leave_together_plan_nothing_for_each_other() {
                 |plan: Arc<RingSnapshot>| async move { assert_eq!(receivers(node, &plan), "ab") };
             node.ring().leave(5 * SECOND, check).await
         };
-        assert_eq!(tokio::join!(leave(&c), leave(&d)), (Ok(true), Ok(true)));
+        assert_eq!(tokio::join!(leave(&c), leave(&d)), (Ok(()), Ok(())));
     });
 }
 
@@ -63,7 +63,7 @@ fn a_transfer_runs_again_after_each_change_of_the_plan() {
         };
         let ring = b.ring();
         let (outcome, _nodes) = tokio::join!(ring.hand_over(120 * SECOND, transfer), changes);
-        assert_eq!(outcome, Ok(true));
+        assert_eq!(outcome, Ok(()));
         let plans = plans.into_inner().unwrap();
         assert_eq!(plans[..4], ["acd", "acde", "ade", "de"]);
         assert!(
@@ -82,7 +82,8 @@ fn slots_are_given_up_if_every_transfer_fails() {
             attempts += 1;
             async { false }
         };
-        assert_eq!(b.ring().hand_over(2 * SECOND, transfer).await, Ok(false));
+        let late = CallError::SlotsNotHandedOver { timeout: 2 * SECOND };
+        assert_eq!(b.ring().hand_over(2 * SECOND, transfer).await, Err(late));
         assert!(attempts > 4);
         assert_eq!(b.ring().role().unwrap().wanted, RingStatus::Left);
     });
@@ -102,5 +103,39 @@ fn a_handover_ends_when_its_node_stops() {
                 tokio::join!(ring.hand_over(60 * SECOND, |_| async { false }), stop);
             assert_eq!(outcome, Err(bruit::Stopped.into()));
         }
+    });
+}
+
+#[test]
+fn a_handover_ends_with_its_process_and_a_drain_does_not() {
+    for_each_seed([1], async |network| {
+        let restart = async |previous: Option<Node>| {
+            if let Some(previous) = previous {
+                previous.leave().await.unwrap();
+            }
+            let builder = ready(Node::bind("0.0.0.0:7946").name("a").data_dir("data"));
+            let node = network.host("a").run(builder.start()).await.unwrap();
+            sleep(20 * SECOND).await;
+            node
+        };
+        let mut node = restart(None).await;
+        node.ring().hand_over(SECOND, |_| async { true }).await.unwrap();
+        node = restart(Some(node)).await;
+        assert!(node.ring().route("key").is_ok());
+
+        // The handover is cancelled, and its deadline gives the slots up.
+        let ring = node.ring();
+        _ = tokio::time::timeout(SECOND, ring.leave(5 * SECOND, |_| std::future::pending())).await;
+        sleep(20 * SECOND).await;
+        assert_eq!(ring.health(), Ok(Health::Unowned));
+        assert!(node.metrics().await.unwrap().contains("{check=\"ring_owned\"} 0"));
+        node = restart(Some(node)).await;
+        assert!(node.ring().route("key").is_ok());
+
+        node.ring().drain("a", 60 * SECOND).await.unwrap();
+        node.ring().hand_over(SECOND, |_| async { true }).await.unwrap();
+        sleep(60 * SECOND).await;
+        node = restart(Some(node)).await;
+        assert_eq!(node.ring().role().unwrap().wanted, RingStatus::Left);
     });
 }

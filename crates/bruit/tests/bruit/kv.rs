@@ -16,13 +16,13 @@ async fn start(name: &str, seeds: &[&Node], dir: Option<&Path>) -> Node {
         builder = builder.data_dir(dir);
     }
     let node = builder.start().await.unwrap();
-    assert!(node.kv().ready(TIMEOUT).await.unwrap(), "{name} becomes ready");
+    node.kv().ready(TIMEOUT).await.expect(name);
     node
 }
 
 /// Waits until `key` has `value` on `node`, where `None` means that the key is absent.
 async fn until(node: &Node, key: &str, value: Option<&str>) {
-    let mut watch = node.kv().watch(key, None).await.unwrap();
+    let mut watch = node.kv().watch_from(key, node.kv().cursor().await.unwrap()).unwrap();
     let has = async {
         while node.kv().get(key).await.unwrap().map(|entry| entry.value) != value.map(Into::into) {
             watch.next().await;
@@ -36,7 +36,7 @@ async fn until(node: &Node, key: &str, value: Option<&str>) {
 #[tokio::test]
 async fn write_replicates_and_outlives_its_writer() {
     let a = on_reserved_port("a").kv(Config::default()).start().await.unwrap();
-    assert!(a.kv().ready(TIMEOUT).await.unwrap());
+    a.kv().ready(TIMEOUT).await.unwrap();
     let b = start("b", &[&a], None).await;
     let c = start("c", &[&a], None).await;
     let written = a.kv().put("bucket/photos", "n_val=3").await.unwrap();
@@ -65,14 +65,13 @@ async fn acknowledged_writes_survive_restart() {
     let node = start("a", &[], Some(&dir)).await;
     let write = Write::new()
         .put("a", "1")
-        .put("b", "2")
-        .ttl(Duration::from_secs(3600))
+        .put_with_ttl("b", "2", Duration::from_secs(3600))
         .put("c", vec![7; 300_000]);
     let written = node.kv().write(write).await.unwrap();
     assert_eq!((written.durability.disks, written.durability.memories), (1, 0));
     node.stop().await;
     let node = start("a", &[], Some(&dir)).await;
-    let all = node.kv().list("", None, 10).await.unwrap();
+    let all = node.kv().list("", None, 10).await.unwrap().entries;
     assert_eq!(
         all.iter().map(|entry| (entry.key.as_str(), entry.value.len())).collect::<Vec<_>>(),
         [("a", 1), ("b", 1), ("c", 300_000)]
@@ -92,15 +91,13 @@ async fn acknowledged_writes_survive_restart() {
 fn watch_reports_changes_and_resumes_from_its_cursor() {
     in_simulation(async || {
         let a = start("a", &[], None).await;
-        let mut watch = a.kv().watch("x/", None).await.unwrap();
+        let mut watch = a.kv().watch_from("x/", a.kv().cursor().await.unwrap()).unwrap();
         a.kv()
-            .write(
-                Write::new()
-                    .put("x/1", "1")
-                    .put("y", "")
-                    .put("x/2", "2")
-                    .ttl(Duration::from_secs(3)),
-            )
+            .write(Write::new().put("x/1", "1").put("y", "").put_with_ttl(
+                "x/2",
+                "2",
+                Duration::from_secs(3),
+            ))
             .await
             .unwrap();
         let mut seen = Vec::new();
@@ -116,9 +113,9 @@ fn watch_reports_changes_and_resumes_from_its_cursor() {
         assert_eq!(seen, ["x/1 = 1", "x/2 = 2", "x/2 gone"]);
         let cursor = watch.cursor();
         a.kv().put("x/3", "3").await.unwrap();
-        let mut resumed = a.kv().watch("x/", Some(cursor)).await.unwrap();
+        let mut resumed = a.kv().watch_from("x/", cursor).unwrap();
         assert!(matches!(resumed.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
-        let mut expired = a.kv().watch("x/", Some("1-1".parse().unwrap())).await.unwrap();
+        let mut expired = a.kv().watch_from("x/", "1-1".parse().unwrap()).unwrap();
         assert_eq!(expired.next().await, Some(WatchEvent::Gap));
         assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/1"));
         assert!(matches!(expired.next().await, Some(WatchEvent::Put(entry)) if entry.key == "x/3"));
@@ -144,7 +141,7 @@ fn a_node_that_joins_after_its_start_is_ready_only_with_the_data() {
                 matches!(early, Ok(Some(_)) | Err(CallError::Kv(Refused::ReplicaUnavailable))),
                 "{early:?}"
             );
-            assert!(b.kv().ready(TIMEOUT).await.unwrap());
+            b.kv().ready(TIMEOUT).await.unwrap();
             assert_eq!(b.kv().status().await.unwrap().keys, 500);
             b.leave().await.unwrap();
         }
@@ -180,7 +177,7 @@ fn nodes_with_and_without_explicit_state_interoperate() {
         agent.kv().put("k", "v").await.unwrap();
         let program =
             with("program").seeds([agent.local_addr().to_string()]).start().await.unwrap();
-        assert!(program.kv().ready(TIMEOUT).await.unwrap());
+        program.kv().ready(TIMEOUT).await.unwrap();
         assert!(program.kv().get("k").await.unwrap().is_some());
         let is_included = || {
             agent.handle().inspect(|stack| stack.runs_aggregation(bruit::PeerId::named("program")))

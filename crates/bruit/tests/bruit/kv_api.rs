@@ -4,8 +4,8 @@
 use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
 use bruit::kv::{
-    Config, Cursor, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch,
-    WatchEvent, Write,
+    Config, DeletePrefix, Expected, InvalidWrite, Refused, Version, Versions, Watch, WatchEvent,
+    Write,
 };
 use bruit::{CallError, Node};
 use std::collections::BTreeSet;
@@ -21,7 +21,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 async fn start(name: &str) -> Node {
     let node = named(name).kv(Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(DEADLINE).await.unwrap());
+    node.kv().ready(DEADLINE).await.unwrap();
     node
 }
 
@@ -54,10 +54,55 @@ async fn until_caught(watch: &mut Watch, keys: &mut BTreeSet<String>) {
 }
 
 #[test]
+fn a_listing_has_all_entries_up_to_its_limit_and_reports_more() {
+    in_simulation(async || {
+        let node = start("a").await;
+        let keys = Vec::from_iter(fill(&node, "a/", 2_500).await);
+        node.kv().put("b", "").await.unwrap();
+        for (after, limit, expected, more) in [
+            (None, usize::MAX, &keys[..], false),
+            (None, 2_500, &keys[..], false),
+            (Some("a/00009"), 1_200, &keys[10..1_210], true),
+            (None, 0, &[], true),
+        ] {
+            let listing = node.kv().list("a/", after, limit).await.unwrap();
+            assert!(listing.entries.iter().map(|entry| &entry.key).eq(expected), "{limit}");
+            assert_eq!(listing.more, more, "{limit}");
+        }
+    });
+}
+
+#[test]
+fn a_snapshot_follows_the_replica_until_the_node_stops() {
+    in_simulation(async || {
+        let a = start("a").await;
+        let mut expected = fill(&a, "a/", 2_500).await;
+        let b =
+            named("b").kv(Config::default()).seed_addrs([a.local_addr()]).start().await.unwrap();
+        let mut snapshot = b.kv().snapshot("a/").await.unwrap();
+        assert!(snapshot.current().unwrap().keys().eq(&expected));
+
+        let write = Write::new().put_with_ttl("a/short", "1", DEADLINE).put("b", "2");
+        a.kv().write(write.delete("a/00000")).await.unwrap();
+        expected.remove("a/00000");
+        snapshot.changed().await.unwrap();
+        sleep(DEADLINE / 2).await;
+        assert_eq!(snapshot.get("a/short").unwrap().as_deref(), Some(&b"1"[..]));
+        assert_eq!(snapshot.get("b"), Ok(None));
+        sleep(DEADLINE).await;
+        assert!(snapshot.current().unwrap().keys().eq(&expected));
+
+        b.stop().await;
+        while snapshot.changed().await.is_ok() {}
+        assert_eq!(snapshot.get("a/00001"), Err(bruit::Stopped));
+    });
+}
+
+#[test]
 fn options_before_a_single_change_apply_to_it() {
     in_simulation(async || {
         let node = start("a").await;
-        let claim = Write::new().only_if(Expected::Nothing).ttl(HOUR).put("k", "v");
+        let claim = Write::new().only_if(Expected::Nothing).put_with_ttl("k", "v", HOUR);
         node.kv().write(claim.clone()).await.unwrap();
         assert!(node.kv().get("k").await.unwrap().unwrap().left.is_some());
         assert!(matches!(node.kv().write(claim).await, Err(CallError::Kv(Refused::Changed(..)))));
@@ -74,12 +119,6 @@ fn options_that_cannot_be_applied_refuse_the_write() {
                 Write::new().only_if(version).put("k", "").put("l", ""),
                 InvalidWrite::AmbiguousOption("only_if"),
             ),
-            (
-                Write::new().ttl(HOUR).put("k", "").put("l", ""),
-                InvalidWrite::AmbiguousOption("ttl"),
-            ),
-            (Write::new().delete("k").ttl(HOUR), InvalidWrite::TtlOnDelete("k".into())),
-            (Write::new().ttl(HOUR).delete("k"), InvalidWrite::TtlOnDelete("k".into())),
             (
                 Write::new().put("k", "").only_if(Expected::Nothing).only_if(version),
                 InvalidWrite::ConflictingConditions("k".into()),
@@ -166,14 +205,14 @@ fn delete_prefix_deletes_any_number_of_keys_and_no_others() {
 fn a_watch_resumes_exactly_in_the_middle_of_a_page() {
     in_simulation(async || {
         let node = start("a").await;
-        let mut watch = node.kv().watch("a/", None).await.unwrap();
+        let mut watch = node.kv().watch_from("a/", node.kv().cursor().await.unwrap()).unwrap();
         fill(&node, "other/", 3).await;
         for key in fill(&node, "a/", 20).await {
             assert!(
                 matches!(next(&mut watch).await, WatchEvent::Put(entry) if entry.key == key),
                 "{key}"
             );
-            watch = node.kv().watch("a/", Some(watch.cursor())).await.unwrap();
+            watch = node.kv().watch_from("a/", watch.cursor()).unwrap();
         }
     });
 }
@@ -185,12 +224,12 @@ fn a_watch_resumed_during_a_snapshot_loses_nothing() {
         let all = fill(&node, "a/", 1500).await;
         // After the gap, within a page, at the end of a page, and after the last key.
         for stop in [1, 2, 1001, 1501] {
-            let mut watch = node.kv().watch("a/", Some("1-1".parse().unwrap())).await.unwrap();
+            let mut watch = node.kv().watch_from("a/", "1-1".parse().unwrap()).unwrap();
             for _ in 0..stop {
                 assert_ne!(next(&mut watch).await, WatchEvent::Caught);
             }
             let (mut resumed, mut keys) =
-                (node.kv().watch("a/", Some(watch.cursor())).await.unwrap(), BTreeSet::new());
+                (node.kv().watch_from("a/", watch.cursor()).unwrap(), BTreeSet::new());
             until_caught(&mut resumed, &mut keys).await;
             assert_eq!(keys, all, "stopped after {stop} events");
         }
@@ -205,7 +244,7 @@ fn a_watch_waits_until_the_node_is_synced() {
         let closed_port = format!("{}:1", a.local_addr().ip());
         let builder = named("b").seeds([closed_port]);
         let b = builder.kv(Config { alone: HOUR, ..Config::default() }).start().await.unwrap();
-        let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
+        let mut watch = b.kv().watch("a/").unwrap();
         assert!(timeout(DEADLINE, watch.next()).await.is_err());
         join(&b, &a).await;
         let mut keys = BTreeSet::new();
@@ -219,7 +258,7 @@ fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
     in_simulation(async || {
         let (a, b) = (start("a").await, start("b").await);
         let all = fill(&a, "a/", 1500).await;
-        let mut watch = b.kv().watch("a/", Some(Cursor::default())).await.unwrap();
+        let mut watch = b.kv().watch("a/").unwrap();
         assert_eq!(next(&mut watch).await, WatchEvent::Gap);
         join(&b, &a).await;
         let filled = async {
@@ -239,7 +278,7 @@ fn a_snapshot_restarts_if_the_node_synced_again_meanwhile() {
 fn a_waiting_watch_ends_when_the_node_stops() {
     in_simulation(async || {
         let node = start("a").await;
-        let mut watch = node.kv().watch("", None).await.unwrap();
+        let mut watch = node.kv().watch_from("", node.kv().cursor().await.unwrap()).unwrap();
         assert!(timeout(DEADLINE, watch.next()).await.is_err());
         node.stop().await;
         assert_eq!(timeout(DEADLINE, watch.next()).await, Ok(None));
@@ -262,7 +301,10 @@ fn a_write_wakes_only_the_watches_of_its_prefixes() {
         let pause = Duration::from_millis(10);
         let mut watches = Vec::new();
         for prefix in ["", "a", "a/", "a/", "a/a", "a/b", "a/bc", "b", "è"] {
-            watches.push((prefix, node.kv().watch(prefix, None).await.unwrap()));
+            watches.push((
+                prefix,
+                node.kv().watch_from(prefix, node.kv().cursor().await.unwrap()).unwrap(),
+            ));
         }
         for key in ["a/b", "a/bd", "c", "é", "a", "è", "a/bc"] {
             let mut flags = Vec::new();
@@ -275,7 +317,7 @@ fn a_write_wakes_only_the_watches_of_its_prefixes() {
             }
             node.kv().put(key, "v").await.unwrap();
             sleep(pause).await;
-            let end = node.kv().watch("", None).await.unwrap().cursor();
+            let end = node.kv().cursor().await.unwrap();
             for ((prefix, watch), woken) in watches.iter_mut().zip(flags) {
                 let is_concerned = key.starts_with(*prefix);
                 assert_eq!(woken.0.load(Ordering::Relaxed), is_concerned, "{key} for {prefix}");

@@ -28,7 +28,7 @@ fn deleted_keys() -> impl Iterator<Item = String> {
 }
 
 async fn fill(node: &Node) {
-    assert!(node.kv().ready(120 * SECOND).await.unwrap());
+    node.kv().ready(120 * SECOND).await.unwrap();
     let write = deleted_keys().fold(Write::new(), |write, key| write.put(&key, "old"));
     node.kv().write(write.put("kept", "old")).await.unwrap();
 }
@@ -39,7 +39,14 @@ async fn delete(node: &Node) {
 }
 
 async fn keys(node: &Node) -> Vec<String> {
-    node.kv().list("", None, 1000).await.unwrap().into_iter().map(|entry| entry.key).collect()
+    node.kv()
+        .list("", None, 1000)
+        .await
+        .unwrap()
+        .entries
+        .into_iter()
+        .map(|entry| entry.key)
+        .collect()
 }
 
 /// Returns the nodes `a` and `b`, which have deleted keys that the crashed node `c` still has.
@@ -223,7 +230,7 @@ fn stale_follower_may_fail_at_any_step_and_saves_what_it_drops() {
 #[test]
 fn simulated_cluster_purges_after_an_hour() {
     let mut cluster = Cluster::new(2).kv(Config::default());
-    assert!(cluster.node(0).kv().ready(30 * SECOND).unwrap());
+    cluster.node(0).kv().ready(30 * SECOND).unwrap();
     cluster.node(0).kv().put("gone", "old").unwrap();
     cluster.node(0).kv().delete("gone").unwrap();
     cluster.run(PurgeOptions::MIN_AGE + SECOND);
@@ -260,7 +267,7 @@ async fn purge_raises_the_format_and_shrinks_an_idle_log() {
     timeout(120 * SECOND, shrunk).await.expect("the log is compacted");
     node.stop().await;
     let node = start().await.unwrap();
-    assert!(node.kv().ready(120 * SECOND).await.unwrap());
+    node.kv().ready(120 * SECOND).await.unwrap();
     assert_eq!(keys(&node).await, ["kept"]);
     node.stop().await;
 
@@ -275,7 +282,7 @@ async fn purge_raises_the_format_and_shrinks_an_idle_log() {
 #[tokio::test]
 async fn runtime_polls_for_io_between_the_steps_of_a_purge() {
     let node = Node::bind("127.0.0.1:0").name("a").kv(Config::default()).start().await.unwrap();
-    assert!(node.kv().ready(120 * SECOND).await.unwrap());
+    node.kv().ready(120 * SECOND).await.unwrap();
     for batch in 0..300 {
         let mut put = Write::new();
         let mut delete = Write::new();

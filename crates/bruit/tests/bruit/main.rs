@@ -32,6 +32,7 @@ mod ports;
 mod programs;
 mod progress;
 mod query;
+mod readiness;
 mod removal;
 mod ring;
 mod rotation;

@@ -171,7 +171,7 @@ fn changes_spread_at_once_among_many_members_without_features() {
         let start = Instant::now();
         let joiner = with_all_features(named("d")).seeds([address(&nodes[9])]);
         let joiner = joiner.start().await.unwrap();
-        assert!(joiner.kv().ready(TIMEOUT).await.unwrap());
+        joiner.kv().ready(TIMEOUT).await.unwrap();
         for node in [&joiner, &nodes[0]] {
             until(async || {
                 node.services().resolve("web").is_ok_and(|it| it.instances().len() == 4)

@@ -107,7 +107,7 @@ fn idle_nodes_stay_alive_for_a_minute() {
 fn a_crash_keeps_the_disk_and_a_wipe_erases_it() {
     for_each_seed(effort::sample(0..3), async |network| {
         let [a] = start_all(&network, durable).await;
-        assert!(a.kv().ready(30 * SECOND).await.unwrap());
+        a.kv().ready(30 * SECOND).await.unwrap();
         a.kv().put("colour", "blue").await.unwrap();
         let second = network.host("a").run(Node::bind("0.0.0.0:1").data_dir("data").start()).await;
         assert!(matches!(second, Err(StartError::DataInUse { .. })), "{second:?}");
@@ -115,12 +115,12 @@ fn a_crash_keeps_the_disk_and_a_wipe_erases_it() {
         assert!(!a.is_running());
 
         let a = start(&network, "a", durable).await;
-        assert!(a.kv().ready(30 * SECOND).await.unwrap());
+        a.kv().ready(30 * SECOND).await.unwrap();
         assert_eq!(a.kv().get("colour").await.unwrap().unwrap().value, b"blue");
         network.host("a").wipe().await;
 
         let a = start(&network, "a", durable).await;
-        assert!(a.kv().ready(30 * SECOND).await.unwrap());
+        a.kv().ready(30 * SECOND).await.unwrap();
         assert_eq!(a.kv().get("colour").await.unwrap(), None);
         assert!(!std::path::Path::new("data").exists());
     });

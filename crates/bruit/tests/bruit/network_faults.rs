@@ -13,7 +13,7 @@ const LARGE: usize = 20_000;
 async fn replicas<const N: usize>(network: &Network) -> [Node; N] {
     let nodes = start_all(network, |builder| builder.kv(bruit::kv::Config::default())).await;
     for node in &nodes {
-        assert!(node.kv().ready(30 * SECOND).await.unwrap());
+        node.kv().ready(30 * SECOND).await.unwrap();
     }
     nodes
 }
@@ -163,7 +163,7 @@ mod cluster {
     fn replicas(n: u32, seed: u64) -> Cluster {
         let mut cluster = Cluster::new(n).seed(seed).kv(bruit::kv::Config::default());
         for i in 0..n {
-            assert!(cluster.node(i).kv().ready(30 * SECOND).unwrap());
+            cluster.node(i).kv().ready(30 * SECOND).unwrap();
         }
         cluster.run(2 * SECOND);
         cluster

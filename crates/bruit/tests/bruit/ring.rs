@@ -6,6 +6,7 @@ use crate::nodes::{join, named};
 use crate::simulation::in_simulation;
 use crate::wait::{TIMEOUT, until_event};
 use bruit::ring::{Config, Health, OnCrash, RingSnapshot, RingStatus, Route, SLOTS};
+use bruit::stacks::ring::control::Lifetime;
 use bruit::{Builder, CallError, Event, Node, PeerId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -112,7 +113,7 @@ fn members_agree_on_owners_through_a_join_a_leave_and_a_crash() {
             assert!(snapshot.ring().unwrap().contains(PeerId::named("b1")));
             assert!(snapshot.moves(1).iter().all(|m| m.from == Some(PeerId::named("b1"))));
         };
-        assert!(b.ring().leave(TIMEOUT, handed).await.unwrap());
+        b.ring().leave(TIMEOUT, handed).await.unwrap();
         wait_for_ring(&[&a, &b, &c], has_owners(&["a1", "b2"])).await;
         let two = agree(&[&a, &b, &c]);
         assert!(
@@ -136,7 +137,8 @@ fn leave_abandons_a_handover_after_its_timeout() {
             a.ring().leave(Duration::from_millis(50), |_| std::future::pending::<()>()),
         )
         .await;
-        assert!(!leave.expect("the leave returns although the handover hangs").unwrap());
+        let outcome = leave.expect("the leave returns although the handover hangs");
+        assert!(matches!(outcome, Err(CallError::SlotsNotHandedOver { .. })));
         let error = a.ring().route("user-17").unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -303,13 +305,22 @@ fn simulated_nodes_keep_their_role_across_restarts() {
         assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
         cluster
             .command(2, |stack, cx| {
-                stack.command_ring(cx, RingStatus::Leaving, Some(Duration::from_secs(18)))
+                stack.command_ring(
+                    cx,
+                    RingStatus::Leaving,
+                    Some(Duration::from_secs(18)),
+                    Lifetime::Stored,
+                )
             })
             .unwrap();
         assert_eq!(restart(&mut cluster, 5), RingStatus::Leaving);
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left, "the drain keeps its deadline");
         assert_eq!(restart(&mut cluster, 5), RingStatus::Left);
-        cluster.command(2, |stack, cx| stack.command_ring(cx, RingStatus::Ready, None)).unwrap();
+        cluster
+            .command(2, |stack, cx| {
+                stack.command_ring(cx, RingStatus::Ready, None, Lifetime::Stored)
+            })
+            .unwrap();
         assert_eq!(restart(&mut cluster, 5), RingStatus::Ready);
         cluster.partition(&[2]);
         assert_eq!(restart(&mut cluster, 60), RingStatus::Joining, "it has not reached its seed");

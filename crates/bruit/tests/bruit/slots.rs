@@ -106,7 +106,7 @@ fn a_cancelled_write_stops_waiting_for_acknowledgements() {
     in_simulation(async || {
         let node =
             Node::bind("127.0.0.1:0").kv(bruit::kv::Config::default()).start().await.unwrap();
-        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.kv().ready(TIMEOUT).await.unwrap();
         for polls in (1..=2).cycle().take(2100) {
             cancel_after(
                 &node,

@@ -11,7 +11,8 @@ async fn two() -> [Node; 2] {
     let node = |name| node(name).state(StateConfig::default()).kv(kv::Config::default());
     let a = node("a").start().await.unwrap();
     let b = node("b").seeds([a.local_addr().to_string()]).start().await.unwrap();
-    assert!(a.kv().ready(TIMEOUT).await.unwrap() && b.kv().ready(TIMEOUT).await.unwrap());
+    a.kv().ready(TIMEOUT).await.unwrap();
+    b.kv().ready(TIMEOUT).await.unwrap();
     [a, b]
 }
 

@@ -318,7 +318,7 @@ fn internal_keys_cannot_be_changed_and_their_names_stay_usable_elsewhere() {
             state.remove_in("ring-owners", claim).await,
             Err(CallError::ReservedKey(_))
         ));
-        assert!(node.kv().ready(TIMEOUT).await.unwrap());
+        node.kv().ready(TIMEOUT).await.unwrap();
         assert!(
             node.kv()
                 .write(bruit::kv::Write::new().put(format!("state/ring-owners/{claim}"), "x"))

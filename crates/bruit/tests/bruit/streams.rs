@@ -92,8 +92,10 @@ fn kv_watch() {
     in_simulation(async || {
         let node = named("a").kv(bruit::kv::Config::default()).start().await.unwrap();
         let kv = node.kv();
-        assert!(kv.ready(TIMEOUT).await.unwrap());
-        let (event, watch) = next_after(kv.watch("", None).await.unwrap(), kv.put("k", "v")).await;
+        kv.ready(TIMEOUT).await.unwrap();
+        let (event, watch) =
+            next_after(kv.watch_from("", kv.cursor().await.unwrap()).unwrap(), kv.put("k", "v"))
+                .await;
         assert!(matches!(event, Some(bruit::kv::WatchEvent::Put(entry)) if entry.key == "k"));
         assert!(next_after(watch, node.stop()).await.0.is_none());
     });

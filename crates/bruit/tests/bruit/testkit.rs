@@ -17,7 +17,7 @@ fn lossy(n: u32) -> Cluster {
 fn with_ready_kv(cluster: Cluster) -> Cluster {
     let mut cluster = cluster.kv(kv::Config::default());
     for i in 0..cluster.world().len() {
-        assert!(cluster.node(i).kv().ready(MINUTE).unwrap(), "node {i} is ready");
+        assert_eq!(cluster.node(i).kv().ready(MINUTE), Ok(()), "node {i}");
     }
     cluster
 }
@@ -98,9 +98,12 @@ fn kv_of_a_wiped_node_is_not_ready_until_it_reaches_the_cluster() {
     cluster.kill(2);
     cluster.wipe(2);
     cluster.restart(2);
-    assert!(!cluster.node(2).kv().ready(MINUTE).unwrap());
+    assert_eq!(
+        cluster.node(2).kv().ready(MINUTE),
+        Err(CallError::NotReady(bruit::lifecycle::Unready::Store))
+    );
     cluster.heal();
-    assert!(cluster.node(2).kv().ready(5 * MINUTE).unwrap());
+    cluster.node(2).kv().ready(5 * MINUTE).unwrap();
     assert_eq!(value(&mut cluster, 2, "a"), Some(b"1".into()));
     cluster
         .wait_for(|cluster| cluster.node(2).state().get_in("config", "mode").unwrap().is_some())

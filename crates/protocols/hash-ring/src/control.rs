@@ -5,7 +5,8 @@
 //!
 //! * A node owns no slots before it has discovered the cluster. Otherwise it would own all of them.
 //! * A node with a configured status stores a command before it acts on it. The command survives
-//!   restarts until the configured status changes, or another command returns to it.
+//!   restarts until the configured status changes, or another command returns to it. A program's
+//!   own handover is not stored, so it ends with its process.
 //! * A drain ends at its deadline, even across a restart.
 
 use crate::agreement::Difference;
@@ -44,6 +45,8 @@ pub enum Health {
     Well,
     /// This node serves all keys: it is the first, the last, or cut off.
     Alone,
+    /// No running member is ready, so no key is served.
+    Unowned,
     /// At least one member has a different ring.
     Differs {
         /// The member's name.
@@ -128,6 +131,26 @@ impl Notation for NoMessage {
     }
 }
 
+/// How long a command holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lifetime {
+    /// Across restarts, as an operator's drain must.
+    Stored,
+    /// Until the process ends. The next one resumes the last stored command.
+    Process,
+}
+
+/// Which running members own slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owners {
+    /// None does.
+    Nobody,
+    /// Only this node does.
+    OnlyThisNode,
+    /// At least one other member does.
+    Others,
+}
+
 /// A command as it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Command {
@@ -139,6 +162,15 @@ struct Command {
 }
 
 impl Command {
+    /// Returns `None` if `status` overrides nothing.
+    fn new(
+        configured: RingStatus,
+        status: RingStatus,
+        drain: Option<(Wall, Duration)>,
+    ) -> Option<Command> {
+        (status != configured).then_some(Command { configured, status, drain })
+    }
+
     /// Encodes each status in one byte. A drain adds its start in milliseconds and its duration in
     /// microseconds, 64 bits each.
     fn encode(&self) -> Vec<u8> {
@@ -166,11 +198,13 @@ impl Command {
 pub struct Control {
     configured: Option<RingStatus>,
     role: Role,
-    /// When the current drain began, and its duration.
-    drain: Option<(Wall, Duration)>,
+    /// What the disk should hold.
+    stored: Option<Command>,
+    /// The lifetime of the last command.
+    lifetime: Lifetime,
     /// Whether this process has received a command.
     is_commanded: bool,
-    /// Whether the disk holds something other than the last command.
+    /// Whether the disk holds something other than `stored`.
     needs_store: bool,
     storing: Option<Receipt>,
     /// Whether the last command waits for the disk before it takes effect.
@@ -181,7 +215,8 @@ pub struct Control {
     is_discovered: bool,
     is_tick_due: bool,
     started: Time,
-    alone_since: Option<Time>,
+    /// The owners at the last check, and since when.
+    owners: (Owners, Time),
 }
 
 impl Control {
@@ -197,7 +232,8 @@ impl Control {
         Control {
             configured,
             role: Role { wanted, ..Role::default() },
-            drain: command.and_then(|command| command.drain),
+            stored: command,
+            lifetime: Lifetime::Stored,
             is_commanded: false,
             needs_store: stored.is_some() && command.is_none(),
             storing: None,
@@ -207,7 +243,7 @@ impl Control {
             is_discovered: false,
             is_tick_due: false,
             started: Time::ZERO,
-            alone_since: None,
+            owners: (Owners::Others, Time::ZERO),
         }
     }
 
@@ -223,6 +259,7 @@ impl Control {
         cx: &mut Context<'_, Self>,
         status: RingStatus,
         drain: Option<Duration>,
+        lifetime: Lifetime,
     ) -> RingStatus {
         let owns = self.role.published.owns() || self.role.wanted == RingStatus::Leaving;
         let status = match status {
@@ -239,10 +276,12 @@ impl Control {
             None => cx.cancel(Timer::DrainDeadline),
         }
         self.role.wanted = status;
-        self.drain = drain.map(|duration| (cx.wall, duration));
+        self.lifetime = lifetime;
         self.is_commanded = true;
         self.was_refused = false;
-        if self.configured.is_some() {
+        if let (Some(configured), Lifetime::Stored) = (self.configured, lifetime) {
+            let drain = drain.map(|duration| (cx.wall, duration));
+            self.stored = Command::new(configured, status, drain);
             self.store(cx);
             self.is_blocked = true;
             cx.set(Timer::StoreTimeout, STORE_TIMEOUT);
@@ -251,14 +290,8 @@ impl Control {
     }
 
     fn store(&mut self, cx: &mut Context<'_, Self>) {
-        let overridden = self.configured.filter(|configured| *configured != self.role.wanted);
-        let command = overridden.map(|configured| Command {
-            configured,
-            status: self.role.wanted,
-            drain: self.drain,
-        });
-        self.storing =
-            Some(cx.persist(vec![(COMMAND_KEY.to_vec(), command.as_ref().map(Command::encode))]));
+        let row = self.stored.as_ref().map(Command::encode);
+        self.storing = Some(cx.persist(vec![(COMMAND_KEY.to_vec(), row)]));
         self.needs_store = false;
     }
 
@@ -303,7 +336,7 @@ impl Control {
 
     /// Withdraws a command that was refused.
     pub fn withdraw(&mut self, cx: &mut Context<'_, Self>) {
-        self.command(cx, self.role.published, None);
+        self.command(cx, self.role.published, None, self.lifetime);
     }
 
     /// Records that the node is leaving the cluster. Its status no longer changes.
@@ -320,16 +353,18 @@ impl Control {
     pub fn check_health(
         &mut self,
         now: Time,
-        is_sole_owner: bool,
+        owners: Owners,
         differing: Option<(Arc<str>, Difference)>,
     ) {
-        self.alone_since = is_sole_owner.then(|| self.alone_since.unwrap_or(now));
-        self.role.health = match differing {
-            Some((member, why)) => Health::Differs { member, why },
-            None if self.alone_since.is_some_and(|since| now.since(since) >= FAULT_DURATION) => {
-                Health::Alone
-            }
-            None => Health::Well,
+        if owners != self.owners.0 {
+            self.owners = (owners, now);
+        }
+        let has_lasted = now.since(self.owners.1) >= FAULT_DURATION;
+        self.role.health = match (owners, differing) {
+            (Owners::Nobody, _) if has_lasted => Health::Unowned,
+            (_, Some((member, why))) => Health::Differs { member, why },
+            (Owners::OnlyThisNode, None) if has_lasted => Health::Alone,
+            _ => Health::Well,
         };
     }
 }
@@ -342,13 +377,15 @@ impl Protocol for Control {
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
         self.started = cx.now;
         cx.set(Timer::Tick, TICK_INTERVAL);
-        if let Some((start, duration)) = self.drain {
+        if let Some(Command { configured, drain: Some((start, duration)), .. }) = self.stored {
             // A clock that was set back extends the drain by its duration at most.
             match duration.saturating_sub(Duration::from_millis(cx.wall.0.saturating_sub(start.0)))
             {
                 Duration::ZERO => {
-                    (self.role.wanted, self.drain, self.needs_store) =
-                        (RingStatus::Left, None, true)
+                    let status = RingStatus::Left;
+                    self.role.wanted = status;
+                    self.stored = Command::new(configured, status, None);
+                    self.needs_store = true;
                 }
                 remaining => cx.set(Timer::DrainDeadline, remaining),
             }
@@ -372,7 +409,7 @@ impl Protocol for Control {
                 }
                 cx.set(Timer::Tick, TICK_INTERVAL);
             }
-            Timer::DrainDeadline => _ = self.command(cx, RingStatus::Left, None),
+            Timer::DrainDeadline => _ = self.command(cx, RingStatus::Left, None, self.lifetime),
             Timer::StoreTimeout => self.is_blocked = false,
         }
     }

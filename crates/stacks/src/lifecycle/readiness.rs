@@ -7,25 +7,36 @@ use bruit_proto::{Peers, Time};
 use bruit_swim as swim;
 
 /// A reason why a node is not ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unready {
     /// It has not found its cluster.
+    #[error("it has not found its cluster")]
     Searching,
     /// It is cut off, and the evidence points to its own network.
+    #[error("it is cut off from its cluster")]
     CutOff,
     /// It is leaving.
+    #[error("it is leaving")]
     Leaving,
     /// Its replica of the key-value store is incomplete, or has not caught up since the start.
+    #[error("its key-value store is incomplete, or has not caught up")]
     Store,
     /// It has no list of services.
+    #[error("it has no list of services yet")]
     Catalog,
     /// Its ring may lack members.
+    #[error("its ring may lack members")]
     Ring,
     /// The members have not confirmed yet that they have its services.
+    #[error("the members have not confirmed its services yet")]
     Services,
     /// It has yet to learn and store which events precede its join.
+    #[error("it has yet to learn which events precede its join")]
     Events,
+    /// Its own network or advertised address does not work. Only a driver can tell.
+    #[error("its network or its advertised address does not work")]
+    Network,
 }
 
 impl Stack {

@@ -5,7 +5,7 @@ use super::{Config, RingStatus};
 use crate::lifecycle::Phase;
 use crate::stack::{Cx, Protocols, Stack, part};
 use bruit_proto::{Duration, PeerId, Peers, Restored, Time};
-use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Role};
+use bruit_ring::control::{Control, Discovery, FAULT_DURATION, Lifetime, Owners, Role};
 use bruit_state::Refused;
 use bruit_swim::Member;
 use bruit_unicast::{self as unicast, DirectMessage};
@@ -49,7 +49,7 @@ impl RingFeature {
         Some(
             protocols
                 .call_ring_control(cx, |control, cx| {
-                    control.command(cx, RingStatus::Leaving, Some(within))
+                    control.command(cx, RingStatus::Leaving, Some(within), Lifetime::Stored)
                 })
                 .is_some(),
         )
@@ -138,12 +138,14 @@ impl Stack {
         cx: Cx<'_, '_>,
         status: RingStatus,
         drain: Option<Duration>,
+        lifetime: Lifetime,
     ) -> Result<RingStatus, Refused> {
         if self.swim().is_leaving() {
             return Err(Refused::Stopped);
         }
         let ring = self.features.ring.as_mut().expect("the node is a ring member");
-        let wanted = self.protocols.call_ring_control(cx, |it, cx| it.command(cx, status, drain));
+        let wanted =
+            self.protocols.call_ring_control(cx, |it, cx| it.command(cx, status, drain, lifetime));
         let is_accepted = ring.advance(&mut self.protocols, cx);
         self.drain(cx);
         if let Some(wanted) = wanted.filter(|_| is_accepted) {
@@ -196,10 +198,14 @@ impl Protocols {
 
     fn check_ring_health(&mut self, now: Time) {
         let owns = |peer| self.ring_member(peer).is_some_and(|member| member.standing.owns());
-        let is_sole_owner = owns(self.swim().me().id()) && !self.live_others().any(owns);
+        let owners = match (owns(self.swim().me().id()), self.live_others().any(owns)) {
+            (_, true) => Owners::Others,
+            (true, false) => Owners::OnlyThisNode,
+            (false, false) => Owners::Nobody,
+        };
         let differing = self.agreement().and_then(|agreement| agreement.differing(FAULT_DURATION));
         let differing = differing
             .and_then(|(peer, why)| Some((self.swim().member(peer)?.record.name().into(), why)));
-        self.control_mut().check_health(now, is_sole_owner, differing);
+        self.control_mut().check_health(now, owners, differing);
     }
 }

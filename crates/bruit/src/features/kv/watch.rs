@@ -163,7 +163,7 @@ impl Watch {
     }
 
     /// Returns the cursor after the last event that [`next`](Watch::next) returned. A watch that is
-    /// opened there with [`Database::watch`](super::Database::watch) misses nothing.
+    /// opened there with [`watch_from`](super::Database::watch_from) misses nothing.
     ///
     /// During a snapshot this is `Cursor::default()`, which starts a new snapshot.
     pub fn cursor(&self) -> Cursor {

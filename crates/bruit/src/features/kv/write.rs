@@ -16,9 +16,9 @@ use tokio::sync::oneshot;
 
 /// A batch of changes that this node applies atomically. Other nodes receive the keys one by one.
 ///
-/// An option such as [`ttl`](Write::ttl) or [`only_if`](Write::only_if) applies to the change
-/// before it. In a write with a single change it may also come first. An option that cannot be
-/// applied fails the write with an [`InvalidWrite`].
+/// A condition such as [`only_if`](Write::only_if) applies to the change before it. In a write with
+/// a single change it may also come first. A condition that cannot be applied fails the write with
+/// an [`InvalidWrite`].
 ///
 /// ```
 /// use bruit::kv::{Expected, Write};
@@ -26,15 +26,15 @@ use tokio::sync::oneshot;
 ///
 /// let write = Write::new()
 ///     .put("config/colour", "blue").only_if(Expected::Nothing)
-///     .put("banner", "Back at noon").ttl(Duration::from_secs(3600))
+///     .put_with_ttl("banner", "Back at noon", Duration::from_secs(3600))
 ///     .delete("config/color");
 /// ```
 #[derive(Clone, Debug, Default)]
 #[must_use = "a write does nothing until it is passed to `Database::write`"]
 pub struct Write {
     changes: Vec<Change>,
-    /// Options that were given before the first change.
-    leading: Vec<Modifier>,
+    /// Conditions that were given before the first change.
+    leading: Vec<Condition>,
     ack: Option<Ack>,
 }
 
@@ -63,39 +63,37 @@ struct Change {
     key: String,
     /// `None` deletes the key.
     value: Option<Vec<u8>>,
+    ttl: Option<Duration>,
     /// Whether a delete is skipped if the key has no value.
     optional: bool,
-    modifiers: Vec<Modifier>,
+    conditions: Vec<Condition>,
 }
 
 #[derive(Clone, Debug)]
-enum Modifier {
-    Ttl(Duration),
+enum Condition {
     OnlyIf(Expected),
     IfMatch(Versions),
     IfNoneMatch(Versions),
 }
 
-impl Modifier {
+impl Condition {
     fn method(&self) -> &'static str {
         match self {
-            Modifier::Ttl(_) => "ttl",
-            Modifier::OnlyIf(_) => "only_if",
-            Modifier::IfMatch(_) => "if_match",
-            Modifier::IfNoneMatch(_) => "if_none_match",
+            Condition::OnlyIf(_) => "only_if",
+            Condition::IfMatch(_) => "if_match",
+            Condition::IfNoneMatch(_) => "if_none_match",
         }
     }
 
     /// Whether it permits changing a key with the `current` version.
     fn permits(&self, current: Option<Version>) -> bool {
         match self {
-            Modifier::Ttl(_) => true,
-            Modifier::OnlyIf(Expected::Nothing) => current.is_none(),
-            Modifier::OnlyIf(Expected::Version(version)) => current == Some(*version),
-            Modifier::IfMatch(versions) => {
+            Condition::OnlyIf(Expected::Nothing) => current.is_none(),
+            Condition::OnlyIf(Expected::Version(version)) => current == Some(*version),
+            Condition::IfMatch(versions) => {
                 current.is_some_and(|current| versions.contains(current))
             }
-            Modifier::IfNoneMatch(versions) => {
+            Condition::IfNoneMatch(versions) => {
                 !current.is_some_and(|current| versions.contains(current))
             }
         }
@@ -108,58 +106,63 @@ impl Write {
         Write::default()
     }
 
-    fn change(mut self, key: String, value: Option<Vec<u8>>, optional: bool) -> Write {
-        self.changes.push(Change { key, value, optional, modifiers: Vec::new() });
+    fn change(mut self, change: Change) -> Write {
+        self.changes.push(change);
         self
     }
 
-    fn modify(mut self, modifier: Modifier) -> Write {
+    fn require(mut self, condition: Condition) -> Write {
         self.changes
             .last_mut()
-            .map_or(&mut self.leading, |change| &mut change.modifiers)
-            .push(modifier);
+            .map_or(&mut self.leading, |change| &mut change.conditions)
+            .push(condition);
         self
     }
 
     /// Sets the value of a key.
     pub fn put(self, key: impl Into<String>, value: impl Into<Vec<u8>>) -> Write {
-        self.change(key.into(), Some(value.into()), false)
+        self.change(Change::new(key.into(), Some(value.into())))
+    }
+
+    /// Sets the value of a key, which expires after `ttl`.
+    #[doc(alias = "ttl", alias = "expire")]
+    pub fn put_with_ttl(
+        self,
+        key: impl Into<String>,
+        value: impl Into<Vec<u8>>,
+        ttl: Duration,
+    ) -> Write {
+        self.change(Change { ttl: Some(ttl), ..Change::new(key.into(), Some(value.into())) })
     }
 
     /// Deletes a key. The write fails with [`Refused::Unknown`] if the key has no value.
     pub fn delete(self, key: impl Into<String>) -> Write {
-        self.change(key.into(), None, false)
+        self.change(Change::new(key.into(), None))
     }
 
     /// Deletes a key if it has a value, and is skipped otherwise. A write in which every change is
     /// skipped returns `Version::default()` as its version and is stored on no node.
     pub fn delete_if_exists(self, key: impl Into<String>) -> Write {
-        self.change(key.into(), None, true)
-    }
-
-    /// Makes the value expire after `ttl`. A second call for the same value replaces the first.
-    #[doc(alias = "expire")]
-    pub fn ttl(self, ttl: Duration) -> Write {
-        self.modify(Modifier::Ttl(ttl))
+        self.change(Change { optional: true, ..Change::new(key.into(), None) })
     }
 
     /// Requires that the key has the expected version, or no value; otherwise the write fails with
     /// [`Refused::Changed`]. Conditions are checked on this node only: another node may write the
     /// key concurrently, so this cannot serve as a lock.
     pub fn only_if(self, expected: Expected) -> Write {
-        self.modify(Modifier::OnlyIf(expected))
+        self.require(Condition::OnlyIf(expected))
     }
 
     /// Like [`only_if`](Write::only_if), but requires that the key has a value with one of these
     /// versions.
     pub fn if_match(self, versions: Versions) -> Write {
-        self.modify(Modifier::IfMatch(versions))
+        self.require(Condition::IfMatch(versions))
     }
 
     /// Like [`only_if`](Write::only_if), but requires that the key has no value, or one with none
     /// of these versions.
     pub fn if_none_match(self, versions: Versions) -> Write {
-        self.modify(Modifier::IfNoneMatch(versions))
+        self.require(Condition::IfNoneMatch(versions))
     }
 
     /// Waits up to `within` until `nodes` nodes, including this one, have stored the entire write.
@@ -170,19 +173,16 @@ impl Write {
         self
     }
 
-    /// Validates the options, and attaches them to their changes.
+    /// Validates the conditions, and attaches them to their changes.
     pub(crate) fn validate(mut self) -> Result<ValidWrite, InvalidWrite> {
         match (&mut self.changes[..], self.leading.first()) {
-            ([only], _) => drop(only.modifiers.splice(..0, self.leading)),
-            ([_, _, ..], Some(modifier)) => {
-                return Err(InvalidWrite::AmbiguousOption(modifier.method()));
+            ([only], _) => drop(only.conditions.splice(..0, self.leading)),
+            ([_, _, ..], Some(condition)) => {
+                return Err(InvalidWrite::AmbiguousOption(condition.method()));
             }
             _ => {}
         }
         for change in &self.changes {
-            if change.value.is_none() && change.ttl().is_some() {
-                return Err(InvalidWrite::TtlOnDelete(change.key.clone()));
-            }
             let mut conditions = change.expected();
             if conditions.next().is_some_and(|first| conditions.any(|other| other != first)) {
                 return Err(InvalidWrite::ConflictingConditions(change.key.clone()));
@@ -192,23 +192,20 @@ impl Write {
     }
 }
 
-/// A write whose options are consistent.
+/// A write whose conditions are consistent.
 pub(crate) struct ValidWrite {
     changes: Vec<Change>,
     ack: Option<Ack>,
 }
 
 impl Change {
-    fn ttl(&self) -> Option<Duration> {
-        self.modifiers
-            .iter()
-            .rev()
-            .find_map(|modifier| if let Modifier::Ttl(ttl) = modifier { Some(*ttl) } else { None })
+    fn new(key: String, value: Option<Vec<u8>>) -> Change {
+        Change { key, value, ttl: None, optional: false, conditions: Vec::new() }
     }
 
     fn expected(&self) -> impl Iterator<Item = Expected> {
-        self.modifiers.iter().filter_map(|modifier| {
-            if let Modifier::OnlyIf(expected) = modifier { Some(*expected) } else { None }
+        self.conditions.iter().filter_map(|condition| {
+            if let Condition::OnlyIf(expected) = condition { Some(*expected) } else { None }
         })
     }
 
@@ -216,12 +213,12 @@ impl Change {
     /// version. Leaving the refusal to the replica keeps its order of errors, and covers a value
     /// that expires in the same turn.
     fn condition(&self, current: Option<Version>) -> Option<Expected> {
-        if !self.modifiers.iter().all(|modifier| modifier.permits(current)) {
+        if !self.conditions.iter().all(|condition| condition.permits(current)) {
             let current = current.unwrap_or_default();
             let other = Version { by: PeerId(!current.by.0), ..current };
             return Some(Expected::Version(other));
         }
-        let needs_value = !self.modifiers.iter().all(|modifier| modifier.permits(None));
+        let needs_value = !self.conditions.iter().all(|condition| condition.permits(None));
         if needs_value { current.map(Expected::Version) } else { None }
     }
 }
@@ -245,10 +242,10 @@ fn apply(
     let mut mutations = Vec::new();
     let mut optional = Vec::new();
     for change in changes {
-        let is_conditional = change.optional || !change.modifiers.is_empty();
+        let is_conditional = change.optional || !change.conditions.is_empty();
         let row = if is_conditional { kv.table().row(&change.key) } else { None };
         let current = row.map(Row::version);
-        let ttl = change.ttl();
+        let ttl = change.ttl;
         let only_if = change.condition(current);
         if change.optional && current.is_none() && only_if.is_none() {
             continue;

@@ -2,6 +2,7 @@
 
 use super::{EFFECT_TIMEOUT, RingHandle, RingSnapshot, RingStatus};
 use crate::types::error::{CallError, Stopped};
+use bruit_stacks::ring::control::Lifetime;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -14,8 +15,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 impl RingHandle<'_> {
     /// Hands this node's data over and then gives up its slots, while it stays a member of the
-    /// cluster. Returns whether the handover succeeded `within` that time; the slots are given up
-    /// in either case.
+    /// cluster. Unlike a [drain](RingHandle::drain), this ends with the process: after a restart,
+    /// the node has its [initial status](crate::Builder::ring_status) again.
     ///
     /// `transfer` must send everything that this node holds to its [planned
     /// owner](RingSnapshot::planned_route), keep its own copy, and return whether all of it was
@@ -26,7 +27,9 @@ impl RingHandle<'_> {
     /// Otherwise data can reach it after its own transfer. The example `cache` shows both sides.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
+    /// Returns [`CallError::SlotsNotHandedOver`] if the data is not handed over `within` that time.
+    /// The slots are given up all the same. Also fails if the node is not a member of the ring, or
+    /// has stopped.
     ///
     /// # Cancel safety
     /// The node gives up its slots five seconds after `within`.
@@ -34,7 +37,7 @@ impl RingHandle<'_> {
         &self,
         within: Duration,
         mut transfer: impl FnMut(Arc<RingSnapshot>) -> F,
-    ) -> Result<bool, CallError> {
+    ) -> Result<(), CallError> {
         self.announce_leave(within).await?;
         let attempts = async {
             loop {
@@ -55,8 +58,7 @@ impl RingHandle<'_> {
             }
         };
         let is_in_time = timeout(within, attempts).await.ok().transpose()?.is_some();
-        self.set_status(RingStatus::Left).await?;
-        Ok(is_in_time)
+        self.give_up_slots(is_in_time, within).await
     }
 
     /// Leaves the ring, but not the cluster: the node keeps running until you call
@@ -64,10 +66,12 @@ impl RingHandle<'_> {
     ///
     /// This is like [`hand_over`](RingHandle::hand_over), but runs `hand_over` only once. Its
     /// snapshot accounts for members that began to leave at the same time, but not for later
-    /// changes. Returns whether `hand_over` completed in time.
+    /// changes.
     ///
     /// # Errors
-    /// Returns [`CallError`] if the node is not a member of the ring, or has stopped.
+    /// Returns [`CallError::SlotsNotHandedOver`] if the data is not handed over `within` that time.
+    /// The slots are given up all the same. Also fails if the node is not a member of the ring, or
+    /// has stopped.
     ///
     /// # Cancel safety
     /// The node gives up its slots five seconds after `within`.
@@ -75,24 +79,26 @@ impl RingHandle<'_> {
         &self,
         within: Duration,
         hand_over: impl FnOnce(Arc<RingSnapshot>) -> F,
-    ) -> Result<bool, CallError> {
+    ) -> Result<(), CallError> {
         self.announce_leave(within).await?;
         let is_in_time = timeout(within, hand_over(self.snapshot()?)).await.is_ok();
-        self.set_status(RingStatus::Left).await?;
-        Ok(is_in_time)
+        self.give_up_slots(is_in_time, within).await
     }
 
     async fn announce_leave(&self, within: Duration) -> Result<(), CallError> {
         // The deadline only matters if the caller's future is dropped, so it lies after the
         // caller's timeouts.
-        let status =
-            self.command(RingStatus::Leaving, Some(within.saturating_add(EFFECT_TIMEOUT))).await?;
-        let me = self.node.handle().record().id();
-        self.wait_for(|snapshot| snapshot.get(me).is_some_and(|me| me.standing == status)).await?;
+        let drain = within.saturating_add(EFFECT_TIMEOUT);
+        self.change_status(RingStatus::Leaving, Some(drain), Lifetime::Process).await?;
         if self.snapshot()?.members().len() > 1 {
             sleep(SETTLE_TIME.min(within)).await;
         }
         Ok(())
+    }
+
+    async fn give_up_slots(&self, is_in_time: bool, timeout: Duration) -> Result<(), CallError> {
+        self.change_status(RingStatus::Left, None, Lifetime::Process).await?;
+        if is_in_time { Ok(()) } else { Err(CallError::SlotsNotHandedOver { timeout }) }
     }
 
     async fn plan_changes(&self, plan: &RingSnapshot) -> Result<(), CallError> {

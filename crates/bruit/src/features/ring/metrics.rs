@@ -17,6 +17,7 @@ pub(in crate::features) async fn write(page: &mut Exposition, node: &Node) -> Re
     };
     let unready = node.handle().call(|node, now| node.protocol().unready(now.mono)).await?;
     page.check("ring", !unready.contains(&Unready::Ring));
+    page.check("ring_owned", health != Health::Unowned);
     let by_status = [RingStatus::Joining, RingStatus::Ready, RingStatus::Leaving, RingStatus::Left]
         .map(|standing| {
             let members =

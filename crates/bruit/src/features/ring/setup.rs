@@ -40,7 +40,8 @@ impl Builder {
     ///
     /// With this option, the last [`set_status`](crate::ring::RingHandle::set_status) or
     /// [`drain`](crate::ring::RingHandle::drain) is stored in the data directory. It overrides
-    /// `status` after a restart, until the node is started with a different `status`.
+    /// `status` after a restart, until the node is started with a different `status`. A
+    /// [handover](crate::ring::RingHandle::hand_over) is not stored.
     pub fn ring_status(mut self, status: RingStatus) -> Builder {
         self.features.set(status);
         self

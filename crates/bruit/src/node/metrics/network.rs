@@ -7,7 +7,6 @@ use crate::types::error::Stopped;
 pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     let fault = node.network_fault().await?;
     page.check("reachable", fault.is_none());
-    page.readiness(!fault.is_some_and(|fault| fault.is_local));
     let t = node.traffic();
     let both = |transport: &str, dir: &str| format!("transport=\"{transport}\",dir=\"{dir}\"");
     let bytes = [

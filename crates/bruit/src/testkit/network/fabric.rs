@@ -56,6 +56,8 @@ pub(super) struct HostState {
     pub(super) suspended_at: Option<Instant>,
     /// The total length of the suspends that have ended.
     pub(super) suspended_time: Duration,
+    /// How far the host's wall clock is ahead, in milliseconds.
+    pub(super) clock_offset: i64,
     pub(super) directories: BTreeMap<PathBuf, Stored>,
 }
 

@@ -2,8 +2,10 @@
 
 use super::fabric::address_of;
 use super::machine::Machine;
+use crate::runtime::platform::Platform;
 use std::fmt;
 use std::net::IpAddr;
+use std::time::{Duration, SystemTime};
 use tokio::task::{JoinHandle, yield_now};
 use tokio::time::Instant;
 
@@ -51,6 +53,24 @@ impl Host {
     /// `_`, leads to port 7946.
     pub fn add_alias(&self, name: &str) {
         self.machine.with_state(|host| host.aliases.push(name.into()));
+    }
+
+    /// Returns the host's time of day, which its nodes return from
+    /// [`Node::wall_clock`](crate::Node::wall_clock). All hosts start at the beginning of 2026.
+    pub fn wall_clock(&self) -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_millis(self.machine.wall_clock().0)
+    }
+
+    /// Sets the host's time of day, from which its clock runs on, also after a crash. For a skew,
+    /// add to or subtract from [`wall_clock`](Host::wall_clock). Timers are not affected.
+    ///
+    /// # Panics
+    /// Panics if `time` is before 1970.
+    #[track_caller]
+    pub fn set_wall_clock(&self, time: SystemTime) {
+        let time = time.duration_since(SystemTime::UNIX_EPOCH).expect("the time is after 1970");
+        let step = time.as_millis() as i64 - self.machine.wall_clock().0 as i64;
+        self.machine.with_state(|host| host.clock_offset += step);
     }
 
     /// Runs a future on this host, such as the start of your program, and returns its output. The

@@ -155,7 +155,8 @@ impl Platform for Machine {
     }
 
     fn wall_clock(&self) -> Wall {
-        wall_clock(&self.fabric)
+        let offset = self.with_state(|host| host.clock_offset);
+        Wall(wall_clock(&self.fabric).0.saturating_add_signed(offset))
     }
 
     fn suspended_time(&self) -> Duration {

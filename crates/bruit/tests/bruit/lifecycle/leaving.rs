@@ -16,7 +16,7 @@ async fn cut_off_writer() -> (Node, Node) {
     let a = named("a").kv(Config::default()).start().await.unwrap();
     let b =
         named("b").kv(Config::default()).seeds([a.local_addr().to_string()]).start().await.unwrap();
-    assert!(b.kv().ready(TIMEOUT).await.unwrap());
+    b.kv().ready(TIMEOUT).await.unwrap();
     b.faults().partition(Partition::Everyone).await.unwrap();
     b.kv().put("k", "v").await.unwrap();
     (a, b)
@@ -53,7 +53,7 @@ fn cancelled_leave_runs_to_its_end() {
 fn simulated_cut_off_writer(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(3).seed(seed).kv(Config::default());
     for i in 0..3 {
-        assert!(cluster.node(i).kv().ready(TIMEOUT).unwrap());
+        cluster.node(i).kv().ready(TIMEOUT).unwrap();
     }
     cluster.partition(&[2]);
     cluster.node(2).kv().put("k", "v").unwrap();

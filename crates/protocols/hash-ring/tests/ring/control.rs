@@ -23,7 +23,7 @@ fn a_command_takes_effect_only_after_it_is_stored() {
     let mut net =
         Harness::new(1, 1, Links::default(), |_| Control::new(Some(Ready), &Restored::default()));
     net.turn(1, |control, cx| {
-        control.command(cx, Left, None);
+        control.command(cx, Left, None, bruit_ring::control::Lifetime::Stored);
         assert_eq!(control.next_status(), None);
     });
     net.run(Duration::from_secs(2));

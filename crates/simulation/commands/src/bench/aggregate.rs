@@ -123,8 +123,8 @@ async fn on_sockets(options: &AggregateOptions) -> Result<Sockets> {
         });
         sleep(PAUSE_BETWEEN_SAMPLES).await;
         let start = Instant::now();
-        node.event_wait(Filter::all(), "bench", [], Coverage::All, TIMEOUT).await?;
-        events.push(start.elapsed().as_secs_f64() * 1e3);
+        let report = node.event_wait(Filter::all(), "bench", [], Coverage::All, TIMEOUT).await?;
+        events.push(if report.met { start.elapsed().as_secs_f64() * 1e3 } else { f64::INFINITY });
     }
     Ok(Sockets { asked_ms: Spread::of(queries), event_wait_all_ms: Spread::of(events) })
 }

@@ -89,10 +89,7 @@ async fn measure(entries: u64, dir: &Path) -> Result<Figures> {
     let b = start("b", dir, Some(&a)).await?;
     let c = start("c", dir, Some(&a)).await?;
     for node in [&a, &b, &c] {
-        ensure!(
-            node.kv().ready(BASE_TIMEOUT).await?,
-            "a node's key-value store did not become ready"
-        );
+        node.kv().ready(BASE_TIMEOUT).await?;
     }
     let (mut seen, acknowledged, synced) = time_single_writes(&a, &b, dir).await?;
     let before = resident().ok();
@@ -125,7 +122,7 @@ async fn time_single_writes(
     let mut seen = Vec::new();
     let mut acknowledged = Vec::new();
     let mut synced = Vec::new();
-    let mut watch = b.kv().watch("timed/", None).await?;
+    let mut watch = b.kv().watch_from("timed/", b.kv().cursor().await?)?;
     let mut file = File::create(dir.join("sync"))?;
     let bar = progress(TIMED_WRITES.into(), "writes");
     for i in 0..TIMED_WRITES {

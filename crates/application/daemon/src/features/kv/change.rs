@@ -21,7 +21,14 @@ pub fn write(changes: &[Change]) -> Result<Write, String> {
             Some(_) if change.if_exists => {
                 return Err(with_key("`if_exists` applies only to a delete: remove it".into()));
             }
-            Some(value) => write.put(&change.key, value),
+            Some(value) => match &change.ttl {
+                Some(ttl) => {
+                    let ttl = parse_duration(std::slice::from_ref(ttl))
+                        .map_err(|why| with_key(format!("ttl: {why}")))?;
+                    write.put_with_ttl(&change.key, value, ttl)
+                }
+                None => write.put(&change.key, value),
+            },
             None if change.ttl.is_some() => {
                 return Err(with_key(
                     "`ttl` applies only to a value, not to a delete: remove it".into(),
@@ -30,12 +37,6 @@ pub fn write(changes: &[Change]) -> Result<Write, String> {
             None if change.if_exists => write.delete_if_exists(&change.key),
             None => write.delete(&change.key),
         };
-        if let Some(ttl) = &change.ttl {
-            write = write.ttl(
-                parse_duration(std::slice::from_ref(ttl))
-                    .map_err(|why| with_key(format!("ttl: {why}")))?,
-            );
-        }
         if let Some(version) = &change.only_if {
             write = write.only_if(expected(version).map_err(|why| with_key(format!("if: {why}")))?);
         }

@@ -70,6 +70,12 @@ impl Feature for RingFeature {
         agent: &Agent,
         freshness: Freshness,
     ) -> Outcome<Stopped> {
+        if let Ok(ring) = agent.node.ring().health() {
+            let problem = "no running member of the ring owns any slot, so no key is served; start \
+                           one, or run `bruit ring ready` on one";
+            let is_unowned = ring == bruit::ring::Health::Unowned;
+            health.report(HealthCheck::RingOwned, is_unowned.then(|| problem.into()));
+        }
         if let Some(forwarder) = &agent.state.forwarder {
             health.require(HealthCheck::Upstream, forwarder.upstream.problem(freshness).await);
         }

@@ -163,7 +163,7 @@ fn check_dependencies(settings: &Settings, values: &Values) -> Option<Fault> {
         ),
         (Some(_), Some(_), None) => (
             "forwarding requires the ring, but this agent is not a ring member",
-            "set `ring = \"ready\"`",
+            "set `ring = \"ready\"`, with which it also takes over a share of the slots",
             "forward",
         ),
         (Some(forward), Some(upstream), _) if is_loop(forward, upstream) => (

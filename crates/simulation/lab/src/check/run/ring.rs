@@ -7,6 +7,7 @@ use crate::cluster::id;
 use bruit_proto::PeerId;
 use bruit_ring::SLOTS;
 use bruit_ring::agreement::OnCrash;
+use bruit_ring::control::Lifetime;
 use bruit_stacks::parts::RingPart;
 use bruit_stacks::ring_membership::{Config, Hop, RingMember, RingSnapshot, RingStatus, Route};
 use std::collections::BTreeMap;
@@ -101,7 +102,9 @@ impl Run<'_> {
         };
         rings.last_command.insert(node, self.world.now());
         // A node that is leaving the cluster refuses the command.
-        _ = self.world.command(node, |stack, cx| stack.command_ring(cx, next, None));
+        _ = self
+            .world
+            .command(node, |stack, cx| stack.command_ring(cx, next, None, Lifetime::Stored));
     }
 
     /// Returns the ring snapshot of a running node, and checks that equal owners always produce the

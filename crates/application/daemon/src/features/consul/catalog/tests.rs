@@ -98,7 +98,7 @@ async fn read_all(node: &Node) -> Views {
         views.set("service", describe(resolved.instances()));
     }
     views.set("ring", node.ring().snapshot().unwrap());
-    if let Ok(entries) = node.kv().list("", None, 100).await {
+    if let Ok(bruit::kv::Listing { entries, .. }) = node.kv().list("", None, 100).await {
         views.set("kv", BTreeMap::from_iter(entries.into_iter().map(|it| (it.key, it.value))));
     }
     views
@@ -188,7 +188,7 @@ fn library_clients<'a>(node: &'a Node, views: &'a Views) -> [LocalBoxFuture<'a, 
         }
     };
     let kv = async move {
-        let mut watch = node.kv().watch("", Some(Default::default())).await.unwrap();
+        let mut watch = node.kv().watch("").unwrap();
         let mut entries = BTreeMap::new();
         while let Some(event) = watch.next().await {
             match event {

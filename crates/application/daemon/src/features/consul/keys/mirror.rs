@@ -224,7 +224,7 @@ mod tests {
 
     async fn node() -> Node {
         let node = Node::bind("127.0.0.1:0").kv(Config::default()).start().await.unwrap();
-        assert!(node.kv().ready(Duration::from_secs(600)).await.unwrap());
+        node.kv().ready(Duration::from_secs(600)).await.unwrap();
         node
     }
 

@@ -61,7 +61,7 @@ impl Keys {
         loop {
             // From the default cursor, a watch has an event as soon as the replica is readable.
             let cursor = self.current(node).await.map_or(Cursor::default(), |done| done.cursor());
-            let Ok(watch) = node.kv().watch("", Some(cursor)).await else { return };
+            let Ok(watch) = node.kv().watch_from("", cursor) else { return };
             if watch.truncate(0).next().await.is_none() {
                 return;
             }

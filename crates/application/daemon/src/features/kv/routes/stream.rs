@@ -124,7 +124,11 @@ pub(super) async fn watch(
 }
 
 async fn open(agent: &Agent, prefix: &str, from: Option<Cursor>) -> Result<Watch, Problem> {
-    Ok(agent.node.kv().watch(prefix, from).await?.truncate(SMALL_VALUE + 1))
+    let from = match from {
+        Some(cursor) => cursor,
+        None => agent.node.kv().cursor().await?,
+    };
+    Ok(agent.node.kv().watch_from(prefix, from)?.truncate(SMALL_VALUE + 1))
 }
 
 impl Reader {
@@ -308,8 +312,8 @@ mod tests {
     async fn a_superseded_put_gives_way_to_the_next_change() {
         let config = bruit::kv::Config::default();
         let node = bruit::Node::bind("127.0.0.1:0").kv(config).start().await.unwrap();
-        assert!(node.kv().ready(Duration::from_secs(60)).await.unwrap());
-        let mut watch = node.kv().watch("", None).await.unwrap();
+        node.kv().ready(Duration::from_secs(60)).await.unwrap();
+        let mut watch = node.kv().watch_from("", node.kv().cursor().await.unwrap()).unwrap();
         node.kv().put("a", "first").await.unwrap();
         let Some(WatchEvent::Put(entry)) = watch.next().await else { panic!("expected a put") };
         let read = async |cursor| {

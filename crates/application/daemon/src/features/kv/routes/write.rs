@@ -88,11 +88,12 @@ pub(super) async fn put(
     if value.len() > MAX_VALUE {
         return Err(CallError::from(Refused::TooLarge(value.len())).into());
     }
-    let mut write = Conditions::of_write(&headers)?.attach(Write::new().put(&key, value.to_vec()));
+    let conditions = Conditions::of_write(&headers)?;
+    let write = conditions.attach(match duration("ttl", ttl)? {
+        Some(ttl) => Write::new().put_with_ttl(&key, value.to_vec(), ttl),
+        None => Write::new().put(&key, value.to_vec()),
+    });
     drop(body);
-    if let Some(ttl) = duration("ttl", ttl)? {
-        write = write.ttl(ttl);
-    }
     let ack = ack_of(query.ack, duration("wait", query.wait)?)?;
     match submit(&agent, write, ack).await {
         Ok(written) => Ok(respond(written, Some(key), None)),
