@@ -18,6 +18,7 @@ use tokio::time::timeout;
 struct Pair {
     a: Node,
     b: Node,
+    forward: Forward,
     upstream: String,
     key: String,
 }
@@ -43,7 +44,10 @@ impl Pair {
             .unwrap();
         let (listener, upstream) = listen().await;
         tokio::spawn(axum::serve(listener, Router::new().fallback(async || "a")).into_future());
-        Pair { a, b, upstream: upstream.to_string(), key }
+        // After a stall, a node is slower to declare a member dead, and the default timeout could
+        // expire first.
+        let forward = Forward::new(&a).unwrap().timeout(2 * TIMEOUT);
+        Pair { a, b, forward, upstream: upstream.to_string(), key }
     }
 
     /// Sends a request through `a`, in a task of its own.
@@ -53,9 +57,7 @@ impl Pair {
             .header("ring-key", &self.key)
             .body(Body::empty())
             .unwrap();
-        // After a stall, a node is slower to declare a member dead, and the default timeout could
-        // expire first.
-        let forward = Forward::new(&self.a).unwrap().timeout(2 * TIMEOUT);
+        let forward = self.forward.clone();
         let upstream = self.upstream.clone();
         tokio::spawn(async move {
             let body = to_bytes(forward.proxy(&upstream, request).await?.into_body(), 99).await;
@@ -145,6 +147,29 @@ async fn a_request_that_reaches_another_node_or_cluster_is_not_served() {
         let outcome = pair.ask("GET").await.unwrap();
         assert!(matches!(outcome, Err(ForwardError::Misdirected(..))), "{outcome:?}");
     }
+}
+
+#[tokio::test]
+async fn a_get_is_repeated_at_its_owner_only_if_a_reused_connection_broke() {
+    let (listener, at) = listen().await;
+    let pair = Pair::start(at).await;
+    let get = pair.ask("GET");
+    drop(accept_request(&listener).await);
+    assert_eq!(timeout(TIMEOUT, get).await.unwrap().unwrap().unwrap(), "a");
+
+    let answer = async || {
+        let mut stream = accept_request(&listener).await;
+        stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\nb").await.unwrap();
+        stream
+    };
+    let (get, mut kept) = (pair.ask("GET"), answer().await);
+    assert_eq!(get.await.unwrap().unwrap(), "b");
+    let get = pair.ask("GET");
+    // After a stall, the kept connection has expired, and is closed instead of being reused.
+    _ = kept.read_u8().await;
+    drop(kept);
+    answer().await;
+    assert_eq!(get.await.unwrap().unwrap(), "b");
 }
 
 #[tokio::test]

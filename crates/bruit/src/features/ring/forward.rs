@@ -22,6 +22,7 @@ mod exchange;
 mod layer;
 mod message;
 mod pool;
+mod resolver;
 mod stream;
 mod upload;
 

@@ -46,8 +46,12 @@ pub enum ForwardError {
     /// The request has passed through too many forwarders.
     #[error("the request is in a loop; check that `upstream` names a program and not a forwarder")]
     Loop,
-    /// This node lacks a file descriptor or a local port for the connection.
-    #[error("cannot open a connection: {0}; raise the limit on open files, or retry later")]
+    /// This node could not open the connection, usually for lack of a file descriptor or a local
+    /// port.
+    #[error(
+        "cannot open a connection: {0}; retry later, or check this host's limit on open files, its \
+         range of local ports and its firewall"
+    )]
     Exhausted(String),
     /// This node has left the cluster or stopped, and knows no other owner.
     #[error("this node has stopped and owns no keys; send the request to another member")]

@@ -22,12 +22,6 @@ use std::{fmt, io};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::sleep;
 
-/// Idle connections that are kept to each member. They count against that member's connection
-/// limit.
-const MAX_IDLE_TO_MEMBER: usize = 64;
-/// Idle connections that are kept to the upstream. There are never more than there were concurrent
-/// requests.
-const MAX_IDLE_TO_UPSTREAM: usize = 1024;
 /// How long an idle connection to a member is reused. An agent keeps it for at least ten seconds.
 const MEMBER_KEEPALIVE: Duration = Duration::from_secs(5);
 
@@ -59,7 +53,10 @@ enum Failure {
     /// The server has not received the request.
     Unsent(String),
     /// The connection failed, and the server may have received the request.
-    Broken(hyper::Error),
+    Broken {
+        error: hyper::Error,
+        is_reused: bool,
+    },
     /// The member was declared dead, and may have received the request.
     Dead,
     Final(ForwardError),
@@ -109,13 +106,13 @@ impl Forward {
                 Err(Failure::Unsent(reason)) => reason,
                 // The server may have closed an idle connection just then, which is no reason to
                 // move the request.
-                Err(Failure::Broken(_)) if is_repeatable && may_reuse => {
+                Err(Failure::Broken { is_reused: true, .. }) if is_repeatable => {
                     may_reuse = false;
                     continue;
                 }
-                Err(Failure::Broken(error)) if is_repeatable => root_cause(&error),
+                Err(Failure::Broken { error, .. }) if is_repeatable => root_cause(&error),
                 Err(Failure::Dead) if is_repeatable => DEAD.into(),
-                Err(Failure::Broken(error)) => {
+                Err(Failure::Broken { error, .. }) => {
                     return Err(ForwardError::Broken(to.to_string(), error));
                 }
                 Err(Failure::Dead) => {
@@ -170,8 +167,8 @@ impl Forward {
 
     fn pool(&self, to: &Destination<'_>) -> &Arc<Pool> {
         let pools = self.pools.get_or_init(|| Pools {
-            members: Pool::new(self.timeout, MEMBER_KEEPALIVE, MAX_IDLE_TO_MEMBER),
-            upstream: Pool::new(self.timeout, self.upstream_keepalive, MAX_IDLE_TO_UPSTREAM),
+            members: Pool::new(self.timeout, MEMBER_KEEPALIVE),
+            upstream: Pool::new(self.timeout, self.upstream_keepalive),
         });
         if to.member.is_some() { &pools.members } else { &pools.upstream }
     }
@@ -209,7 +206,7 @@ impl Forward {
                         let error = ForwardError::Invalid("its body is malformed or incomplete");
                         return Err(Failure::Final(error));
                     }
-                    None => return Err(Failure::Broken(error.into_error())),
+                    None => return Err(Failure::Broken { error: error.into_error(), is_reused }),
                 };
                 is_sent = false;
             }
@@ -228,14 +225,14 @@ impl Forward {
         }
     }
 
-    /// Neither a slow connect nor a local shortage is evidence against the owner, so they do not
-    /// move the request.
+    /// Only a refusal or an unreachable host moves the request. A silent host does so once its
+    /// member is declared dead, and any other error is no evidence against the owner.
     fn connect_failure(&self, to: &Destination<'_>, error: &BoxError) -> Failure {
         match causes(&**error).find_map(|cause| cause.downcast_ref::<io::Error>()) {
             Some(cause) if cause.kind() == io::ErrorKind::TimedOut => {
                 Failure::Final(ForwardError::Late(to.to_string(), self.timeout))
             }
-            Some(cause) if is_local_shortage(cause) => {
+            Some(cause) if !is_refused_or_unreachable(cause) => {
                 Failure::Final(ForwardError::Exhausted(cause.to_string()))
             }
             _ => Failure::Unsent(root_cause(&**error)),
@@ -302,12 +299,17 @@ impl Forward {
 
 const DEAD: &str = "it was declared dead";
 
-fn is_local_shortage(error: &io::Error) -> bool {
+/// A listener that closes resets the connections in its backlog, which is a refusal too.
+fn is_refused_or_unreachable(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionRefused, ConnectionReset, HostUnreachable, NetworkUnreachable};
     #[cfg(unix)]
-    if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOBUFS)) {
+    if error.raw_os_error() == Some(libc::EHOSTDOWN) {
         return true;
     }
-    error.kind() == io::ErrorKind::OutOfMemory
+    matches!(
+        error.kind(),
+        ConnectionRefused | ConnectionReset | HostUnreachable | NetworkUnreachable
+    )
 }
 
 /// Builds the `hyper::Error` that [`ForwardError::Broken`] carries for a dead member. hyper has no
@@ -343,5 +345,28 @@ mod tests {
             error.to_string(),
             "b received the request and did not respond: it was declared dead"
         );
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    #[ignore = "needs root"]
+    async fn only_a_refusal_or_an_unreachable_host_moves_a_request() {
+        let two_ports = "echo 61000 61001 >/proc/sys/net/ipv4/ip_local_port_range";
+        crate::runtime::test_namespace::isolated(two_ports, async {
+            let node = crate::Node::bind("127.0.0.1:7946").ring(Default::default());
+            let node = node.start().await.unwrap();
+            let forward = Forward::new(&node).unwrap();
+            let error = async |to| forward.send(to, Request::default()).await.unwrap_err();
+            for to in ["127.0.0.1:80", "localhost:80", "10.0.0.1:80", "stopped.invalid:80"] {
+                let error = error(to).await;
+                assert!(matches!(error, ForwardError::Unreachable(_)), "{to}: {error}");
+            }
+            let _healthy = std::net::TcpListener::bind("127.0.0.1:80").unwrap();
+            let connect = || std::net::TcpStream::connect("127.0.0.1:80").ok();
+            let _all_ports: Vec<_> = std::iter::from_fn(connect).collect();
+            let error = error("127.0.0.1:80").await;
+            assert!(matches!(error, ForwardError::Exhausted(_)), "{error}");
+        })
+        .await;
     }
 }

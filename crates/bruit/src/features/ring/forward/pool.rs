@@ -1,6 +1,7 @@
 //! HTTP/1.1 connections that are reused. The pool of hyper-util would parse a URI and spawn a task
 //! for each request, and does not tell whether a request that failed has been sent.
 
+use super::resolver::Resolver;
 use axum_core::BoxError;
 use axum_core::body::Body;
 use hyper::Uri;
@@ -13,6 +14,9 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 use tower_service::Service;
 
+/// The maximum number of idle connections to all addresses together. It holds a burst of an agent's
+/// default `forward_connections`, each of which would otherwise block a local port for a minute.
+const MAX_IDLE: usize = 2048;
 /// TCP keepalive finds the connections to a host that restarted before it was declared dead.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 /// Linux takes `TCP_USER_TIMEOUT` in 31 bits of milliseconds.
@@ -21,10 +25,10 @@ const MAX_USER_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 #[derive(Debug)]
 pub(super) struct Pool {
-    connector: HttpConnector,
+    connector: HttpConnector<Resolver>,
     /// How long an idle connection is reused.
     keepalive: Duration,
-    /// The maximum number of idle connections to one address.
+    /// [`MAX_IDLE`], except in tests.
     max_idle: usize,
     /// The idle connections by address, oldest first. [`sweep`] runs unless it is empty.
     idle: Mutex<BTreeMap<Arc<str>, Vec<Idle>>>,
@@ -44,8 +48,8 @@ pub(super) struct Connection {
 }
 
 impl Pool {
-    pub(super) fn new(timeout: Duration, keepalive: Duration, max_idle: usize) -> Arc<Pool> {
-        let mut connector = HttpConnector::new();
+    pub(super) fn new(timeout: Duration, keepalive: Duration) -> Arc<Pool> {
+        let mut connector = HttpConnector::new_with_resolver(Resolver);
         connector.set_nodelay(true);
         connector.set_keepalive(Some(TCP_KEEPALIVE));
         connector.set_connect_timeout(Some(timeout));
@@ -53,7 +57,7 @@ impl Pool {
         #[cfg(target_os = "linux")]
         connector
             .set_tcp_user_timeout(Some((2 * timeout).clamp(8 * TCP_KEEPALIVE, MAX_USER_TIMEOUT)));
-        Arc::new(Pool { connector, keepalive, max_idle, idle: Mutex::default() })
+        Arc::new(Pool { connector, keepalive, max_idle: MAX_IDLE, idle: Mutex::default() })
     }
 
     fn idle(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, Vec<Idle>>> {
@@ -92,11 +96,13 @@ impl Connection {
             let Ok(runtime) = Handle::try_current() else { return };
             runtime.spawn(sweep(Arc::downgrade(&pool), pool.keepalive));
         }
-        let idle = all.entry(address).or_default();
-        if idle.len() == pool.max_idle {
-            idle.remove(0);
+        if all.values().map(Vec::len).sum::<usize>() >= pool.max_idle
+            && let Some(longest) = all.values_mut().max_by_key(|idle| idle.len())
+        {
+            longest.remove(0);
         }
-        idle.push(Idle { sender, expires: Instant::now() + pool.keepalive });
+        let expires = Instant::now() + pool.keepalive;
+        all.entry(address).or_default().push(Idle { sender, expires });
     }
 }
 
@@ -121,21 +127,46 @@ async fn sweep(pool: Weak<Pool>, interval: Duration) {
 mod tests {
     use super::*;
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpStream};
 
-    #[tokio::test]
-    async fn an_idle_connection_is_reused_until_it_is_closed_or_expires() {
-        const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    /// Adds `count` idle connections to a new address. Returns it and the server's ends.
+    async fn fill(pool: &Arc<Pool>, count: usize) -> (String, Vec<TcpStream>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let pool = Pool::new(HOUR, HOUR, 2);
         let mut servers = Vec::new();
-        for _ in 0..3 {
+        for _ in 0..count {
             let mut connection = pool.connect(&address).await.unwrap();
             connection.sender.ready().await.unwrap();
             connection.release();
             servers.push(listener.accept().await.unwrap().0);
         }
+        (address, servers)
+    }
+
+    fn pool_of(max_idle: usize) -> Arc<Pool> {
+        Arc::new(Pool { max_idle, ..Arc::into_inner(Pool::new(HOUR, HOUR)).unwrap() })
+    }
+
+    #[tokio::test]
+    async fn the_connections_of_a_burst_are_kept() {
+        let pool = Pool::new(HOUR, HOUR);
+        let (address, servers) = fill(&pool, 80).await;
+        assert_eq!(std::iter::from_fn(|| pool.reuse(&address)).count(), servers.len());
+    }
+
+    #[tokio::test]
+    async fn all_addresses_share_the_limit() {
+        let pool = pool_of(3);
+        let filled = [fill(&pool, 3).await, fill(&pool, 1).await];
+        assert_eq!(filled.each_ref().map(|(address, _)| pool.idle()[&**address].len()), [2, 1]);
+    }
+
+    #[tokio::test]
+    async fn an_idle_connection_is_reused_until_it_is_closed_or_expires() {
+        let pool = pool_of(2);
+        let (address, mut servers) = fill(&pool, 3).await;
         assert_eq!(servers[0].read(&mut [0]).await.unwrap(), 0, "the oldest makes room");
 
         servers.pop();
