@@ -197,10 +197,13 @@ fn connection_accepted_before_shutdown_is_served_by_slow_upstream() {
 }
 
 /// Restarts each agent in turn under load. A client whose connection is refused tries the next
-/// agent.
+/// agent. Members repeat only the requests that are idempotent and have no body.
 #[test]
 fn no_request_is_lost_while_agents_are_restarted() {
     const CLIENTS: u32 = 4;
+    let large = vec![7; 100_000];
+    let kinds: [(&str, &[u8]); 5] =
+        [("GET", b""), ("POST", b""), ("POST", b"small"), ("PATCH", b"small"), ("PUT", &large)];
     let machine = Machine::new();
     let mut all = start_three_sidecars(&machine);
     let entry_points: Vec<String> = all.iter().map(|one| one.forward.clone()).collect();
@@ -212,12 +215,13 @@ fn no_request_is_lost_while_agents_are_restarted() {
                 break;
             }
             let key = format!("restart-{i}");
+            let (method, body) = kinds[i as usize % kinds.len()];
             let tries = (0..entry_points.len()).map(|offset| {
                 request(
                     &entry_points[(i as usize + offset) % entry_points.len()],
-                    "GET",
+                    method,
                     Some(&key),
-                    b"",
+                    body,
                 )
             });
             let refused =
@@ -232,7 +236,7 @@ fn no_request_is_lost_while_agents_are_restarted() {
                 };
             match tries.into_iter().find(|response| !refused(response)) {
                 Some(Ok((200, _))) => {}
-                other => lost.push(format!("{key}: {other:?}")),
+                other => lost.push(format!("{method} {key}: {other:?}")),
             }
             completed.fetch_add(1, Ordering::Relaxed);
         }

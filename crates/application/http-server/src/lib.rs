@@ -12,6 +12,7 @@ mod connection_limit;
 mod descriptors;
 mod extract;
 mod files;
+mod linger;
 mod overload;
 mod policy;
 mod problem;

@@ -1,69 +1,47 @@
 //! An HTTP/1.1 server for Unix and TCP sockets. A slow, idle or oversized client costs no more than
 //! one connection permit.
 
+mod connection;
+
 use super::caller::Caller;
-use super::connection_limit::{ConnectionLimit, Permit, RequestGuard};
+use super::connection_limit::ConnectionLimit;
 use super::descriptors::connections;
+use super::linger::QUIET_PERIOD;
 use super::overload::Refusals;
 use super::router::guarded;
 use super::tcp::{SEND_BUFFER_SIZE, tune};
-use super::throttle::{Place, Throttle};
-use super::tls::{Accepted, Certificate, plaintext_refusal};
+use super::throttle::Throttle;
+use super::tls::Certificate;
 use crate::Budget;
 use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use bruit_api::access::Scope;
-use futures_util::future::{BoxFuture, FutureExt};
-use hyper::body::{Bytes, Frame, Incoming, SizeHint};
-use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use connection::{handle_connection, handle_tls};
+use futures_util::future::BoxFuture;
 use hyper_util::service::TowerToHyperService;
 use socket2::SockRef;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, UnixListener};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
-use tokio_io_timeout::TimeoutStream;
-use tracing::{debug, warn};
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
-/// The requests that do not queue behind others.
-const PROBES: [&str; 2] = ["/livez", "/readyz"];
-/// A connection is closed if the headers of its next request do not arrive within this time.
-///
-/// A request that crosses the close is lost, so the client must give up first: Go's does after
-/// 90 s. This is also no common period of heartbeats. The [`ConnectionLimit`] evicts a connection
-/// earlier if its place is needed.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(125);
-/// A connection is closed if its TLS handshake takes longer than this.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection is closed if the client reads nothing for this long.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The size of hyper's read and write buffers for one connection, in bytes.
-const BUFFER_SIZE: usize = 16 << 10;
 /// The delay after a failed `accept`, which usually means that the process is out of file
 /// descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The shutdown grace period, in which accepted connections may still send a request and responses
 /// in flight may complete.
 pub const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// The size of the listen backlog. At shutdown, the server accepts at most this many more
-/// connections, even if others arrive.
+/// The size of the listen backlog. Draining it at shutdown ends after this many connections, even
+/// if others arrive.
 const BACKLOG: usize = 1024;
-
-/// The equivalent of [`BUFFER_SIZE`] for a proxy, whose socket buffers are left to the kernel's
-/// autotuning.
-const PROXY_BUFFER_SIZE: usize = 64 << 10;
 
 /// What a server is used for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -243,24 +221,26 @@ async fn serve(
     let refusals = Refusals::new();
     let throttle = Throttle::new();
     // Each connection holds a receiver.
-    let shutdown = watch::Sender::new(());
-    let mut draining = false;
+    let shutdown = watch::Sender::new(false);
+    let mut stopped: Option<Instant> = None;
     let mut backlog = 0..BACKLOG;
     loop {
-        let accepted = if draining {
-            // Drain the listen backlog: these connections are already established, and closing the
-            // listener would reset them.
-            if backlog.next().is_none() {
-                break;
-            }
-            let Ok(accepted) = timeout(Duration::ZERO, listener.accept(purpose)).await else {
+        let accepted = if let Some(stopped) = stopped {
+            // Closing the listener resets the connections in its backlog, so that is drained first.
+            // Members keep connecting to a proxy until the news of its leave has reached them.
+            let patience = if purpose != Purpose::Api && stopped.elapsed() < SHUTDOWN_GRACE_PERIOD {
+                QUIET_PERIOD
+            } else if backlog.next().is_some() {
+                Duration::ZERO
+            } else {
                 break;
             };
+            let Ok(accepted) = timeout(patience, listener.accept(purpose)).await else { break };
             accepted
         } else {
             tokio::select! {
                 _ = &mut stop_signal => {
-                    draining = true;
+                    stopped = Some(Instant::now());
                     continue;
                 }
                 accepted = listener.accept(purpose) => accepted,
@@ -268,7 +248,7 @@ async fn serve(
         };
         let (stream, caller) = match accepted {
             Ok(accepted) => accepted,
-            Err(_) if draining => break,
+            Err(_) if stopped.is_some() => break,
             Err(error) => {
                 warn!(target: "bruit::agent::server", %error, "cannot accept a connection");
                 sleep(ACCEPT_RETRY_DELAY).await;
@@ -282,11 +262,17 @@ async fn serve(
                 limit.try_acquire().await
             }
         };
+        let give_up = async {
+            if stopped.is_none() {
+                _ = (&mut stop_signal).await;
+                stopped = Some(Instant::now());
+            }
+            sleep(SHUTDOWN_GRACE_PERIOD).await;
+        };
         let permit = tokio::select! {
             biased;
             permit = acquire => permit,
-            () = sleep(SHUTDOWN_GRACE_PERIOD), if draining => break,
-            _ = &mut stop_signal, if !draining => break,
+            () = give_up => break,
         };
         let app = app.clone();
         let shutdown = shutdown.subscribe();
@@ -301,171 +287,16 @@ async fn serve(
         }
     }
     drop(listener);
-    shutdown.send_replace(());
+    shutdown.send_replace(true);
     let _ = timeout(grace_period, shutdown.closed()).await;
-}
-
-/// Performs the handshake and serves the connection. It is idle until its first request, so a
-/// stalled one can be evicted.
-async fn handle_tls(
-    certificate: Certificate,
-    stream: Box<dyn Io>,
-    mut caller: Caller,
-    permit: Arc<Permit>,
-    place: Arc<Place>,
-    app: App,
-    shutdown: watch::Receiver<()>,
-) {
-    let accepted = tokio::select! {
-        accepted = timeout(HANDSHAKE_TIMEOUT, certificate.accept(stream, BUFFER_SIZE)) => accepted,
-        () = permit.evicted() => return,
-    };
-    let (stream, app) = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-        Ok(Accepted::Tls(stream)) => {
-            if let Caller::Network { tls, .. } = &mut caller {
-                *tls = true;
-            }
-            (stream, app)
-        }
-        Ok(Accepted::Plaintext(stream)) => {
-            (stream, App { handler: plaintext_refusal().into(), ..app })
-        }
-        Err(error) => {
-            return debug!(
-                target: "bruit::agent::server",
-                %error,
-                by = %caller,
-                "TLS handshake failed"
-            );
-        }
-    };
-    handle_connection(stream, caller, permit, place, app, shutdown, Purpose::Api).await;
-}
-
-/// Serves one connection until it closes, fails or is evicted.
-async fn handle_connection(
-    stream: Box<dyn Io>,
-    caller: Caller,
-    permit: Arc<Permit>,
-    place: Arc<Place>,
-    app: App,
-    mut shutdown: watch::Receiver<()>,
-    purpose: Purpose,
-) {
-    let (write_timeout, buffer) = match purpose {
-        Purpose::Api => (WRITE_TIMEOUT, BUFFER_SIZE),
-        Purpose::Proxy { write_timeout } => (write_timeout, PROXY_BUFFER_SIZE),
-    };
-    let mut stream = TimeoutStream::new(stream);
-    stream.set_write_timeout(Some(write_timeout));
-    let budget = &app.budget;
-    let request_seen = Notify::new();
-    let service = service_fn(|mut request: Request<Incoming>| {
-        let guard = Arc::new(permit.begin_request());
-        // A tunnel keeps its request's extensions, and so the connection's permit.
-        if request.extensions().get::<OnUpgrade>().is_some() {
-            request.extensions_mut().insert(Arc::clone(&guard));
-        }
-        request_seen.notify_one();
-        let is_probe = purpose == Purpose::Api && PROBES.contains(&request.uri().path());
-        let place = Arc::clone(&place);
-        let response = match &app.handler {
-            Handler::Router(router) => {
-                request.extensions_mut().insert(caller.clone());
-                let permit = Arc::clone(&permit);
-                router.call(request.map(|body| AwaitedBody { body, permit })).left_future()
-            }
-            Handler::Proxy(proxy) => proxy(request.map(Body::new), &caller).map(Ok).right_future(),
-        };
-        async move {
-            if !is_probe {
-                place.leave_express().await;
-            }
-            response.await.map(|mut response: Response<Body>| {
-                if let Some(budget) = budget {
-                    response = budget.pace(response, &guard);
-                }
-                response.map(|body| GuardedBody { body, _guard: guard })
-            })
-        }
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(buffer);
-    http.title_case_headers(app.header_case == HeaderCase::Title);
-    let mut connection =
-        pin!(http.serve_connection(TokioIo::new(Box::pin(stream)), service).with_upgrades());
-    let end = async {
-        let _ = shutdown.changed().await;
-        // hyper would close a connection whose first request it has not read yet.
-        let _ = timeout(SHUTDOWN_GRACE_PERIOD, request_seen.notified()).await;
-    };
-    // Connection errors, such as a client that disconnects, are ignored.
-    tokio::select! {
-        _ = &mut connection => return,
-        () = permit.evicted() => return,
-        () = end => connection.as_mut().graceful_shutdown(),
-    }
-    let _ = connection.await;
-}
-
-/// A request body whose connection counts as idle while the client is slow to send it.
-struct AwaitedBody {
-    body: Incoming,
-    permit: Arc<Permit>,
-}
-
-impl hyper::body::Body for AwaitedBody {
-    type Data = Bytes;
-    type Error = hyper::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let frame = Pin::new(&mut self.body).poll_frame(cx);
-        if frame.is_pending() {
-            self.permit.mark_idle()
-        } else {
-            self.permit.mark_busy()
-        }
-        frame
-    }
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
-/// A response body that keeps its connection marked as busy until the body has been sent.
-struct GuardedBody {
-    body: Body,
-    _guard: Arc<RequestGuard>,
-}
-
-impl hyper::body::Body for GuardedBody {
-    type Data = Bytes;
-    type Error = axum::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+    use std::pin::Pin;
+
+    const MINUTE: Duration = Duration::from_secs(60);
 
     /// The bytes that a connection accepts before a write to a client that reads nothing would
     /// block.
@@ -481,65 +312,23 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn a_proxy_does_not_cap_its_send_buffer() {
         assert!(
-            capacity(Purpose::Proxy { write_timeout: WRITE_TIMEOUT }).await
-                > capacity(Purpose::Api).await
+            capacity(Purpose::Proxy { write_timeout: MINUTE }).await > capacity(Purpose::Api).await
         );
     }
 
-    /// Serves a new connection, and returns the client's end.
-    async fn connect(limit: &Arc<ConnectionLimit>, router: Router) -> DuplexStream {
-        let (client, stream) = tokio::io::duplex(BUFFER_SIZE);
-        let permit = limit.acquire().await;
-        let caller = Caller::Process { user: 0, pid: None, trusted: true };
-        let app = App { handler: router.into(), budget: None, header_case: HeaderCase::Lower };
-        let (running, shutdown) = watch::channel(());
-        Throttle::new().spawn(|place| async move {
-            let stream = Box::new(stream);
-            handle_connection(stream, caller, permit, place, app, shutdown, Purpose::Api).await;
-            drop(running);
-        });
-        client
-    }
-
     #[tokio::test(start_paused = true)]
-    async fn a_request_can_be_evicted_only_until_its_body_has_arrived() {
-        let router = Router::new().fallback(async |_: Bytes| std::future::pending::<()>().await);
-        for (rest, is_evicted) in [("", true), ("b", false)] {
-            let limit = ConnectionLimit::new(1);
-            let mut client = connect(&limit, router.clone()).await;
-            for part in ["PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\na", rest] {
-                client.write_all(part.as_bytes()).await.unwrap();
-                sleep(Duration::from_secs(1)).await;
-            }
-            assert_eq!(timeout(Duration::from_secs(5), limit.acquire()).await.is_ok(), is_evicted);
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+    async fn a_proxy_that_stops_accepts_connections_while_they_keep_arriving() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let proxy: Proxy = Arc::new(|_, _| Box::pin(async { Response::default() }));
+        let server = Server::proxy(listener, ConnectionLimit::new(99), proxy, MINUTE, MINUTE);
+        let start = Instant::now();
+        tokio::spawn(server.stop());
+        while std::net::TcpStream::connect(address).is_ok() {
+            assert!(start.elapsed() < 2 * SHUTDOWN_GRACE_PERIOD);
+            sleep(QUIET_PERIOD / 4).await;
         }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_request_times_out_only_when_its_body_stops_arriving() {
-        let router = guarded(Router::new().route("/", axum::routing::put(async |_: Bytes| ())));
-        for (pause, status) in [(50, "200"), (70, "504")] {
-            let mut client = connect(&ConnectionLimit::new(1), router.clone()).await;
-            for part in ["PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\n", "a", "b", "c"] {
-                _ = client.write_all(part.as_bytes()).await;
-                sleep(Duration::from_secs(pause)).await;
-            }
-            let mut response = [0; 12];
-            client.read_exact(&mut response).await.unwrap();
-            assert_eq!(&response[9..], status.as_bytes());
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_idle_connection_outlives_the_limits_of_clients_and_is_then_closed() {
-        let mut client = connect(&ConnectionLimit::new(1), Router::new()).await;
-        let mut response = [0; 1024];
-        for pause in [0, 10, 30, 60, 90, 120] {
-            sleep(Duration::from_secs(pause)).await;
-            client.write_all(b"PUT / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
-            assert!(client.read(&mut response).await.unwrap() > 0, "closed within {pause} s");
-        }
-        let closed = timeout(Duration::from_secs(130), client.read_to_end(&mut Vec::new())).await;
-        assert!(closed.is_ok());
+        assert!(start.elapsed() >= SHUTDOWN_GRACE_PERIOD);
     }
 }
