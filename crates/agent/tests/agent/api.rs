@@ -2,7 +2,7 @@
 
 use crate::http::{connect, get, post};
 use crate::machine::{Machine, assert_exit, start_one};
-use crate::schema::{validate, validate_response};
+use crate::schema::{validate, validate_as, validate_response};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -324,7 +324,11 @@ fn every_response_matches_openapi() {
         ("POST", "/v1/leave", "/v1/leave", ""),
     ];
     for (method, path, request, body) in &requests {
-        validate_response(&document, method, path, post(&machine, method, request, body));
+        let response = post(&machine, method, request, body);
+        if request.ends_with("?trace") {
+            validate_as("Entry", &serde_json::from_str(&response.1).expect("JSON"));
+        }
+        validate_response(&document, method, path, response);
     }
     let methods: Vec<String> = requests.iter().map(|x| x.0.to_lowercase()).collect();
     covered.extend(requests.iter().zip(&methods).map(|(x, method)| (method.as_str(), x.1)));
@@ -332,15 +336,13 @@ fn every_response_matches_openapi() {
     let described = described.flat_map(|(path, operations)| {
         operations.as_object().expect("methods").keys().map(move |m| (m.as_str(), path.as_str()))
     });
-    // The routes that only the demo serves are covered by its own tests.
-    let described = described.filter(|x| !x.1.starts_with("/v1/demo/") && x.1 != "/v1/scenes");
     let missed: Vec<_> =
         described.filter(|x| x.0 != "parameters" && !covered.contains(x)).collect();
     assert!(missed.is_empty(), "routes that were not requested: {missed:?}");
 
     // The agent has left, so the stream ends.
     let stream_response = &document["paths"]["/v1/stream"]["get"]["responses"]["200"];
-    let event_schema = &stream_response["content"]["text/event-stream"]["schema"];
+    let event_schema = &stream_response["content"]["text/event-stream"]["x-data-schema"];
     let mut kinds = BTreeSet::new();
     for line in stream.join().expect("the reader does not panic") {
         if let Some(data) = line.strip_prefix("data: ") {

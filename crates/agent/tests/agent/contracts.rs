@@ -393,10 +393,7 @@ fn an_agent_is_reached_by_url_or_by_its_longest_name() {
 fn every_route_reads_or_refuses_each_query_parameter() {
     let (machine, _agent) = start_one(&["--ring", "ready"]);
     let document: Value = serde_json::from_str(bruit_api::OPENAPI).unwrap();
-    let paths = document["paths"].as_object().unwrap().iter();
-    for (path, item) in
-        paths.filter(|(path, _)| !path.starts_with("/v1/demo/") && *path != "/v1/scenes")
-    {
+    for (path, item) in document["paths"].as_object().unwrap() {
         let target = path.replace("{file}", "icon.svg").replace(['{', '}'], "");
         for (method, operation) in
             item.as_object().unwrap().iter().filter(|(key, _)| *key != "parameters")

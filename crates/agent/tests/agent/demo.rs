@@ -6,7 +6,7 @@ mod start;
 mod transcript;
 
 use crate::machine::{Agent, assert_contains_all};
-use crate::schema::{DOCUMENT, validate_as, validate_response};
+use crate::schema::{DEMO_DOCUMENT, DOCUMENT, validate_as, validate_response};
 use crate::wait::{Deadline, TIMEOUT, poll};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -85,7 +85,8 @@ impl Demo {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (head, body) = self.raw(method, path, &body);
         let status = head.split(' ').nth(1).and_then(|s| s.parse().ok()).expect("a status");
-        (status, validate_response(&DOCUMENT, method, route, (status, body)))
+        let document = if DOCUMENT["paths"][route].is_null() { &DEMO_DOCUMENT } else { &DOCUMENT };
+        (status, validate_response(document, method, route, (status, body)))
     }
 
     fn post(&self, what: &str, body: Value) -> u16 {

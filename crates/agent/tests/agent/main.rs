@@ -30,6 +30,7 @@ mod events;
 mod finding_cluster;
 mod forward;
 mod forward_http;
+mod generated_client;
 mod guesses;
 mod handle;
 mod http;

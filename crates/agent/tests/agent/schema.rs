@@ -7,12 +7,14 @@ use std::sync::{Arc, LazyLock, Mutex};
 
 pub(crate) static DOCUMENT: LazyLock<Value> =
     LazyLock::new(|| serde_json::from_str(bruit_api::OPENAPI).expect("JSON"));
+pub(crate) static DEMO_DOCUMENT: LazyLock<Value> =
+    LazyLock::new(|| serde_json::from_str(bruit_api::DEMO_OPENAPI).expect("JSON"));
 
 /// Fails unless `value` matches `schema`, whose references point into `document`.
 #[track_caller]
 pub(crate) fn validate(document: &Value, schema: &Value, value: &Value) {
-    /// Compiling a schema takes far longer than validating a value. Every server has the same
-    /// document.
+    /// Compiling a schema takes far longer than validating a value. A name has the same schema in
+    /// every document.
     static COMPILED: Mutex<BTreeMap<String, Arc<Validator>>> = Mutex::new(BTreeMap::new());
     let compile = || {
         jsonschema::validator_for(

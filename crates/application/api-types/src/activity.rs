@@ -278,6 +278,7 @@ pub struct Estimate {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/stream")
+            .id("stream_activity")
             .scope("read")
             .summary(
                 "Stream cluster activity as server-sent events. Ids have the form \

@@ -161,11 +161,13 @@ pub struct Gauge {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/aggregates")
+            .id("list_gauges")
             .scope("read")
             .summary("List the gauges in the cluster, each with the number of nodes that have it.")
             .query::<GaugesQuery>()
             .json::<Gauges>("The gauges."),
         Operation::new("get", "/v1/aggregates/{name}")
+            .id("get_aggregate")
             .scope("read")
             .summary(
                 "Aggregate a gauge across the cluster. Fails with the problem `unknown-number` if \
@@ -176,6 +178,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<GaugesQuery>()
             .json::<Summary>("The aggregate."),
         Operation::new("put", "/v1/aggregates/{name}")
+            .id("set_gauge")
             .scope("write:state")
             .summary(
                 "Set a gauge on the local node until the agent exits. Fails with the problem \
@@ -185,6 +188,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewGauge>()
             .json::<Gauge>("The gauge and its new value."),
         Operation::new("delete", "/v1/aggregates/{name}")
+            .id("delete_gauge")
             .scope("write:state")
             .summary(
                 "Remove a gauge from the local node. Fails with the problem `unknown-number` if \
@@ -193,6 +197,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("name", "The gauge's name.")
             .json::<Gauge>("The removed gauge."),
         Operation::new("get", "/v1/aggregates/{name}/stream")
+            .id("stream_aggregate")
             .scope("read")
             .summary(
                 "Stream the aggregate of a gauge once per second, as server-sent events, until \

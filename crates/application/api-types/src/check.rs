@@ -266,19 +266,24 @@ pub(crate) fn operations() -> Vec<Operation> {
         |method, path, summary| write(method, path, summary).path("id", "The id of the check.");
     vec![
         Operation::new("get", "/v1/checks")
+            .id("list_checks")
             .scope("read")
             .summary("List the checks of this agent.")
             .json::<LocalChecks>("The checks."),
         change("put", "/v1/checks/{id}", "Register a check, or replace the one with its id.")
+            .id("register_check")
             .query::<OwnerQuery>()
             .body::<Check>()
             .json::<LocalCheck>("The check."),
         change("delete", "/v1/checks/{id}", "Remove the checks with this id.")
+            .id("deregister_check")
             .json::<LocalChecks>("The removed checks."),
         change("post", "/v1/checks/{id}/report", "Report to the TTL checks with this id.")
+            .id("report_check")
             .body::<CheckReport>()
             .json::<LocalChecks>("The checks that took the report."),
         write("post", "/v1/services/{name}/report", "Report to the TTL checks of an instance.")
+            .id("report_instance")
             .path("name", "The id of the instance, which by default is the name of its service.")
             .query::<ReportQuery>()
             .body::<CheckReport>()

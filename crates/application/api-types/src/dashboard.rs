@@ -164,11 +164,14 @@ pub(crate) fn operations() -> Vec<Operation> {
     let read = |path, summary| Operation::new("get", path).scope("read").summary(summary);
     vec![
         read("/v1/overview", "Summarise the failures of members and services.")
+            .id("get_overview")
             .json::<Overview>("The summary."),
         read("/v1/overview/services", "List the health and the tags of all services.")
+            .id("get_services_overview")
             .problem(503, "The agent has not synced with the cluster (`not-synced`).")
             .json::<ServicesOverview>("The services."),
         read("/v1/changes", "List the recent status changes of members and instances.")
+            .id("list_changes")
             .query::<ChangeQuery>()
             .json::<RecentChanges>("The changes."),
     ]

@@ -146,59 +146,69 @@ pub struct SceneResult {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("post", "/v1/demo/kill")
+            .id("kill_node")
             .scope("admin")
-            .summary("Demo only: kill a node, like `kill -9`.")
+            .summary("Kill a node, like `kill -9`.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/pause")
+            .id("pause_node")
             .scope("admin")
-            .summary("Demo only: pause a node, like SIGSTOP.")
+            .summary("Pause a node, like SIGSTOP.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/resume")
+            .id("resume_node")
             .scope("admin")
-            .summary("Demo only: resume a paused node, like SIGCONT.")
+            .summary("Resume a paused node, like SIGCONT.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/restart")
+            .id("restart_node")
             .scope("admin")
-            .summary("Demo only: restart a node as a new process.")
+            .summary("Restart a node as a new process.")
             .body::<NodeRequest>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/cut")
+            .id("partition_nodes")
             .scope("admin")
             .summary(
-                "Demo only: partition these nodes from all others, in both directions or only for \
+                "Partition these nodes from all others, in both directions or only for \
                  inbound or outbound traffic.",
             )
             .body::<Partition>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/heal")
+            .id("heal_partitions")
             .scope("admin")
-            .summary("Demo only: heal all partitions.")
+            .summary("Heal all partitions.")
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/loss")
+            .id("set_loss")
             .scope("admin")
-            .summary("Demo only: drop this percentage of all datagrams.")
+            .summary("Drop this percentage of all datagrams.")
             .body::<Loss>()
             .json::<Done>("The action was applied."),
         Operation::new("post", "/v1/demo/play")
+            .id("play_scene")
             .scope("admin")
             .summary(
-                "Demo only: interrupt the current scene, prepare the cluster for this one, and \
+                "Interrupt the current scene, prepare the cluster for this one, and \
                  play it.",
             )
             .body::<SceneRequest>()
             .json::<Done>("The preparation has begun. The result will appear in `/v1/scenes`."),
         Operation::new("get", "/v1/demo/copies")
+            .id("list_copies")
             .scope("read")
-            .summary("Demo only: read a key of endpoint state on every node.")
+            .summary("Read a key of endpoint state on every node.")
             .query::<CopiesQuery>()
             .json::<KeyCopies>("The copies."),
         Operation::new("get", "/v1/scenes")
+            .id("list_scenes")
             .scope("read")
             .summary(
-                "Demo only: list the results of the scenes played so far, in order. Playing a \
+                "List the results of the scenes played so far, in order. Playing a \
                  scene again discards its result.",
             )
             .json::<Vec<SceneResult>>("The scenes."),

@@ -147,14 +147,17 @@ pub struct ExportedKey {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/keys")
+            .id("list_encryption_keys")
             .scope("read")
             .summary("List the ids of the encryption keys in use.")
             .json::<Keys>("The encryption mode and the key ids. The first key encrypts."),
         Operation::new("get", "/v1/keys/members")
+            .id("list_member_encryption_keys")
             .scope("read")
             .summary("List the key ids of all members.")
             .json::<Vec<MemberKeys>>("The members, by name."),
         Operation::new("post", "/v1/keys/rotation")
+            .id("advance_rotation")
             .scope("admin")
             .summary("Take the next step of a key rotation.")
             .body::<NextRotationStep>()
@@ -165,6 +168,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  to `key`.",
             ),
         Operation::new("post", "/v1/keys/export")
+            .id("export_encryption_key")
             .scope("admin")
             .summary("Return the bytes of a key that came from a rotation.")
             .body::<KeyExport>()

@@ -173,6 +173,7 @@ pub struct Branch {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/events")
+            .id("list_events")
             .scope("read")
             .summary(
                 "List the agent's recent events with their dissemination state, oldest first. \
@@ -180,6 +181,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Vec<RecentEvent>>("The events."),
         Operation::new("post", "/v1/events")
+            .id("send_event")
             .scope("execute:events")
             .summary(
                 "Broadcast a user event to all members or to a filtered group. With `wait`, wait \
@@ -198,6 +200,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                  gives the time to wait.",
             ),
         Operation::new("get", "/v1/events/tree")
+            .id("trace_event")
             .scope("read")
             .summary(
                 "Trace how an event spread, by querying each live member for the node from which \

@@ -173,6 +173,7 @@ pub struct SuspicionEnd {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/members/{name}/why")
+            .id("explain_member")
             .scope("read")
             .summary(
                 "Explain a member's status: its last suspicion as this agent observed it, or how \
@@ -181,6 +182,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("name", "The member's name.")
             .json::<Explanation>("The member's status and its last suspicion."),
         Operation::new("post", "/v1/members/{name}/ping")
+            .id("ping_member")
             .scope("execute")
             .summary(
                 "Ping a member directly, without affecting failure detection. Fails with the \
@@ -189,6 +191,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("name", "The member's name.")
             .json::<Pong>("The member responded."),
         Operation::new("post", "/v1/reachability")
+            .id("check_reachability")
             .scope("execute")
             .summary(
                 "Ping every live member directly. A member counts as silent after three \

@@ -134,14 +134,17 @@ pub struct ReadyQuery {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/health")
+            .id("get_health")
             .scope("read")
             .summary("Run the agent's health checks.")
             .json::<Health>("The result of each check."),
         Operation::new("get", "/livez")
+            .id("get_liveness")
             .public()
             .summary("Liveness probe: passes if the node's task is responsive.")
-            .raw("text/plain", "The agent is live."),
+            .text(&["text/plain"], "The agent is live."),
         Operation::new("get", "/readyz")
+            .id("get_readiness")
             .public()
             .summary(
                 "Readiness probe: passes if the agent is not leaving, has its key-value data, and \
@@ -149,6 +152,6 @@ pub(crate) fn operations() -> Vec<Operation> {
                  node.",
             )
             .query::<ReadyQuery>()
-            .raw("text/plain", "The agent is ready."),
+            .text(&["text/plain"], "The agent is ready."),
     ]
 }

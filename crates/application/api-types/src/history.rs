@@ -36,6 +36,7 @@ pub struct HistoryEntry {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/history")
+            .id("list_history")
             .scope("read")
             .summary(
                 "List the joins, leaves and force-leaves that operators have requested, oldest \

@@ -476,6 +476,7 @@ impl WatchEvent {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/kv")
+            .id("list_keys")
             .read_scope_per_key()
             .summary(
                 "List one page of keys and their values, in byte order. A page may be short; \
@@ -484,6 +485,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<ListQuery>()
             .json::<Page>("A page of entries. An empty page marks the end."),
         Operation::new("post", "/v1/kv")
+            .id("apply_batch")
             .scope_per_key()
             .summary(
                 "Apply a batch atomically on this node: at most 1,000 changes with 1 MiB of \
@@ -494,6 +496,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Batch>()
             .json::<Written>("The new version, and the number of replicas that stored the write."),
         Operation::new("delete", "/v1/kv")
+            .id("delete_prefix")
             .scope_per_key()
             .summary(
                 "Delete the keys under a prefix, in atomic batches of up to 1,000. `ack` and \
@@ -504,6 +507,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<AckQuery>()
             .json::<Deleted>("How many keys were deleted."),
         Operation::new("get", "/v1/kv/{key}")
+            .id("get_key")
             .read_scope_per_key()
             .summary("Get the value of a key. Its version is returned as the ETag.")
             .path("key", "The key. Slashes need not be escaped.")
@@ -518,10 +522,10 @@ pub(crate) fn operations() -> Vec<Operation> {
                 "`*` or a list of ETags, compared weakly: 304 if the key has a value with one of \
                  these versions.",
             )
-            .raw("application/octet-stream", "The value.")
-            .json::<Entry>("The value.")
+            .bytes("The value. With `trace`, it is an `Entry` in `application/json` instead.")
             .empty_response(304, "The key's version matches If-None-Match."),
         Operation::new("put", "/v1/kv/{key}")
+            .id("put_key")
             .scope_per_key()
             .summary("Set a key to the request body, which may be up to 1 MiB.")
             .path("key", "The key. Slashes need not be escaped.")
@@ -537,9 +541,10 @@ pub(crate) fn operations() -> Vec<Operation> {
                 "`*` or a list of ETags, compared weakly: 412 if the key has a value with one of \
                  these versions.",
             )
-            .raw_body("application/octet-stream")
+            .bytes_body()
             .json::<Written>("The new version, and the number of replicas that stored the write."),
         Operation::new("delete", "/v1/kv/{key}")
+            .id("delete_key")
             .scope_per_key()
             .summary("Delete a key. A key without a value is a 404, regardless of preconditions.")
             .path("key", "The key. Slashes need not be escaped.")
@@ -558,6 +563,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                 "The version of the delete, and the number of replicas that stored it.",
             ),
         Operation::new("get", "/v1/database")
+            .id("get_replica_status")
             .scope("read")
             .summary(
                 "Get the status of the local replica: its sync state, size and unsaved changes, \
@@ -565,6 +571,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<ReplicaStatus>("The status of the local replica."),
         Operation::new("get", "/v1/database/stream")
+            .id("watch_keys")
             .read_scope_per_key()
             .summary(
                 "Watch keys for changes, as server-sent events whose ids are cursors. Keep-alives \
@@ -573,11 +580,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<WatchQuery>()
             .stream::<WatchEvent>(),
         Operation::new("get", "/v1/database/merge")
+            .id("preview_merge")
             .scope("read")
             .summary("Describe what a merge would do to this agent now, without changing anything.")
             .query::<MergeQuery>()
             .json::<MergePreview>("The effect of the merge."),
         Operation::new("post", "/v1/database/merge")
+            .id("merge_databases")
             .scope("admin")
             .summary(
                 "Merge this database with the independently created databases of other members, \

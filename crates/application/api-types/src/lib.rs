@@ -48,5 +48,7 @@ pub mod tags;
 #[cfg(test)]
 mod openapi;
 
-/// The OpenAPI 3.1 description of the API.
+/// The OpenAPI 3.1 description of an agent's API.
 pub const OPENAPI: &str = include_str!("../openapi.json");
+/// The same for the routes that only `bruit demo` serves.
+pub const DEMO_OPENAPI: &str = include_str!("../openapi-demo.json");

@@ -242,11 +242,13 @@ pub struct ForcedLeave {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/members")
+            .id("list_members")
             .scope("read")
             .summary("List all known members, sorted by name.")
             .query::<MembersQuery>()
             .json::<Vec<Member>>("The members."),
         Operation::new("get", "/v1/peers")
+            .id("get_partial_view")
             .scope("read")
             .summary(
                 "Get the partial view of an agent that uses partial membership. Returns 409 under \
@@ -254,12 +256,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Peers>("The active and passive views."),
         Operation::new("get", "/v1/members/{name}")
+            .id("get_member")
             .scope("read")
             .summary("Get one member.")
             .path("name", "The member's name.")
             .query::<MemberQuery>()
             .json::<Member>("The member."),
         Operation::new("post", "/v1/init")
+            .id("init_cluster")
             .scope("admin")
             .summary(
                 "Create a cluster. Fails with the problem `init-refused` if the agent or a seed \
@@ -268,6 +272,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .optional_body::<Init>()
             .json::<NewCluster>("The cluster has been created."),
         Operation::new("post", "/v1/join")
+            .id("join_cluster")
             .scope("admin")
             .summary("Join a cluster through the given seeds.")
             .body::<Join>()
@@ -275,6 +280,7 @@ pub(crate) fn operations() -> Vec<Operation> {
                 "The agent has received the member list from the first seed to respond.",
             ),
         Operation::new("post", "/v1/leave")
+            .id("leave_cluster")
             .scope("admin")
             .summary(
                 "Hand over key-value data and events, leave the cluster gracefully and exit. If \
@@ -285,6 +291,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .optional_body::<Leave>()
             .json::<Left>("The agent has left."),
         Operation::new("post", "/v1/force-leave")
+            .id("force_leave")
             .scope("admin")
             .summary(
                 "Mark a failed member as left. Unless forced, returns 409 if the member responds \
@@ -293,6 +300,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<ForceLeave>()
             .json::<ForcedLeave>("The member has been marked as left."),
         Operation::new("post", "/v1/force-leave/unlisted")
+            .id("force_leave_unlisted")
             .scope("admin")
             .summary(
                 "Mark the members as left that died too long ago to be listed. A restarted agent \
@@ -301,6 +309,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<ForceLeaveUnlisted>()
             .json::<Vec<ForcedLeave>>("The members that have been marked as left."),
         Operation::new("post", "/v1/force-leave/left")
+            .id("prune_left_members")
             .scope("admin")
             .summary(
                 "Prune every member that has left, including those that only the history names. \

@@ -230,16 +230,19 @@ pub struct Copied {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/database/digests")
+            .id("list_digests")
             .read_scope_per_key()
             .summary("List one page of keys with the digests of their values, in byte order.")
             .query::<DigestQuery>()
             .json::<Digests>("A page of digests."),
         Operation::new("post", "/v1/database/lookup")
+            .id("look_up_entries")
             .read_scope_per_key()
             .summary("Get the values or tombstones of several keys. This changes nothing.")
             .body::<Lookup>()
             .json::<Found>("The state of each key."),
         Operation::new("post", "/v1/database/copy")
+            .id("copy_entries")
             .scope_per_key()
             .summary(
                 "Offer the values and tombstones of another cluster, with their versions. Each key \

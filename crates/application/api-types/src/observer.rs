@@ -207,15 +207,18 @@ pub struct Packet {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/")
+            .id("get_page")
             .public()
             .summary("Get the web page that visualises the cluster.")
-            .raw("text/html", "HTML."),
+            .text(&["text/html"], "HTML."),
         Operation::new("get", "/page/{file}")
+            .id("get_page_file")
             .public()
             .summary("Get a static file of the web page.")
             .path("file", "The file name.")
-            .raw("*/*", "A script, style sheet or image."),
+            .text(&["image/svg+xml", "text/css", "text/javascript"], "The file."),
         Operation::new("get", "/v1/picture")
+            .id("get_picture")
             .scope("read")
             .summary(
                 "Get a snapshot of the watched nodes' membership views and recent events. An \
@@ -223,6 +226,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Picture>("The snapshot."),
         Operation::new("get", "/v1/nodes/{name}")
+            .id("get_watched_node")
             .scope("read")
             .summary(
                 "Get a watched node's members, timers and recent packets. A request enables \

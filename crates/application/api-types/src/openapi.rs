@@ -1,5 +1,5 @@
-//! Generates `openapi.json`, and tests that the file is current. Run the test with `UPDATE_PAGES=1`
-//! to regenerate it.
+//! Generates the OpenAPI documents, and tests that their files are current. Run the test with
+//! `UPDATE_PAGES=1` to regenerate them.
 
 mod operation;
 
@@ -10,30 +10,34 @@ use schemars::transform::transform_subschemas;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-/// The routes of each feature.
-const FEATURES: &[fn() -> Vec<Operation>] = &[
-    crate::activity::operations,
-    crate::aggregate::operations,
-    crate::dashboard::operations,
-    crate::demo::operations,
-    crate::encryption::operations,
-    crate::events::operations,
-    crate::failure_detection::operations,
-    crate::health::operations,
-    crate::history::operations,
-    crate::kv::operations,
-    crate::mirror::operations,
-    crate::purge::operations,
-    crate::membership::operations,
-    crate::observer::operations,
-    crate::process::operations,
-    crate::query::operations,
-    crate::ring::operations,
-    crate::service::operations,
-    crate::check::operations,
-    crate::state::operations,
-    crate::tags::operations,
+/// Routes and their tag, which names their module or class in a generated client.
+type Group = (&'static str, fn() -> Vec<Operation>);
+
+/// The routes of an agent.
+const AGENT: &[Group] = &[
+    ("events", crate::activity::operations),
+    ("aggregates", crate::aggregate::operations),
+    ("dashboard", crate::dashboard::operations),
+    ("encryption", crate::encryption::operations),
+    ("events", crate::events::operations),
+    ("members", crate::failure_detection::operations),
+    ("agent", crate::health::operations),
+    ("members", crate::history::operations),
+    ("kv", crate::kv::operations),
+    ("kv", crate::mirror::operations),
+    ("kv", crate::purge::operations),
+    ("members", crate::membership::operations),
+    ("dashboard", crate::observer::operations),
+    ("agent", crate::process::operations),
+    ("queries", crate::query::operations),
+    ("ring", crate::ring::operations),
+    ("services", crate::service::operations),
+    ("services", crate::check::operations),
+    ("state", crate::state::operations),
+    ("members", crate::tags::operations),
 ];
+/// The routes that only the demo serves.
+const DEMO: &[Group] = &[("demo", crate::demo::operations)];
 
 /// Implements `JsonSchema` for a type whose schema is not derived.
 macro_rules! schema {
@@ -63,7 +67,7 @@ pub(crate) fn always_true(_: &mut SchemaGenerator) -> Schema {
 fn narrow(schema: &mut Schema) {
     transform_subschemas(&mut narrow, schema);
     let Some(object) = schema.as_object_mut() else { return };
-    object.remove("format");
+    object.retain(|keyword, value| keyword != "format" || *value == "binary");
     object.retain(|keyword, value| keyword != "default" || !value.is_null());
     if let Some(Value::String(description)) = object.get_mut("description") {
         *description = description.replace('\n', " ");
@@ -104,11 +108,13 @@ fn close(schema: &mut Schema) {
     }
 }
 
-fn document() -> Value {
+fn document(groups: &[Group]) -> Value {
     let mut generators = Generators::new();
     let mut paths = json!({});
-    for operation in FEATURES.iter().flat_map(|operations| operations()) {
-        operation.add_to(&mut paths, &mut generators);
+    for (tag, operations) in groups {
+        for operation in operations() {
+            operation.add_to(tag, &mut paths, &mut generators);
+        }
     }
     json!({
         "openapi": "3.1.0",
@@ -156,14 +162,31 @@ fn format(value: &Value, depth: usize) -> String {
 }
 
 #[test]
-fn openapi_document_matches_the_types() {
-    let generated = format(&document(), 0) + "\n";
-    if std::env::var_os("UPDATE_PAGES").is_some() {
-        return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json"), generated)
-            .expect("openapi.json");
+fn openapi_documents_match_the_types() {
+    for (name, groups, stored) in
+        [("openapi.json", AGENT, crate::OPENAPI), ("openapi-demo.json", DEMO, crate::DEMO_OPENAPI)]
+    {
+        let generated = format(&document(groups), 0) + "\n";
+        if std::env::var_os("UPDATE_PAGES").is_some() {
+            std::fs::write(format!("{}/{name}", env!("CARGO_MANIFEST_DIR")), generated)
+                .expect(name);
+        } else {
+            assert!(
+                generated == stored,
+                "run with UPDATE_PAGES=1 to regenerate crates/application/api-types/{name}"
+            );
+        }
     }
-    assert!(
-        generated == crate::OPENAPI,
-        "run with UPDATE_PAGES=1 to regenerate crates/application/api-types/openapi.json"
-    );
+}
+
+#[test]
+fn every_operation_has_its_own_id() {
+    let document = document(&[AGENT, DEMO].concat());
+    let mut ids = std::collections::BTreeSet::new();
+    for (path, item) in document["paths"].as_object().expect("paths") {
+        for (method, operation) in item.as_object().expect("methods") {
+            let is_unique = operation["operationId"].as_str().is_some_and(|id| ids.insert(id));
+            assert!(is_unique, "{method} {path} needs a unique `.id(\"verb_noun\")`");
+        }
+    }
 }

@@ -176,10 +176,12 @@ struct Setting {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/info")
+            .id("get_info")
             .scope("read")
             .summary("Get information about the agent.")
             .json::<Info>("The agent's identity, addresses and member counts."),
         Operation::new("get", "/v1/access")
+            .id("get_access")
             .public()
             .summary(
                 "Get the caller's permissions. Without tokens, a TCP listener on a non-loopback \
@@ -187,10 +189,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
+            .id("get_config")
             .scope("admin")
             .summary("Get the settings in effect, each with its origin.")
             .json::<Config>("The settings."),
         Operation::new("post", "/v1/reload")
+            .id("reload_config")
             .scope("admin")
             .summary(
                 "Reload the settings. If any is invalid, none are applied and the request fails \
@@ -198,10 +202,12 @@ pub(crate) fn operations() -> Vec<Operation> {
             )
             .json::<Reloaded>("The settings that changed."),
         Operation::new("get", "/v1/log")
+            .id("get_log_filter")
             .scope("read")
             .summary("Get the log filter.")
             .json::<LogFilter>("The filter."),
         Operation::new("put", "/v1/log")
+            .id("set_log_filter")
             .scope("admin")
             .summary(
                 "Change the log filter, until the `log` setting changes or the agent restarts.",
@@ -209,12 +215,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewLogFilter>()
             .json::<LogFilter>("The filter."),
         Operation::new("get", "/v1/openapi.json")
+            .id("get_openapi")
             .public()
             .summary("Get this OpenAPI document.")
             .json::<serde_json::Map<String, serde_json::Value>>("OpenAPI 3.1."),
         Operation::new("get", "/metrics")
+            .id("get_metrics")
             .scope("read")
             .summary("Get metrics in the Prometheus text format.")
-            .raw("text/plain", "The metrics, in base units."),
+            .text(&["text/plain"], "The metrics, in base units."),
     ]
 }

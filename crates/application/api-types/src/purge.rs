@@ -77,6 +77,7 @@ impl Purge {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("post", "/v1/database/purge")
+            .id("start_purge")
             .scope("admin")
             .summary(
                 "Start removing old tombstones from all replicas, which cannot be undone. Fails \
@@ -86,6 +87,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewPurge>()
             .json::<Purge>("The purge that has started."),
         Operation::new("get", "/v1/database/purge")
+            .id("get_purge")
             .scope("read")
             .summary(
                 "Get the progress of the last purge or dry run that was requested from this \

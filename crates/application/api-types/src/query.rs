@@ -319,6 +319,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         "`unknown-query`: the query has expired, was answered, or its handler has disconnected.";
     vec![
         Operation::new("post", "/v1/queries")
+            .id("run_query")
             .scope("execute:queries")
             .summary(
                 "Run a query on the selected members, and stream their results as server-sent \
@@ -329,6 +330,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .stream::<QueryEvent>()
             .problem(404, "`unknown-member`: no live member matches the selection."),
         Operation::new("post", "/v1/query-handlers")
+            .id("handle_queries")
             .scope("execute:queries")
             .summary(
                 "Register a handler for as long as the connection is open, and stream its queries \
@@ -337,6 +339,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewHandler>()
             .stream::<HandlerEvent>(),
         Operation::new("post", "/v1/queries/{id}/claim")
+            .id("claim_query")
             .scope("execute:queries")
             .summary(
                 "Claim a query immediately before starting it. This succeeds only once, and only \
@@ -347,6 +350,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .problem(404, UNKNOWN)
             .problem(409, "`already-claimed`: the query must not be started again."),
         Operation::new("post", "/v1/queries/{id}/answer")
+            .id("answer_query")
             .scope("execute:queries")
             .summary("Answer a query, or refuse one that was not claimed.")
             .path("id", "The id from the handler's stream.")

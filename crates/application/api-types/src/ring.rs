@@ -192,6 +192,7 @@ pub struct StatusChanged {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/ring")
+            .id("get_ring")
             .scope("read")
             .summary(
                 "List the members of the consistent hash ring. Fails with the problem `no-ring` \
@@ -201,11 +202,13 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<RingQuery>()
             .json::<Ring>("The ring members, sorted by name."),
         Operation::new("put", "/v1/ring")
+            .id("set_ring_status")
             .scope("admin")
             .summary("Set this agent's ring status.")
             .body::<NewStatus>()
             .json::<StatusChanged>("The member's resulting ring status."),
         Operation::new("post", "/v1/ring/drain")
+            .id("drain_ring_member")
             .scope("admin")
             .summary(
                 "Drain a member, which then gives up its slots. Fails with the problem \
@@ -214,6 +217,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Drain>()
             .json::<StatusChanged>("The member's resulting ring status."),
         Operation::new("get", "/v1/ring/plan")
+            .id("get_ring_plan")
             .scope("read")
             .summary(
                 "Get the slot moves that will occur when all joining and leaving members complete \
@@ -223,6 +227,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<PlanQuery>()
             .json::<Plan>("The slot moves, grouped by source and destination."),
         Operation::new("get", "/v1/ring/keys/{key}")
+            .id("get_owners")
             .scope("read")
             .summary(
                 "Get the owners of a key, primary owner first. Fails with the problem `no-owner` \

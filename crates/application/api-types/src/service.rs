@@ -412,18 +412,23 @@ pub(crate) fn operations() -> Vec<Operation> {
             .json::<LocalService>("The instance on this agent.")
     };
     vec![
-        read("/v1/services", "List the services of the cluster.").json::<Services>("The services."),
+        read("/v1/services", "List the services of the cluster.")
+            .id("list_services")
+            .json::<Services>("The services."),
         named(read(
             "/v1/services/{name}",
             "List the instances of a service. An unknown service has none.",
         ))
+        .id("list_service_instances")
         .query::<InstanceQuery>()
         .query::<VersionQuery>()
         .json::<Instances>("The instances."),
         read("/v1/instances", "List the instances of all services.")
+            .id("list_instances")
             .query::<InstanceQuery>()
             .json::<Instances>("The instances."),
         read("/v1/sd/prometheus", "List the instances for `http_sd_configs` in Prometheus.")
+            .id("list_prometheus_targets")
             .query::<TargetQuery>()
             .query::<InstanceQuery>()
             .json::<Vec<TargetGroup>>("One group for each instance."),
@@ -432,26 +437,32 @@ pub(crate) fn operations() -> Vec<Operation> {
             "/v1/services/{name}",
             "Register an instance on this agent, or replace the one with its id.",
         ))
+        .id("register_instance")
         .body::<Registration>()
         .json::<LocalService>("The instance on this agent."),
-        change("delete", "/v1/services/{name}", "Remove an instance from this agent."),
+        change("delete", "/v1/services/{name}", "Remove an instance from this agent.")
+            .id("deregister_instance"),
         change(
             "post",
             "/v1/services/{name}/drain",
             "Take an instance of this agent out of service.",
-        ),
-        change("post", "/v1/services/{name}/resume", "End the drain of an instance of this agent."),
+        )
+        .id("drain_instance"),
+        change("post", "/v1/services/{name}/resume", "End the drain of an instance of this agent.")
+            .id("resume_instance"),
         change(
             "post",
             "/v1/services/{name}/pass",
             "Report that an instance with a TTL check works.",
         )
+        .id("pass_instance")
         .query::<ReportQuery>(),
         change(
             "post",
             "/v1/services/{name}/fail",
             "Report that an instance with a TTL check has failed.",
         )
+        .id("fail_instance")
         .query::<ReportQuery>()
         .optional_body::<FailureReport>(),
         write(
@@ -459,12 +470,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             "/v1/instances/drain",
             "Take all instances of this agent out of service, including later ones.",
         )
+        .id("drain_all_instances")
         .json::<NodeDrain>("The state of the node."),
         write(
             "post",
             "/v1/instances/resume",
             "End the drain of the node. Instances that were drained one by one stay so.",
         )
+        .id("resume_all_instances")
         .json::<NodeDrain>("The state of the node."),
     ]
 }

@@ -207,6 +207,7 @@ pub struct Disagreement {
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("get", "/v1/state")
+            .id("list_state")
             .scope("read")
             .summary(
                 "List the endpoint state of each node, sorted by name. A shared key is listed \
@@ -215,12 +216,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<NodeQuery>()
             .json::<Vec<Endpoint>>("The nodes."),
         Operation::new("get", "/v1/state/keys/{key}")
+            .id("get_node_key")
             .scope("read")
             .summary("Get the value of a per-node key.")
             .path("key", "The per-node key.")
             .query::<KeyQuery>()
             .json::<StateValue>("The value."),
         Operation::new("put", "/v1/state/keys/{key}")
+            .id("set_node_key")
             .scope("write:state")
             .summary("Set a per-node key on the local node.")
             .path("key", "The per-node key.")
@@ -228,6 +231,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewValue>()
             .json::<StateValue>("The value."),
         Operation::new("delete", "/v1/state/keys/{key}")
+            .id("delete_node_key")
             .scope("write:state")
             .summary(
                 "Remove a per-node key from the local node. Fails with the problem `unknown-key` \
@@ -237,6 +241,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<crate::observer::AtQuery>()
             .json::<Removed>("The removed key."),
         Operation::new("get", "/v1/state/namespaces/{namespace}")
+            .id("get_namespace")
             .scope("read")
             .summary(
                 "Get the local number of keys in a namespace, and the progress of its rebuild.",
@@ -244,6 +249,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .path("namespace", "The namespace.")
             .json::<Namespace>("The namespace."),
         Operation::new("post", "/v1/state/namespaces/{namespace}")
+            .id("rebuild_namespace")
             .scope("admin")
             .summary(
                 "Rebuild a namespace: discard the values that other nodes wrote, and fetch them \
@@ -253,12 +259,14 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<Reset>()
             .json::<Namespace>("The namespace."),
         Operation::new("get", "/v1/state/namespaces/{namespace}/{key}")
+            .id("get_shared_key")
             .scope("read")
             .summary("Get the latest value of a shared key, and the node that wrote it.")
             .path("namespace", "The namespace.")
             .path("key", "The key.")
             .json::<StateValue>("The value."),
         Operation::new("put", "/v1/state/namespaces/{namespace}/{key}")
+            .id("set_shared_key")
             .scope_per_key()
             .summary("Set a shared key. The last write wins on all nodes.")
             .path("namespace", "The namespace.")
@@ -267,6 +275,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .body::<NewValue>()
             .json::<StateValue>("The value."),
         Operation::new("delete", "/v1/state/namespaces/{namespace}/{key}")
+            .id("delete_shared_key")
             .scope_per_key()
             .summary(
                 "Remove the agent's write of a shared key. Fails with the problem \
@@ -277,6 +286,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<crate::observer::AtQuery>()
             .json::<Removed>("The removed key."),
         Operation::new("get", "/v1/phi")
+            .id("list_phi")
             .scope("read")
             .summary(
                 "Get the phi accrual value of each remote node, sorted by name, and the recent \
@@ -286,6 +296,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             .query::<NodeQuery>()
             .json::<PhiReport>("The state of the phi accrual failure detector."),
         Operation::new("get", "/v1/trace")
+            .id("get_state_exchange")
             .scope("read")
             .summary(
                 "Get the last endpoint state exchange that the agent initiated, in \

@@ -17,11 +17,13 @@ pub type TagPatch = BTreeMap<String, Option<String>>;
 pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new("put", "/v1/tags")
+            .id("replace_tags")
             .scope("admin:tags")
             .summary("Replace the agent's tags.")
             .body::<Tags>()
             .json::<Tags>("The tags."),
         Operation::new("patch", "/v1/tags")
+            .id("update_tags")
             .scope("admin:tags")
             .summary(
                 "Update the agent's tags with a JSON merge patch (RFC 7396): a string sets a tag, \

@@ -9,6 +9,12 @@ use serde_json::{Map, Value, json};
 
 const JSON: &str = "application/json";
 const PROBLEM: &str = "application/problem+json";
+const BYTES: &str = "application/octet-stream";
+const STREAM: &str = "text/event-stream";
+
+/// The schema of a binary body. Without the format, client generators take it for text.
+struct Binary;
+super::schema!(Binary, |_| { "type": "string", "format": "binary" });
 
 /// The schema generators for both directions. Requests are described in place, and responses as
 /// named components.
@@ -65,6 +71,12 @@ impl Operation {
             PROBLEM,
             "An error, as RFC 9457 problem details.",
         )
+    }
+
+    /// Sets the `operationId`, which names the function in a generated client, and therefore must
+    /// not change.
+    pub(crate) fn id(self, id: &'static str) -> Operation {
+        self.step(move |operation, _| operation["operationId"] = id.into())
     }
 
     /// Declares the [`Scope`] that a token needs. Every operation calls this,
@@ -135,9 +147,9 @@ impl Operation {
         self.request::<T>(JSON, false)
     }
 
-    /// Requires a request body that is not JSON.
-    pub(crate) fn raw_body(self, media_type: &'static str) -> Operation {
-        self.request::<String>(media_type, true)
+    /// Requires a request body of any bytes.
+    pub(crate) fn bytes_body(self) -> Operation {
+        self.request::<Binary>(BYTES, true)
     }
 
     /// Adds a successful JSON response.
@@ -145,18 +157,26 @@ impl Operation {
         self.response::<T>("200".into(), JSON, description)
     }
 
-    /// Adds a successful response that is not JSON.
-    pub(crate) fn raw(self, media_type: &'static str, description: &'static str) -> Operation {
-        self.response::<String>("200".into(), media_type, description)
+    /// Adds a successful response of any bytes.
+    pub(crate) fn bytes(self, description: &'static str) -> Operation {
+        self.response::<Binary>("200".into(), BYTES, description)
     }
 
-    /// Adds a response of server-sent events, whose data is a `T`.
+    /// Adds a successful response that is text of one of these types.
+    pub(crate) fn text(self, media_types: &[&'static str], description: &'static str) -> Operation {
+        media_types.iter().fold(self, |operation, media_type| {
+            operation.response::<String>("200".into(), media_type, description)
+        })
+    }
+
+    /// Adds a response of server-sent events, whose data is a `T`. OpenAPI 3.1 describes only whole
+    /// bodies, so a generated client would parse the stream as one `T` if that were its schema.
     pub(crate) fn stream<T: JsonSchema>(self) -> Operation {
-        self.response::<T>(
-            "200".into(),
-            "text/event-stream",
-            "An event stream. The schema describes the data of each event.",
-        )
+        let description = "An event stream. `x-data-schema` describes the data of each event.";
+        self.text(&[STREAM], description).step(|operation, generators| {
+            operation["responses"]["200"]["content"][STREAM]["x-data-schema"] =
+                generators.responses.subschema_for::<T>().into();
+        })
     }
 
     /// Adds an error response that needs its own description.
@@ -171,9 +191,10 @@ impl Operation {
     }
 
     /// Writes the operation into the document's `paths` object.
-    pub(super) fn add_to(self, paths: &mut Value, generators: &mut Generators) {
+    pub(super) fn add_to(self, tag: &str, paths: &mut Value, generators: &mut Generators) {
         let operation = &mut paths[self.path][self.method];
         assert!(operation.is_null(), "{} {} is described twice", self.method, self.path);
+        operation["tags"] = json!([tag]);
         for step in self.steps {
             step(operation, generators);
         }

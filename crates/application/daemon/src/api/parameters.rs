@@ -7,7 +7,7 @@
 use axum::Router;
 use axum::extract::{MatchedPath, Query, Request};
 use axum::middleware::map_request;
-use bruit_api::OPENAPI;
+use bruit_api::{DEMO_OPENAPI, OPENAPI};
 use bruit_http::{Problem, abridge};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -18,27 +18,24 @@ const CACHE_BUSTER: &str = "_";
 
 /// The query parameters by lowercase method and path. Built for the first request that has a query.
 static DECLARED: LazyLock<BTreeMap<(String, String), Vec<String>>> = LazyLock::new(|| {
-    let document: Value = serde_json::from_str(OPENAPI).expect("the document is JSON");
     let mut declared = BTreeMap::new();
-    for (path, item) in document["paths"].as_object().into_iter().flatten() {
-        for (method, operation) in item.as_object().into_iter().flatten() {
-            let parameters = [item, operation]
-                .into_iter()
-                .filter_map(|owner| owner["parameters"].as_array())
-                .flatten();
-            let resolved = parameters.filter_map(|one| {
-                one["$ref"].as_str().map_or(Some(one), |to| document.pointer(&to[1..]))
-            });
-            let names =
-                resolved.filter(|one| one["in"] == "query").filter_map(|one| one["name"].as_str());
-            declared.insert((method.clone(), path.clone()), names.map(str::to_owned).collect());
+    for document in [OPENAPI, DEMO_OPENAPI] {
+        let document: Value = serde_json::from_str(document).expect("the document is JSON");
+        for (path, item) in document["paths"].as_object().into_iter().flatten() {
+            for (method, operation) in item.as_object().into_iter().flatten() {
+                let parameters = operation["parameters"].as_array().into_iter().flatten();
+                let names = parameters
+                    .filter(|one| one["in"] == "query")
+                    .filter_map(|one| one["name"].as_str());
+                declared.insert((method.clone(), path.clone()), names.map(str::to_owned).collect());
+            }
         }
     }
     declared
 });
 
-/// Makes the routes of `router` refuse the query parameters that [`OPENAPI`] does not declare for
-/// them.
+/// Makes the routes of `router` refuse the query parameters that [`OPENAPI`] or [`DEMO_OPENAPI`]
+/// does not declare for them.
 pub fn refuse_undeclared_parameters(router: Router) -> Router {
     router.route_layer(map_request(async |route: MatchedPath, mut request: Request| {
         check(&route, &mut request).map(|()| request)

@@ -183,18 +183,23 @@ mod tests {
         routes.into_iter().map(|(method, path, _)| (method.to_owned(), path.replace("{*", "{")))
     }
 
-    #[test]
-    fn openapi_document_matches_the_routes() {
-        let document: serde_json::Value = serde_json::from_str(bruit_api::OPENAPI).expect("JSON");
+    fn described(document: &str) -> BTreeSet<(String, String)> {
+        let document: Value = serde_json::from_str(document).expect("JSON");
         let mut described = BTreeSet::new();
         for (path, methods) in document["paths"].as_object().expect("paths") {
-            let named =
-                methods.as_object().expect("methods").keys().filter(|key| *key != "parameters");
-            described.extend(named.map(|method| (method.to_uppercase(), path.clone())));
+            let methods = methods.as_object().expect("methods").keys();
+            described.extend(methods.map(|method| (method.to_uppercase(), path.clone())));
         }
-        let state = named(routes())
-            .chain(named(bruit_daemon::routes()))
-            .chain(named(bruit_dashboard::routes()));
-        assert_eq!(described, state.collect());
+        described
+    }
+
+    #[test]
+    fn openapi_documents_match_the_routes() {
+        let agent = named(bruit_daemon::routes()).chain(named(bruit_dashboard::routes())).collect();
+        assert_eq!(described(bruit_api::OPENAPI), agent);
+        assert_eq!(
+            described(bruit_api::DEMO_OPENAPI),
+            &named(routes()).collect::<BTreeSet<_>>() - &agent
+        );
     }
 }
