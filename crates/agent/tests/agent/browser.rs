@@ -217,6 +217,12 @@ fn page_reconnects_to_restarted_agent() {
 
 #[test]
 #[ignore = "needs a browser"]
+fn dashboard_works_in_many_tabs() {
+    run_js_tests("tabs.mjs");
+}
+
+#[test]
+#[ignore = "needs a browser"]
 fn page_asks_for_a_token() {
     run_js_tests("tokens.mjs");
 }

@@ -71,6 +71,18 @@ export async function open({ fullFrameRate = false } = {}) {
   return { visit, closePages, close: () => browser.close() };
 }
 
+/** Opens further tabs at once in the browser of `page`, as when a session is restored. All of them count as visible. */
+export function openTabs(page, addresses) {
+  return Promise.all(
+    addresses.map(async (address) => {
+      const tab = await page.context().newPage();
+      tab.on("pageerror", (error) => page.faults.push(error.stack));
+      await tab.goto(address);
+      return tab;
+    }),
+  );
+}
+
 /** Waits until this many nodes are drawn with this status. */
 export async function nodes(page, count, status) {
   const drawn = page.locator(status ? `[data-node][data-status="${status}"]` : "[data-node]");

@@ -6,10 +6,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
 import { agent, command, freePort, machine } from "./bruit.mjs";
-import { nodes, open, shot, until, violations } from "./browser.mjs";
+import { nodes, open, openTabs, shot, until, violations } from "./browser.mjs";
 import { press, save, untilText } from "./dashboard.mjs";
 
-const SCOPES = { editor: "read,write:kv:app/", viewer: "read", blind: "write" };
+const SCOPES = { editor: "read,write:kv:app/", viewer: "read", blind: "write", partial: "read:kv:app/" };
 /** The lines of the settings, by the name of their token. */
 const entries = {};
 let here, browser, server, address;
@@ -59,8 +59,10 @@ test("the page asks for a token, streams with it, and asks again when it is revo
   await page.getByText("does not accept this token").waitFor();
   await shot(page, "tokens-sign-in");
   assert.deepEqual(await violations(page), []);
-  await signIn(page, secret("blind"));
-  await page.getByText("lacks the scope read").waitFor();
+  for (const name of ["blind", "partial"]) {
+    await signIn(page, secret(name));
+    await page.getByText(`needs the full scope read, but token ${name} has only ${SCOPES[name]}.`).waitFor();
+  }
 
   await signIn(page, ` ${secret("viewer")} `);
   await nodes(page, 1, "alive");
@@ -130,6 +132,33 @@ test("drafts end with a sign-out, and with the revocation of the token", async (
     assert.equal(await page.inputValue("textarea"), "", name);
     await page.context().close();
   }
+});
+
+test("tabs share a stream, but each needs a token of its own that may read", async () => {
+  const untilRevoked = (tab) => tab.getByText("has been revoked").waitFor();
+  const names = ["t1", "t2", "t3", "t4", "t5", "t6", "t7"];
+  for (const name of names) entries[name] = command(here, "tokens", "generate", name, "--scope", "read", "--out", path(name));
+  reload(...names);
+  const locked = await browser.visit(`${address}/#cluster`);
+  await locked.getByRole("dialog").waitFor();
+  await locked.evaluate(async () => {
+    const { World } = await import("/page/world.js");
+    window.itemsRead = 0;
+    World.prototype.onItem = () => (window.itemsRead += 1);
+  });
+  const tabs = await openTabs(locked, names.map(() => locked.url()));
+  for (const [i, tab] of tabs.entries()) await signIn(tab, secret(names[i]));
+  for (const tab of tabs) await tab.locator('body[data-connection="live"]').waitFor();
+  while (tabs.length > 5) {
+    // The token stays valid, but may no longer read.
+    const name = names.pop();
+    entries[name] = entries[name].replace('"read"', '"write"');
+    reload(name, ...names);
+    await untilRevoked(tabs.pop());
+    command(here, "event", `without-${name}`);
+    for (const tab of tabs) await untilText(tab, "#events", new RegExp(`without-${name}`));
+  }
+  assert.equal(await locked.evaluate(() => window.itemsRead), 0);
 });
 
 test("a read-only page gives the reason, and offers a sign-in", async () => {

@@ -1,4 +1,7 @@
 // The connection to the server: fetches a snapshot, follows the event stream, and repeats both after a gap.
+//
+// A browser opens only six connections to a server, so its tabs share one stream. A tab that has no stream to follow opens one,
+// ranks it above the last, and relays its events. A tab that receives those of a higher rank closes its own stream and follows.
 
 import { request } from "./ask.js";
 import { openStream } from "./stream.js";
@@ -36,6 +39,7 @@ const KINDS = [
 ];
 
 /** @typedef {"connecting" | "live" | "lost"} Connection */
+/** @typedef {{type: string, data: string, lastEventId: string}} StreamEvent */
 
 /**
  * @typedef {object} Listener
@@ -53,8 +57,13 @@ const lacksView = ({ nodes, views }) => nodes.some(({ name, watched, runs }) => 
 export class Feed {
   /** When the data was last known to be current, in Unix milliseconds on the browser's clock. */
   lastContact = 0;
-  /** @type {EventSource | TokenEventSource | null} */
+  /** Null while this tab follows the stream of another. @type {EventSource | TokenEventSource | null} */
   #stream = null;
+  #tabs = new BroadcastChannel("stream");
+  /** The highest rank of any stream that this tab has seen open. */
+  #rank = 0;
+  /** Whether the last request for a snapshot failed. This tab's token may then not permit it to read another's stream. */
+  #hasFailed = false;
   #listener;
   #retryTimer = 0;
   #refreshTimer = 0;
@@ -66,6 +75,13 @@ export class Feed {
   /** @param {Listener} listener */
   constructor(listener) {
     this.#listener = listener;
+    this.#tabs.addEventListener("message", ({ data }) => this.#onRelayed(data));
+    const release = () => {
+      this.#stream?.close();
+      this.#stream?.dispatchEvent(new Event("error"));
+    };
+    window.addEventListener("pagehide", release);
+    document.addEventListener("freeze", release);
   }
 
   /**
@@ -77,12 +93,35 @@ export class Feed {
     this.#stream?.close();
     const stream = openStream(`/v1/stream?packets=${PACKET_RATE}`);
     this.#stream = stream;
-    stream.addEventListener("open", () => this.refresh());
-    stream.addEventListener("error", () => this.#onLost(stream));
-    stream.addEventListener("lagged", () => this.refresh());
-    for (const kind of KINDS)
-      stream.addEventListener(kind, (message) => this.#onMessage(kind, /** @type {MessageEvent<string>} */ (message)));
+    let rank = 0;
+    for (const type of ["open", "error", "lagged", ...KINDS]) {
+      stream.addEventListener(type, (event) => {
+        const { data, lastEventId } = /** @type {MessageEvent<string>} */ (event);
+        // Chance decides between tabs that open their streams at the same time.
+        if (type === "open") rank = this.#rank += Math.random();
+        if (rank > 0) this.#tabs.postMessage({ rank, type, data, lastEventId });
+        if (type === "error") rank = 0;
+        this.#onEvent({ type, data, lastEventId });
+      });
+    }
     this.#resetSilenceTimer();
+  }
+
+  /** @param {StreamEvent & {rank: number}} event */
+  #onRelayed({ rank, ...event }) {
+    if (rank < this.#rank) return;
+    if (event.type === "error") return this.start();
+    if (this.#stream || rank > this.#rank) {
+      this.#stream?.close();
+      this.#stream = null;
+      this.#rank = rank;
+      this.refresh();
+    }
+    if (event.type !== "open" && (this.#pending || !this.#hasFailed)) this.#onEvent(event);
+  }
+
+  get #isOpen() {
+    return !this.#stream || this.#stream.readyState === EventSource.OPEN;
   }
 
   /** Whether items are held back until a snapshot arrives. */
@@ -99,12 +138,12 @@ export class Feed {
     const requestedAt = Date.now();
     const { data: picture } = await request("/v1/picture");
     this.#pending = null;
-    if (!picture) return this.#onLost(this.#stream);
+    this.#hasFailed = !picture;
+    if (!picture) return this.#onLost();
     // A snapshot may arrive from a server that has just stopped, or that refuses the stream.
-    const isOpen = this.#stream?.readyState === EventSource.OPEN;
-    if (isOpen || this.lastContact === 0) this.lastContact = Date.now();
+    if (this.#isOpen || this.lastContact === 0) this.lastContact = Date.now();
     this.#listener.onPicture(picture, Math.max(0, Date.now() - requestedAt));
-    if (isOpen) this.#listener.onConnection("live");
+    if (this.#isOpen) this.#listener.onConnection("live");
     pending.forEach((item) => this.#listener.onItem(item));
     if (this.#refreshAgain) this.refresh();
     else if (lacksView(picture) || pending.length === MAX_PENDING) {
@@ -112,11 +151,13 @@ export class Feed {
     }
   }
 
-  /** @param {string} kind @param {MessageEvent<string>} message */
-  #onMessage(kind, message) {
+  /** @param {StreamEvent} event */
+  #onEvent({ type: kind, data, lastEventId }) {
+    if (kind === "error") return this.#onLost();
+    if (kind === "open" || kind === "lagged") return void this.refresh();
     this.lastContact = Date.now();
     this.#resetSilenceTimer();
-    const item = { kind, ...JSON.parse(message.data), entry: message.lastEventId };
+    const item = { kind, ...JSON.parse(data), entry: lastEventId };
     if (this.#pending && this.#pending.length < MAX_PENDING) this.#pending.push(item);
     else this.#listener.onItem(item);
     // A watched node has started or stopped, which adds or removes its whole view.
@@ -132,18 +173,14 @@ export class Feed {
     }, SILENCE_MS);
   }
 
-  /**
-   * Reopens a stream that the browser has closed. One that the browser reopens itself resumes after the last id.
-   * @param {EventTarget | null} stream
-   */
-  #onLost(stream) {
-    if (!stream || stream !== this.#stream) return;
+  /** Reopens a stream that the browser has closed. One that the browser reopens itself resumes after the last id. */
+  #onLost() {
     this.#listener.onConnection("lost");
     if (this.#retryTimer) return;
     this.#retryTimer = window.setTimeout(() => {
       this.#retryTimer = 0;
       if (this.#stream?.readyState === EventSource.CLOSED) this.start();
-      else if (this.#stream?.readyState === EventSource.OPEN) this.refresh();
+      else if (this.#isOpen) this.refresh();
     }, RETRY_MS);
   }
 }

@@ -113,5 +113,6 @@ async function check(secret) {
   if (!access) return "The agent is not responding.";
   // This also holds if the agent no longer requires a token.
   if (access.scopes?.some((scope) => ["read", "admin"].includes(scope))) return access;
-  return access.token ? `Token ${access.token} lacks the scope read.` : "The agent does not accept this token.";
+  const lack = `The dashboard needs the full scope read, but token ${access.token} has only ${access.scopes?.join(", ")}.`;
+  return access.token ? lack : "The agent does not accept this token.";
 }

@@ -45,8 +45,9 @@ export async function fetchWithToken(path, options = {}) {
   const sent = token;
   const headers = sent === null ? options.headers : { ...options.headers, authorization: `Bearer ${sent}` };
   const response = await fetch(path, { ...options, headers });
-  // Every page needs the snapshot, so a token that may no longer read it is as good as revoked.
-  const isRefused = response.status === 401 || (response.status === 403 && sent !== null && path === "/v1/picture");
+  // A token that may no longer read is as good as revoked. A tab that follows another's stream finds that out when it polls.
+  const isRead = ["/v1/picture", "/v1/health"].includes(path);
+  const isRefused = response.status === 401 || (response.status === 403 && sent !== null && isRead);
   if (isRefused && sent === token && !isLocked) {
     [token, isLocked, hasEnded] = [null, true, sent !== null];
     onNeed(hasEnded ? "revoked" : "required");
