@@ -1,6 +1,7 @@
 // The key-value browser never loses an edit, and never misreports what became of one.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { before, test } from "node:test";
 import { command, json } from "./bruit.mjs";
 import { assertNoErrors, shot } from "./browser.mjs";
@@ -40,6 +41,12 @@ async function hold(page, button = "Save") {
   return held;
 }
 
+/** Presses a button that would discard typed text, and answers the page's question. */
+async function answer(page, button, reply) {
+  const answered = page.waitForEvent("dialog").then((dialog) => dialog[reply]());
+  await Promise.all([answered, press(page, button)]);
+}
+
 /** Lets the agent apply a held write, without a response to the page. */
 const apply = (route) => write(...route.request().postDataJSON().changes);
 
@@ -56,14 +63,18 @@ test("drafts survive every navigation, and are listed until they are cancelled",
     await page.locator(DRAFTS).waitFor({ state: "hidden" });
     for (const [field, text] of Object.entries(typed)) assert.equal(await page.inputValue(field), text, target);
   }
-  await press(page, "Cancel");
+  await answer(page, "Cancel", "dismiss");
+  assert.equal(await page.inputValue("textarea"), "typed");
+  await answer(page, "Cancel", "accept");
 
   await edit(page, "nav/a", "new");
   await page.getByLabel("Close the details").filter({ visible: true }).click();
   await untilText(page, DRAFTS, /^not saved\s+nav\/a\s*$/);
   await page.click(`${DRAFTS} a`);
-  await press(page, "Cancel");
+  await answer(page, "Cancel", "accept");
   // An untouched form is no draft.
+  await press(page, "Edit");
+  await press(page, "Cancel");
   await press(page, "Edit");
   await page.click("nav >> text=Members");
   await page.locator("#view-members").waitFor();
@@ -143,14 +154,18 @@ test("a write whose response is lost is never reported as not saved", async () =
   await write({ key: "lost", value: "newer" });
   await retried.continue();
   await untilText(page, DETAILS, /newer[^]*may or may not have been applied/);
-  await press(page, "Dismiss");
+  await answer(page, "Dismiss", "dismiss");
+  assert.equal(await page.inputValue("textarea"), "mine");
+  assert.doesNotMatch(await page.innerText(DETAILS), /unchanged/);
+  await answer(page, "Dismiss", "accept");
 
   // The same value does not prove that a new TTL was applied.
   await edit(page, "lost", "newer");
   await page.fill("[name=ttl]", "1h");
   await (await hold(page)).abort();
-  await untilText(page, DETAILS, /may or may not have been applied/);
-  await press(page, "Dismiss");
+  await untilText(page, DETAILS, /may or may not have been applied[^]*the key is unchanged on this agent/);
+  await shot(page, "draft-unchanged");
+  await answer(page, "Dismiss", "accept");
 
   await press(page, "Delete");
   const deletion = await hold(page, "Delete key");
@@ -159,6 +174,32 @@ test("a write whose response is lost is never reported as not saved", async () =
   await apply(deletion);
   await deletion.abort();
   await untilText(page, DRAFTS, /^deleted\s+lost/);
+});
+
+test("a refusal is shown as one although the key has the same value, until the form is edited", async () => {
+  const page = await browser.visit(url({ new: "1" }));
+  for (const [stored, typed] of [["1h", ""], [undefined, "1h"], ["1h", "1h"], [undefined, ""]]) {
+    await write({ key: "taken", value: "same", ttl: stored });
+    for (const [field, text] of [["[name=key]", "taken"], ["textarea", "same"], ["[name=ttl]", typed]]) await page.fill(field, text);
+    await press(page, "Save");
+    await untilText(page, DETAILS, /The change was refused. This key already exists/);
+    await page.fill("[name=key]", "free");
+    await page.locator(`${DETAILS} >> text=already exists`).waitFor({ state: "hidden" });
+  }
+  const json = { code: "missing-scope", detail: "token t lacks the scope `write:kv:free`; it has read" };
+  await (await hold(page)).fulfill({ status: 403, json });
+  await untilText(page, DETAILS, /refused. token t lacks the scope write:kv:free; it/);
+});
+
+test("the other value of a conflict can be downloaded if it is too long to show", async () => {
+  await write({ key: "long", value: "old" });
+  const page = await browser.visit(url({}));
+  await edit(page, "long", "mine");
+  await write({ key: "long", value: "theirs ".repeat(4_000) });
+  await untilText(page, DETAILS, /first 16,384 characters[^]*The key has changed/);
+  await shot(page, "draft-long-conflict");
+  const [download] = await Promise.all([page.waitForEvent("download"), press(page, "Download all of it")]);
+  assert.equal(readFileSync(await download.path(), "utf8"), "theirs ".repeat(4_000));
 });
 
 test("a change of the encoding converts the value, or is refused", async () => {
@@ -173,13 +214,16 @@ test("a change of the encoding converts the value, or is refused", async () => {
   assert.deepEqual(await choose("text"), ["base64", "YQBi"]);
   await untilText(page, DETAILS, /stays in Base64[^]*Save/);
   await shot(page, "draft-encoding");
-  for (const text of [base64([0xff]), base64("a\r\nb\n"), "not base64!"]) {
+  for (const text of [base64([0xff]), base64("a\r\nb\n")]) {
     await page.fill("textarea", text);
     assert.deepEqual(await choose("text"), ["base64", text]);
   }
   await page.fill("textarea", "?");
   await press(page, "Save");
   await untilText(page, DETAILS, /not valid Base64/);
+  // It has no bytes to convert, so it was meant as text.
+  assert.deepEqual(await choose("text"), ["text", "?"]);
+  await choose("base64");
 
   await page.fill("textarea", base64("\ufeffé\r\nb"));
   assert.deepEqual(await choose("text"), ["crlf", "\ufeffé\nb"]);

@@ -44,16 +44,29 @@ export class Draft {
 
   /** Whether it has a text or an outcome that the user would miss. */
   get isOutstanding() {
-    if (this.state !== "unsaved") return this.state !== "saved";
+    return this.state === "unsaved" ? this.isEdited : this.state !== "saved";
+  }
+
+  get isEdited() {
     return JSON.stringify(this.contents) !== JSON.stringify(this.#initial);
+  }
+
+  /** A refusal does not apply to other contents, whereas an unknown outcome stays unknown. @param {Partial<Contents>} contents */
+  edit(contents) {
+    Object.assign(this.contents, contents);
+    if (this.state === "refused") [this.state, this.problem] = ["unsaved", null];
   }
 
   /** @param {string} version */
   async send(version) {
     const [change, wasUnknown] = [this.#change(), this.state === "unknown"];
     [this.state, this.problem, this.version] = ["saving", null, version];
+    const { data: before } = await request(`${entryPath(change.key)}&cut=0`);
     const { problem } = await request("/v1/kv", { method: "POST", body: { changes: [{ ...change, if: version }] } });
-    const state = problem ? await outcomeOf(change, problem, wasUnknown) : "saved";
+    // A conflict that existed before the first attempt is not one with this write.
+    const hadConflict = !wasUnknown && before !== null && (entryIn(before, change.key)?.version ?? ABSENT) !== version;
+    const isRefused = hadConflict && problem?.code === CONFLICT;
+    const state = !problem ? "saved" : isRefused ? "refused" : await outcomeOf(change, problem, wasUnknown);
     [this.state, this.problem] = [state, problem];
     return state;
   }

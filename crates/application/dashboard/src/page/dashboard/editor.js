@@ -39,7 +39,7 @@ export class Editor {
     const status = h("div", { class: "status" }, this.#problem, this.footer);
     this.element = h("form", { class: "editor", hidden: true, submit }, ...fields, status);
     this.element.addEventListener("input", () => {
-      if (this.#draft) Object.assign(this.#draft.contents, { key: this.#key.value, text: this.#value.value, ttl: this.#ttl.value });
+      this.#draft?.edit({ key: this.#key.value, text: this.#value.value, ttl: this.#ttl.value });
       this.#report("");
     });
   }
@@ -70,11 +70,9 @@ export class Editor {
 
   #convert() {
     if (!this.#draft) return;
-    if (this.validate()) {
-      const converted = convert(this.#draft.contents, /** @type {Encoding} */ (this.#encoding.value));
-      if (converted) Object.assign(this.#draft.contents, converted);
-      else this.#report(NOT_TEXT);
-    }
+    const converted = convert(this.#draft.contents, /** @type {Encoding} */ (this.#encoding.value));
+    if (converted) this.#draft.edit(converted);
+    else this.#report(NOT_TEXT);
     this.#fill();
   }
 

@@ -147,6 +147,8 @@ export class EntryDetails {
     const isRefused = draft.state === "refused";
     // The text of a conflict says more than that of its refusal.
     const outcome = hasConflict && isRefused && draft.problem?.code === CONFLICT ? [] : explanation(draft);
+    const isUnchanged = store.canWrite && !this.#metadata.problem && this.#currentVersion() === draft.version;
+    if (draft.state === "unknown" && isUnchanged) outcome.push(" So far, the key is unchanged on this agent, and you can try again.");
     const risk = `This agent is ${store.staleness}. Your change may overwrite a newer value that it has not received.`;
     const progress = `${isDelete ? "Deleting" : "Saving"}… The request has been sent, and cannot be cancelled.`;
     const notes = [
@@ -201,7 +203,8 @@ export class EntryDetails {
 
   #discard() {
     const draft = this.#drafts.open;
-    if (draft && draft.state !== "saving") this.#end(draft, draft.kind === "create" ? null : this.#key);
+    if (!draft || draft.state === "saving" || (draft.isEdited && !confirm("Discard what you have typed?"))) return;
+    this.#end(draft, draft.kind === "create" ? null : this.#key);
   }
 
   /** @param {Draft} draft @param {string | null} key The key to show next. */

@@ -2,6 +2,7 @@
 
 import { h } from "../dom.js";
 import { integer, size } from "./format.js";
+import { button } from "./widgets.js";
 
 /** @import {Entry} from "./types.js" */
 
@@ -51,11 +52,12 @@ export function valueView(entry) {
   const shown = text?.slice(0, MAX_TEXT_CHARS) ?? hexDump(bytesOf(entry).subarray(0, MAX_DUMP_BYTES));
   const isTruncated = text === null ? entry.size > MAX_DUMP_BYTES : text.length > MAX_TEXT_CHARS;
   const start = text === null ? size(MAX_DUMP_BYTES) : `${integer(MAX_TEXT_CHARS)} characters`;
+  const rest = button("Download all of it", () => download(entry), { class: "quiet" });
   const label = text === null ? "Stored value (binary)" : "Stored value";
   return [
     h("p", { class: "soft small" }, label),
     h("pre", { class: "stored-value", tabindex: 0, role: "group", "aria-label": label }, shown),
-    isTruncated ? h("p", { class: "soft small" }, `The first ${start} of ${size(entry.size)}. Download it to see the rest.`) : null,
+    isTruncated ? h("p", { class: "soft small" }, `The first ${start} of ${size(entry.size)}. `, rest) : null,
   ];
 }
 
@@ -117,12 +119,13 @@ export function isValid(editable) {
 /**
  * Returns the value in another encoding, or null if it is not text. Between the two encodings of text, this converts the line
  * breaks. To and from base64 it keeps every byte, so a value with line breaks gets the encoding of text that has them.
+ * Invalid base64 has no bytes, and stays as it was typed.
  * @param {Editable} editable
  * @param {Encoding} encoding
  * @returns {Editable | null}
  */
 export function convert(editable, encoding) {
-  if (encoding !== "base64" && editable.encoding !== "base64") return { encoding, text: editable.text };
+  if (!isValid(editable) || ![encoding, editable.encoding].includes("base64")) return { encoding, text: editable.text };
   const bytes = bytesOf(fromEditable(editable));
   if (encoding === "base64") return { encoding, text: toBase64(bytes) };
   const value = new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes);

@@ -34,11 +34,11 @@ export function literal(text) {
 }
 
 /**
- * A message of the API as a sentence, with its `bruit` commands as code.
+ * A message of the API as a sentence, with its `bruit` commands, settings and scopes as code.
  * @param {string} text
  */
 export function message(text) {
-  const parts = sentence(text).split(/`(bruit [^`]*|[a-z_.]+)`/);
+  const parts = sentence(text).split(/`(bruit [^`]*|[a-z_.]+(?::[^`]*)?)`/);
   return parts.map((part, i) => (i % 2 === 1 ? h("code", {}, part) : part));
 }
 
