@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, afterEach, before, test } from "node:test";
-import { jsonLines, lab } from "./bruit.mjs";
+import { command, jsonLines, lab } from "./bruit.mjs";
 import { frames, illustrate, open, PHONE, assertNoErrors, SCREEN, shot, until, violations } from "./browser.mjs";
 import { nextFrame, openSettings, press, readPanes, seek, waitForRuns } from "./lab_helpers.mjs";
 
@@ -331,4 +331,31 @@ test("the stage paints requests for pull, and only updates for push", async () =
   await seek(page, 1.25);
   const [push, pull] = await page.locator(".pane").evaluateAll(painted);
   assert.ok(push.includes("update") && !push.includes("request") && pull.includes("request"), `${push} and ${pull}`);
+});
+
+test("a run that ends before its fault says so, as does the command", async () => {
+  for (const [fault, value, note] of [
+    ["crash", "90%@5", /the run ended in cycle \d, so its results do not include the crash after cycle 5/],
+    ["cut", "9..12", /the run ended in cycle \d, so its results do not include the partition from cycle 9/],
+  ]) {
+    const page = await browser.visit(`${running.page}/?${new URLSearchParams({ setup: "tree", beside: "rumor", nodes: 81, [fault]: value })}`);
+    await waitForRuns(page, 2);
+    const [tree, gossip] = await page.locator(".caveat").allTextContents();
+    assert.match(tree, note);
+    assert.equal(gossip, "");
+    assert.match(command(process, "lab", "run", "tree", "--nodes", "81", `--${fault}`, value).replace(/\s+/g, " "), note);
+    await seek(page);
+    await shot(page, `lab-before-${fault}`);
+  }
+});
+
+test("a run with churn says who is counted, and a negligible error is rounded", async () => {
+  const page = await browser.visit(`${running.page}/?setup=rumor&nodes=100&churn=5%25`);
+  await waitForRuns(page);
+  assert.match(await page.textContent(".caveat"), /counts only the nodes that were live from the start/);
+  assert.match(await page.textContent(".states .x"), /^down or not joined/);
+  await seek(page);
+  await shot(page, "lab-churn");
+  const rounded = await page.evaluate(async () => [2.2e-16, 0, 1e-8].map((await import("/lab_page/views.js")).percent));
+  assert.deepEqual(rounded, ["0%", "0%", "0.000001%"]);
 });

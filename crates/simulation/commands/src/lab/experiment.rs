@@ -13,7 +13,7 @@ use bruit_lab::topology::LinkTraffic;
 use serde::Serialize;
 use std::process::ExitCode;
 
-pub(super) use text::Steps;
+pub(super) use text::{Steps, caveats};
 
 /// The JSON output for a run.
 #[derive(Serialize)]

@@ -34,7 +34,9 @@ export class Legend {
     const { cycles, topology, nodes } = trace;
     const { average } = cycles[cycle];
     const crashed = trace.crashes === 1 && trace.outcome?.origin_copies ? "crashed sender" : "crashed";
-    const labels = [...view.states, trace.crashes > 0 && crashed];
+    // With churn, the picture has spare places for the nodes that join.
+    const absent = trace.outcome?.final_residue === undefined ? crashed : "down or not joined";
+    const labels = [...view.states, trace.crashes > 0 && absent];
     show(this.#states, [
       ...labels.map((label, state) => ({ name: STATE_CLASSES[state], label, value: counts[state], max: nodes })),
       { name: "arrow", label: view.arrows },

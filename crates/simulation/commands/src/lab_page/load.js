@@ -42,7 +42,7 @@ export async function load(url, request, meter, onStart) {
 /** @param {Trace | undefined} trace @param {any} line The head, a cycle or the outcome. */
 function applyLine(trace, line) {
   if (!trace) return new Trace(line);
-  if (line.caveat) trace.caveat = line.caveat;
+  if (line.caveats) trace.caveats = line.caveats;
   if (line.rates) trace.rates = line.rates;
   if (line.outcome) trace.outcome = line.outcome;
   else trace.add(line);

@@ -21,6 +21,7 @@ import { summarize, VIEWS } from "./views.js";
 /** @import {Row} from "./views.js" */
 
 const NO_RATES = "few and many updates are compared only for rumors that stop soon, without a topology or anti-entropy";
+const CHURN = '"missed" counts only the nodes that were live from the start until the last of them got the item';
 
 export class Pane {
   /** The run, or `null` until it has started. @type {Trace | null} */
@@ -147,8 +148,8 @@ export class Pane {
     say(this.#label, trace.outcome ? "Final result" : "");
     this.#showOutcome(summarize(view, trace, view.name === "average" || isEndless(this.#setup)));
     const lacksRates = settings.chart === "rates" && trace.outcome !== null && trace.rates.length === 0;
-    const caveat = trace.caveat || (lacksRates ? NO_RATES : "");
-    say(this.#caveat, caveat && `Note: ${caveat.replaceAll("`", "")}.`);
+    const caveats = [...trace.caveats, trace.outcome?.final_residue !== undefined && CHURN, lacksRates && NO_RATES];
+    say(this.#caveat, caveats.flatMap((caveat) => (caveat ? `Note: ${caveat.replaceAll("`", "")}.` : [])).join(" "));
     say(this.#command, trace.command);
     set(this.#command, "hidden", trace.command === "");
     // The bars of the rates and the tables of an exchange take the place of the chart.

@@ -68,8 +68,8 @@ export class Trace {
   cycles = [];
   /** @type {Outcome | null} */
   outcome = null;
-  /** A warning about the outcome, or empty. */
-  caveat = "";
+  /** The reasons why the outcome is easy to misinterpret. @type {string[]} */
+  caveats = [];
   /** The numbers of susceptible, infective and removed nodes, by time in cycles. @type {Series[]} */
   counts = [[], [], []];
   /** The first infection of each node, in order of time. @type {Infection[]} */

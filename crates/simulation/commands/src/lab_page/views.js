@@ -67,7 +67,8 @@ export const VIEWS = {
 /** Formats a fraction as a percentage with two significant digits. @param {number} fraction */
 export function percent(fraction) {
   const digits = fraction > 0.99 && fraction < 1 ? 5 : 2;
-  return `${(fraction * 100).toLocaleString("en", { maximumSignificantDigits: digits })}%`;
+  // Anything smaller is an error of floating-point arithmetic.
+  return `${Number((fraction * 100).toFixed(8)).toLocaleString("en", { maximumSignificantDigits: digits })}%`;
 }
 
 /** @param {number | null} t50 @param {number | null} t99 @param {string} state @returns {Row[]} */

@@ -5,7 +5,7 @@ use crate::cli::Format;
 use crate::lab::layout::{self, DIGITS, Row, number, percent};
 use crate::lab::topology::Prepared;
 use crate::text::print_lines;
-use bruit_lab::experiment::{Crash, Experiment, Outcome, Round, Share};
+use bruit_lab::experiment::{Crash, Experiment, Outcome, Round, Runnable, Share};
 
 /// The width of the bar that represents all live nodes, in characters, if there is room.
 const BAR_WIDTH: usize = 20;
@@ -185,9 +185,34 @@ fn remarks(run: &Prepared, outcome: &Outcome) -> Vec<String> {
         let share = percent(residue, 2);
         remarks.push(format!("{share} lack the item at the end, if new nodes count too"));
     }
-    remarks.extend(run.runnable.caveat(&run.experiment).map(String::from));
+    remarks.extend(caveats(&run.runnable, &run.experiment, outcome));
     remarks.extend(cut_off_note(outcome));
     remarks
+}
+
+/// Returns the reasons why an outcome is easy to misinterpret.
+pub(crate) fn caveats(
+    runnable: &Runnable,
+    experiment: &Experiment,
+    outcome: &Outcome,
+) -> Vec<String> {
+    let cycles = outcome.cycles;
+    let untested = |fault| {
+        format!("the run ended in cycle {cycles}, so its results do not include the {fault}")
+    };
+    let mut caveats = Vec::new();
+    if let Some(Crash::Nodes { after, .. }) = experiment.crash
+        && cycles < after
+    {
+        caveats.push(untested(format!("crash after cycle {after}")));
+    }
+    if let Some(cut) = experiment.cut
+        && cycles < cut.from
+    {
+        caveats.push(untested(format!("partition from cycle {}", cut.from)));
+    }
+    caveats.extend(runnable.caveat(experiment).map(String::from));
+    caveats
 }
 
 /// Returns the warning for a run that its horizon cut off.

@@ -90,9 +90,8 @@ impl<'a> From<&'a ExchangeMessage> for Delivery<'a> {
 #[derive(Serialize)]
 struct End<'a> {
     outcome: &'a Outcome,
-    /// A warning, if the outcome is easy to misinterpret.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    caveat: Option<&'a str>,
+    /// The reasons why the outcome is easy to misinterpret.
+    caveats: &'a [String],
     /// The cost with few and with many updates, if it was requested and can be measured.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     rates: &'a [UpdateCost],
@@ -143,8 +142,8 @@ pub(super) fn cycle(trace: &CycleTrace) -> String {
     })
 }
 
-pub(super) fn end(outcome: &Outcome, caveat: Option<&str>, rates: &[UpdateCost]) -> String {
-    line(&End { outcome, caveat, rates })
+pub(super) fn end(outcome: &Outcome, caveats: &[String], rates: &[UpdateCost]) -> String {
+    line(&End { outcome, caveats, rates })
 }
 
 fn line(value: &impl Serialize) -> String {

@@ -3,6 +3,7 @@
 
 use super::run_query::{RunQuery, RunRequest};
 use super::{Permits, line};
+use crate::lab::experiment::caveats;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -77,7 +78,7 @@ fn try_simulate(
             && send(line::cycle(trace))
     };
     let end = match scenario {
-        Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), None, &[]),
+        Some(scenario) => line::end(&scenario.run(experiment, &mut on_cycle), &[], &[]),
         None => {
             let runnable = Runnable::new(setup, experiment)?;
             let (outcome, _) = runnable.record_while(
@@ -95,7 +96,11 @@ fn try_simulate(
                 }
                 _ => None,
             };
-            line::end(&outcome, runnable.caveat(experiment), &costs.unwrap_or_default())
+            line::end(
+                &outcome,
+                &caveats(&runnable, experiment, &outcome),
+                &costs.unwrap_or_default(),
+            )
         }
     };
     send(end);
