@@ -120,6 +120,8 @@ pub struct PictureEvent {
     /// Unix time in milliseconds.
     #[cfg_attr(test, schemars(range(min = 0)))]
     pub at_ms: f64,
+    /// The number of watched nodes that had not stopped at that time.
+    pub addressed: usize,
 }
 
 /// The delivery of an event to a watched node.

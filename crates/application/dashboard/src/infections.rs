@@ -43,7 +43,8 @@ pub struct Coverage {
 
 impl Infections {
     /// Records that `node` received an event. `event` is the journal entry for the delivery.
-    pub(super) fn delivered(&mut self, node: &str, event: &Activity) {
+    /// `addressed` is the number of nodes that can receive it now.
+    pub(super) fn delivered(&mut self, node: &str, event: &Activity, addressed: usize) {
         let id = event.id.as_deref().unwrap_or_default();
         let tracked = match self.0.iter().position(|tracked| tracked.event.id == id) {
             Some(i) => &mut self.0[i],
@@ -61,6 +62,7 @@ impl Infections {
                         .unwrap_or_default(),
                     from: event.from.clone().unwrap_or_default(),
                     at_ms: at_ms(event),
+                    addressed,
                 };
                 self.0.push_back(TrackedEvent { event, infections: Vec::new() });
                 self.0.back_mut().expect("an event was just pushed")
@@ -144,12 +146,13 @@ mod tests {
     #[test]
     fn duplicate_delivery_is_ignored_and_oldest_event_is_evicted() {
         let mut infections = Infections::default();
-        for (node, at_ms) in [("n1", 7.25), ("n2", 9.5), ("n1", 30.0)] {
+        for (node, at_ms, addressed) in [("n1", 7.25, 2), ("n2", 9.5, 2), ("n1", 30.0, 3)] {
             let mut event = event(0);
             event.at_ms = serde_json::Number::from_f64(at_ms);
-            infections.delivered(node, &event);
+            infections.delivered(node, &event, addressed);
         }
         assert_eq!(infections.infections()["0"].len(), 2);
+        assert_eq!(infections.events()[0].addressed, 2);
         for at_ms in [20, 5_000] {
             infections
                 .stopped_forwarding("n2", &Activity { at_ms: Some(at_ms.into()), ..event(0) });
@@ -162,7 +165,7 @@ mod tests {
             forwarding_ms: 12.75,
         };
         assert_eq!(infections.coverage("0"), expected);
-        (1..=MAX_EVENTS).for_each(|id| infections.delivered("n1", &event(id)));
+        (1..=MAX_EVENTS).for_each(|id| infections.delivered("n1", &event(id), 1));
         assert_eq!(infections.events().len(), MAX_EVENTS);
         assert!(!infections.infections().contains_key("0"));
     }

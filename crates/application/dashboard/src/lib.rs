@@ -160,7 +160,9 @@ impl Observer {
                         }
                     }
                     Event::Delivered(_) | Event::Late(_) => {
-                        lock(&self.infections).delivered(node.name(), &data)
+                        let running =
+                            lock(&self.watched).values().flat_map(|one| &one.node).count();
+                        lock(&self.infections).delivered(node.name(), &data, running)
                     }
                     Event::Quiet(_) => {
                         lock(&self.infections).stopped_forwarding(node.name(), &data)

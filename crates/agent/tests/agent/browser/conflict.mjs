@@ -107,6 +107,25 @@ test("a key of one node is labelled as such", async () => {
   assertNoErrors(page);
 });
 
+test("a scene's key does not replace a later write, or lend it a value", async () => {
+  await page.click('button.scene[data-scene="cut"]');
+  await untilText(page, ".scene-caption", /two values/);
+  await page.fill("#control-key", "app/mine");
+  await write("n20", "earlier");
+  await write("n1", "later");
+  await page.reload();
+  await untilText(page, ".scene-caption", /two values/);
+  await untilText(page, "#write", /app\/mine\s*later\s+shared key, written by n1\s+on 12 of 24/);
+  await untilTexts('[data-side="0"] .value.written', ["later"]);
+
+  await page.click('button.scene[data-scene="heal"]');
+  await untilText(page, ".scene-caption", /had replaced/);
+  await untilText(page, "#write", /bucket\/photos/);
+  await page.locator(".value.replaced").waitFor();
+  await write("n1", "other");
+  await untilTexts("[data-side] .value", ["other", "other"]);
+});
+
 test("the written key of an earlier demo is not restored", async () => {
   const address = `127.0.0.1:${freePort()}`;
   for (const isFirst of [true, false]) {

@@ -112,7 +112,7 @@ test("the demo's cards match /v1/trace, differences are highlighted, and the nex
     await page.click("text=Capture next");
     const title = page.locator("#view-exchange .lead");
     await until(
-      async () => /^n7 with n\d+ at \d\d:\d\d:\d\d/.test(await title.textContent()),
+      async () => /^n7 with n\d+ at \d\d:\d\d:\d\d: the state of \d+ nodes? differed$/.test(await title.textContent()),
       () => title.textContent(),
     );
     assertNoErrors(page);

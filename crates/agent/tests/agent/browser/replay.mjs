@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { demo } from "./bruit.mjs";
+import { demo, freePort } from "./bruit.mjs";
 import { assertNoErrors, nodes, open, shot, until, violations } from "./browser.mjs";
 import { untilEqual, untilText } from "./dashboard.mjs";
 
@@ -132,6 +132,17 @@ test("the exchange is one of the displayed time", async () => {
   assertNoErrors(page);
 });
 
+test("the Left key goes back in time, from the present and after a pause", async () => {
+  await page.click("text=● Live");
+  await show("Cluster");
+  await page.press("#timeline input[type=range]", "ArrowLeft");
+  await untilText(page, "#past", /^state as of/);
+  await setTimeout(EXPIRY_MS);
+  await page.keyboard.press("ArrowLeft");
+  const back = -(await page.inputValue("#timeline input[type=range]"));
+  assert.ok(back >= EXPIRY_MS, `${back} ms ago`);
+});
+
 test("the time before a reload is marked as not recorded", async () => {
   await play("event", /It reached all 6 nodes/);
   await play("average", /average.+\n+(?!Waiting|The demo is)./);
@@ -172,3 +183,57 @@ for (const slow of ["request", "response"]) {
     await page.unrouteAll({ behavior: "ignoreErrors" });
   });
 }
+
+test("a restart changes neither the result of a past event, nor the time that another node has been alive", async () => {
+  await browser.closePages();
+  await running.stop();
+  running = await demo("--play", "--nodes", "6", "--http", `127.0.0.1:${freePort()}`);
+  page = await browser.visit(running.page);
+  await nodes(page, 6, "alive");
+  async function use(name, node) {
+    await page.selectOption("#control-at", node);
+    await page.locator("#controls").getByRole("button", { name }).click();
+  }
+  await use("Kill", "n6");
+  await nodes(page, 1, "dead");
+  // The event stays on one side, so that a restarted node cannot catch up on it.
+  await use("Apply", "n1");
+  await page.locator('[data-node="n1"].cut').waitFor();
+  await use("Send", "n1");
+  await untilText(page, "#events", /reached 1 of 5/);
+  for (const [control, node, state] of [["Restart", "n6", "runs"], ["Kill", "n5", "stopped"], ["Kill", "n4", "stopped"]]) {
+    await use(control, node);
+    await page.locator(`[data-node="${node}"].${state}`).waitFor();
+    assert.match(await page.innerText("#events"), /reached 1 of 5/);
+  }
+  await page.reload();
+  await untilText(page, "#events", /reached 1 of 5/);
+
+  await use("Heal all", "n1");
+  await nodes(page, 4, "alive");
+  await use("Restart", "n5");
+  await nodes(page, 5, "alive");
+  await setTimeout(EXPIRY_MS);
+  await use("Restart", "n4");
+  await nodes(page, 6, "alive");
+  await page.click('[data-node="n5"] .hit');
+  await untilText(page, "#panel", /alive 5/);
+  const [, time, unit] = /In this state for\s+([\d.]+) (\S+)/.exec(await page.innerText("#panel"));
+  assert.ok(unit === "min" || (unit === "s" && time * 1_000 >= EXPIRY_MS - MARGIN_MS), `${time} ${unit}`);
+});
+
+test("a time at which the demo was not running is marked as not recorded", async () => {
+  const address = new URL(running.page).host;
+  const before = await moment();
+  await running.stop();
+  await page.locator("#banner").waitFor();
+  const stopped = await moment();
+  running = await demo("--play", "--nodes", "6", "--http", address);
+  await page.locator("#banner").waitFor({ state: "hidden" });
+  const after = await moment();
+  for (const [time, label] of [[before, /^state as of/], [stopped, /not recorded/], [after, /^state as of/]]) {
+    await goTo(time);
+    await untilText(page, "#past", label);
+    await shot(page, time === stopped ? "replay-gap" : "replay-recorded");
+  }
+});

@@ -1,6 +1,6 @@
 // The suspicions view: two tables, of member status and of phi, with a row for each observer and a column for each member.
 
-import { accused } from "./consensus.js";
+import { accused, since } from "./consensus.js";
 import { byId, h, say, set } from "./dom.js";
 import { alike, duration } from "./words.js";
 
@@ -100,9 +100,10 @@ export class Accusations {
   /** @param {string[]} affected */
   #updateList(affected) {
     const lines = affected.map((name) => {
-      const { shown, by, of, since, accusers } = this.#world.seen(name);
+      const { shown, by, of, accusers } = this.#world.seen(name);
       const suspectedBy = accusers.length > 0 ? `, suspected by ${accusers.join(", ")}` : "";
-      return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${duration(this.#world.clock.shown - since)}${suspectedBy}`;
+      const time = duration(this.#world.clock.shown - since(this.#world.moment, name, shown));
+      return `${name} is ${shown} in ${by[shown]} of ${of} views, for ${time}${suspectedBy}`;
     });
     if (!this.#world.isRecorded) lines.splice(0, Infinity, "This moment was not recorded.");
     if (lines.length === 0) lines.push("No node is suspected.");

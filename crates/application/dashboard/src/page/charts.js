@@ -120,7 +120,7 @@ export class Charts {
       return { from, to, shown: clock.shown, time };
     });
     const infections = this.#infections();
-    const of = Math.max(infections.length, addressed(this.#world));
+    const of = Math.max(infections.length, rumor?.addressed ?? addressed(this.#world));
     const { s, i, r, logistic } = sir(infections, of, Math.min(axes[0].to, clock.now));
     const rate = logistic ? `; dashed: logistic growth, r = ${logistic.rate.toFixed(0)} per second` : "";
     const integer = (/** @type {number} */ n) => String(Math.round(n));

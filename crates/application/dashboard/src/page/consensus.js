@@ -14,7 +14,6 @@ export const STATUSES = /** @type {const} */ (["dead", "left", "suspect", "alive
  * @property {number} of The number of observers.
  * @property {Shown} shown The most common status.
  * @property {number} incarnation The highest incarnation in any view.
- * @property {number} since The time of the latest status change in any view.
  * @property {string[]} accusers
  */
 
@@ -27,7 +26,7 @@ export const STATUSES = /** @type {const} */ (["dead", "left", "suspect", "alive
 export function seen(moment, target, observers) {
   const by = { alive: 0, suspect: 0, dead: 0, left: 0, unknown: 0 };
   const accusers = new Set();
-  let [of, incarnation, since] = [0, 0, 0];
+  let [of, incarnation] = [0, 0];
   const views = [...moment.views].filter(([observer]) => observers?.includes(observer) ?? true);
   for (const [observer, row] of views) {
     // A node's view of itself counts only if it is alone.
@@ -37,7 +36,6 @@ export function seen(moment, target, observers) {
     by[entry?.status ?? "unknown"] += 1;
     if (!entry) continue;
     incarnation = Math.max(incarnation, entry.incarnation);
-    since = Math.max(since, entry.since);
     for (const accuser of accused(entry)) accusers.add(accuser);
   }
   // Under partial membership, only the node's neighbours count as observers.
@@ -46,7 +44,20 @@ export function seen(moment, target, observers) {
     by.unknown = 0;
   }
   const shown = STATUSES.reduce((best, status) => (by[status] > by[best] ? status : best));
-  return { by, of, shown: of === 0 ? "unknown" : shown, incarnation, since, accusers: [...accusers].sort(inOrder) };
+  return { by, of, shown: of === 0 ? "unknown" : shown, incarnation, accusers: [...accusers].sort(inOrder) };
+}
+
+/**
+ * Returns the median time at which the peers that report this status of a node began to, or NaN if there are none. The latest time
+ * would be that of a peer's restart.
+ * @param {Moment} moment
+ * @param {string} target
+ * @param {Shown} status
+ */
+export function since({ views }, target, status) {
+  const entries = [...views].flatMap(([observer, row]) => (observer === target && views.size > 1 ? [] : (row.get(target) ?? [])));
+  const times = entries.filter((entry) => entry.status === status).map((entry) => entry.since);
+  return times.sort((a, b) => a - b)[(times.length - 1) >> 1] ?? NaN;
 }
 
 /**

@@ -20,7 +20,7 @@ const REPLAY_MARGIN = 0.12;
  * How far an event has spread among the watched nodes.
  * @typedef {object} Reach
  * @property {number} got The number of nodes that have received it.
- * @property {number} of The number of nodes that can receive it.
+ * @property {number} of The number of nodes that were running when it was sent.
  * @property {boolean} all Whether all running nodes are watched.
  * @property {number} hops The highest hop count.
  * @property {number} sending The number of nodes that still forward it.
@@ -63,7 +63,7 @@ export class Events {
     const { first, deliveryMs } = deliveries(this.#world.moment, event);
     return {
       got: infections.length,
-      of: Math.max(infections.length, addressed(this.#world)),
+      of: Math.max(infections.length, event.addressed),
       all: watchesAll(this.#world),
       hops: infections.reduce((max, { hop }) => Math.max(max, hop), 0),
       sending: infections.filter(({ state }) => state === "infective").length,

@@ -4,7 +4,7 @@ import { request } from "./ask.js";
 import { byId, h, say, set } from "./dom.js";
 import { differing, read } from "./notation.js";
 import { sequence } from "./sequence.js";
-import { bytes, clockTime } from "./words.js";
+import { bytes, clockTime, count } from "./words.js";
 
 /** @import {Line} from "./notation.js" */
 /** @import {Exchange} from "./types.js" */
@@ -126,9 +126,8 @@ export class ExchangeView {
 
 /** @param {Exchange} exchange */
 function describe(exchange) {
-  const lines = read(exchange);
   const { at, with: peer, at_ms } = exchange;
-  return `${at} with ${peer} at ${clockTime(at_ms)}: ${differing(lines).size} of ${lines.syn.length} digests differ`;
+  return `${at} with ${peer} at ${clockTime(at_ms)}: the state of ${count(differing(read(exchange)).size, "node")} differed`;
 }
 
 /**

@@ -22,6 +22,8 @@ export class Moment {
   loss = 0;
   /** Whether the cluster uses partial membership. */
   partial = false;
+  /** Whether the page had lost its connection, so that the rest is the state of an earlier time. */
+  isStale = false;
   /** @type {Map<string, Node>} */
   nodes = new Map();
   /** @type {Map<string, Row>} By observer. */
@@ -75,6 +77,7 @@ export class Moment {
     copy.at = this.at;
     copy.loss = this.loss;
     copy.partial = this.partial;
+    copy.isStale = this.isStale;
     copy.nodes = new Map(this.nodes);
     copy.views = new Map(this.views);
     copy.events = new Map(this.events);
@@ -110,6 +113,7 @@ export class Moment {
     else if (item.kind === "infection" && item.id) this.#applyRemoval(item);
     else if (item.kind === "runs") this.#applyRunState(item);
     else if (item.kind === "loss") this.loss = item.percent ?? 0;
+    else if (item.kind === "connection") this.isStale = item.state === "lost";
     else if (item.kind === "kept") this.kept = item.kept ?? [];
     else if (item.kind === "write") this.write = item.write ?? null;
     else if (item.kind === "story") Object.assign(this, { story: item.story, partition: item.partition });
@@ -161,7 +165,8 @@ export class Moment {
   #applyDelivery({ at, at_ms, id, name, payload, from, via, hop }) {
     if (!id || !at) return;
     if (!this.events.has(id)) {
-      this.events.set(id, { id, name: name ?? "", payload: payload ?? "", from: from ?? at, at_ms });
+      const addressed = [...this.nodes.values()].filter(({ watched, runs }) => watched && runs !== "stopped").length;
+      this.events.set(id, { id, name: name ?? "", payload: payload ?? "", from: from ?? at, at_ms, addressed });
       for (const old of this.events.keys()) {
         if (this.events.size <= MAX_EVENTS) break;
         this.events.delete(old);

@@ -2,7 +2,7 @@
 
 import { actions } from "./actions.js";
 import { request } from "./ask.js";
-import { STATUSES } from "./consensus.js";
+import { since, STATUSES } from "./consensus.js";
 import { byId, h, say } from "./dom.js";
 import { Details } from "./inside.js";
 import { duration, figure } from "./words.js";
@@ -91,7 +91,7 @@ export class Panel {
     );
     const facts = /** @type {[string, (string | Element)[]][]} */ ([
       ["Seen by peers as", statuses.length > 0 ? statuses : ["unknown"]],
-      ["In this state for", [duration(this.#world.clock.shown - seen.since)]],
+      ["In this state for", [duration(this.#world.clock.shown - since(this.#world.moment, node.name, seen.shown))]],
       ["Incarnation", [String(seen.incarnation)]],
       ["Address", [node.address]],
     ]);

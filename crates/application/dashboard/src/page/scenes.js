@@ -76,7 +76,10 @@ export class Scenes {
 }
 
 /** @param {World} world */
-const notRecorded = ({ recordedFrom }) => ["This moment was not recorded", `The page's record begins at ${clockTime(recordedFrom)}.`];
+const notRecorded = ({ recordedFrom, moment }) => [
+  "This moment was not recorded",
+  moment.isStale ? "The server was not responding." : `The page's record begins at ${clockTime(recordedFrom)}.`,
+];
 
 /** @param {Element} button @param {{step: string, result?: Scene, isShown: boolean}} content */
 function updateButton(button, { step, result, isShown }) {

@@ -29,7 +29,8 @@ export function bannered(world) {
  * Describes the displayed time. Events have timestamps, but membership is unknown for times before the page was opened.
  * @param {World} world
  */
-function describeReplay({ clock, isRecorded, recordedFrom }) {
+function describeReplay({ clock, isRecorded, recordedFrom, moment }) {
   const [at, from] = [clockTime(clock.shown), clockTime(recordedFrom)];
+  if (moment.isStale) return `${at} was not recorded`;
   return isRecorded ? `state as of ${at}` : `events as of ${at}, members as of ${from}`;
 }

@@ -50,9 +50,11 @@ export class Timeline {
     this.#speed.addEventListener("change", () => {
       if (clock.speed > 0) clock.speed = Number(this.#speed.value);
     });
+    // The slider's value is relative to the present, which has moved on since it was set.
+    this.#range.addEventListener("keydown", () => (this.#range.value = String(clock.live ? 0 : clock.shown - clock.now)));
     this.#range.addEventListener("input", () => {
       const back = Number(this.#range.value);
-      if (back >= -STEP_MS) clock.goLive();
+      if (back === 0) clock.goLive();
       else clock.look(Math.max(clock.now + back, world.recordedFrom));
       this.#range.value = String(clock.shown - clock.now);
       world.revision += 1;

@@ -12,7 +12,7 @@
 /** @typedef {Map<string, Opinion>} Row What one observer thinks of each node. */
 /** @typedef {Record<string, Record<string, number | null>>} Phi By observer, then by node. */
 
-/** @typedef {{id: string, name: string, payload: string, from: string, at_ms: number}} Rumor */
+/** @typedef {{id: string, name: string, payload: string, from: string, at_ms: number, addressed: number}} Rumor */
 /** @typedef {{node: string, via: string | null, hop: number, at_ms: number, state: "infective" | "removed", removed_ms?: number}} Infection */
 /** @typedef {{at: string, from: string, to: string, bytes: number, messages: string[], at_ms: number}} Packet */
 /** @typedef {{packets: number, bytes: number, sampled: number, at_ms: number}} Traffic */
@@ -44,8 +44,9 @@
 
 /** @typedef {{node: string, namespace?: string, key: string, value: string, version: number}} StateValue */
 /**
- * A write. It has each running node's copy if a scene supplies them. Otherwise the page samples them.
- * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>}} Write
+ * A write. It has each running node's copy if a scene supplies them. Otherwise the page samples them. `replaced` is the value
+ * that it has replaced on the first side of a healed partition.
+ * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>, replaced?: string | null}} Write
  */
 /** @typedef {{value: string, isCurrent: boolean}} KeyCopy A node's value of the written key, and whether it is the new one. */
 

@@ -56,6 +56,8 @@ export class World {
   #eventStories = new Map();
   /** When the page first received the demo's story. */
   #firstStoryAt = 0;
+  /** Identifies the write of the current scene, which is shown only until the user makes another. */
+  #sceneWrite = "";
   #live = new Moment();
   /** The id of the last journal entry that the latest snapshot is known to include. */
   #snapshotEntry = "";
@@ -85,7 +87,7 @@ export class World {
 
   /** Whether the page has a record of the displayed time. Only events are known from before that. */
   get isRecorded() {
-    return this.clock.live || this.clock.shown >= this.recordedFrom;
+    return this.clock.live || (this.clock.shown >= this.recordedFrom && !this.moment.isStale);
   }
 
   /** Records a value that the page has polled. @param {string} name @param {unknown} value @param {number} [at] */
@@ -232,14 +234,16 @@ export class World {
   onWrite(write) {
     if (isEqual(write, this.#live.write)) return;
     this.#record({ kind: "write", write });
-    sessionStorage.setItem(STORED_WRITE, JSON.stringify({ session: sessionOf(this.#snapshotEntry), write }));
+    const stored = { session: sessionOf(this.#snapshotEntry), write, sceneWrite: this.#sceneWrite };
+    sessionStorage.setItem(STORED_WRITE, JSON.stringify(stored));
   }
 
   /** Restores the last write after a reload, unless it belongs to an earlier run of the demo. A scene repeats its own. */
   #restoreWrite() {
-    const { session, write } = JSON.parse(sessionStorage.getItem(STORED_WRITE) ?? "{}");
+    const { session, write, sceneWrite } = JSON.parse(sessionStorage.getItem(STORED_WRITE) ?? "{}");
     if (session !== sessionOf(this.#snapshotEntry) || !write || write.copies) return;
     this.#live.write = write;
+    this.#sceneWrite = sceneWrite;
     if (!this.#live.caption) this.#layer = "write";
   }
 
@@ -257,13 +261,21 @@ export class World {
     this.#record({ kind: "story", story, partition });
     for (const id of this.#eventStories.keys()) if (!this.#live.events.has(id) && id !== before?.event) this.#eventStories.delete(id);
     if (story?.event) this.#eventStories.set(story.event, story);
-    if (isEqual([story?.written, story?.readers], [before?.written, before?.readers])) return;
-    const { written, readers } = story ?? {};
+    this.#followSceneWrite(story, before);
+  }
+
+  /** @param {Story | null} story @param {Story | null} before */
+  #followSceneWrite(story, before) {
+    const { written, readers, replaced } = story ?? {};
+    const id = JSON.stringify([written, replaced]);
+    const hasSpread = this.#live.write?.copies && !isEqual(readers, before?.readers);
+    if (id === this.#sceneWrite && !hasSpread) return;
+    this.#sceneWrite = id;
     if (written && readers) {
       const running = [...this.#live.nodes.values()].filter(({ name, runs }) => runs !== "stopped" || readers.includes(name));
       const copies = Object.fromEntries(running.map(({ name }) => [name, readers.includes(name) ? written : null]));
       this.onWrite({ written, copies });
-    } else if (written) this.onWrite({ written });
+    } else if (written) this.onWrite({ written, replaced });
     else if (this.#live.write?.copies) this.onWrite(null);
   }
 
@@ -329,7 +341,7 @@ export class World {
   onConnection(connection) {
     if (this.connection === connection) return;
     this.connection = connection;
-    this.revision += 1;
+    this.#record({ kind: "connection", state: connection });
   }
 
   /** @param {Item} item */
