@@ -23,12 +23,13 @@ export function drawSides(world, { groups }) {
 
 /** @param {World} world @param {Group} group @param {number} index */
 function side(world, { x, y, radius }, index) {
-  const { partition, write } = world.moment;
+  const { partition, story, write } = world.moment;
   const names = partition.sides[index];
   const copies = new Map(names.flatMap((name) => copyAt(world, name) ?? []).map(({ value, isCurrent }) => [value, isCurrent]));
   const label = (/** @type {string} */ value) => distinguish(value, shownValues(world), Math.floor(radius / RADIUS_PER_CHARACTER));
   const lines = [...copies].map(([value, isCurrent]) => ({ text: label(value), kind: `value ${isCurrent ? "written" : "older"}` }));
-  const replaced = index === 0 && write?.replaced;
+  const isOfScene = JSON.stringify(write?.written) === JSON.stringify(story?.written);
+  const replaced = index === 0 && isOfScene && story?.replaced;
   if (replaced && copies.size > 0 && !copies.has(replaced)) lines.unshift({ text: replaced, kind: "value older replaced" });
   lines.push(...describe(world, names).map((text) => ({ text, kind: "" })));
   const top = y + 5 - (LINE_HEIGHT * (lines.length - 1)) / 2;

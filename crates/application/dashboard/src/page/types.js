@@ -44,9 +44,8 @@
 
 /** @typedef {{node: string, namespace?: string, key: string, value: string, version: number}} StateValue */
 /**
- * A write. It has each running node's copy if a scene supplies them. Otherwise the page samples them. `replaced` is the value
- * that it has replaced on the first side of a healed partition.
- * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>, replaced?: string | null}} Write
+ * A write. It has each running node's copy if a scene supplies them. Otherwise the page samples them.
+ * @typedef {{written: StateValue, copies?: Record<string, StateValue | null>}} Write
  */
 /** @typedef {{value: string, isCurrent: boolean}} KeyCopy A node's value of the written key, and whether it is the new one. */
 

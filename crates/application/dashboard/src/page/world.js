@@ -266,8 +266,8 @@ export class World {
 
   /** @param {Story | null} story @param {Story | null} before */
   #followSceneWrite(story, before) {
-    const { written, readers, replaced } = story ?? {};
-    const id = JSON.stringify([written, replaced]);
+    const { step, written, readers } = story ?? {};
+    const id = JSON.stringify([step, written]);
     const hasSpread = this.#live.write?.copies && !isEqual(readers, before?.readers);
     if (id === this.#sceneWrite && !hasSpread) return;
     this.#sceneWrite = id;
@@ -275,7 +275,7 @@ export class World {
       const running = [...this.#live.nodes.values()].filter(({ name, runs }) => runs !== "stopped" || readers.includes(name));
       const copies = Object.fromEntries(running.map(({ name }) => [name, readers.includes(name) ? written : null]));
       this.onWrite({ written, copies });
-    } else if (written) this.onWrite({ written, replaced });
+    } else if (written) this.onWrite({ written });
     else if (this.#live.write?.copies) this.onWrite(null);
   }
 
