@@ -33,11 +33,6 @@ export function healthyShare(counts) {
   return `${integer(counts.passing + counts.warning)} of ${integer(total(counts))}`;
 }
 
-/** The last status that a dead node published may be `passing`. @param {Instance} instance */
-export function instanceStatus({ status, healthy }) {
-  return ["passing", "warning"].includes(status) && !healthy ? "dead" : status;
-}
-
 /** @param {Instance} instance */
 export function hasFailedCheck({ status }) {
   return status === "failing" || status === "warning";

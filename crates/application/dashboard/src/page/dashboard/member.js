@@ -5,7 +5,7 @@ import { href } from "../route.js";
 import { duration } from "../words.js";
 import { LatestChanges } from "./changes.js";
 import { counted, printable } from "./format.js";
-import { checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, instanceStatus, rank, reasonOf } from "./instances.js";
+import { checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, rank, reasonOf } from "./instances.js";
 import { patch } from "./patch.js";
 import { isDotSegment, Resource } from "./resource.js";
 import { facts, literal, loadState, statusLabel, tagList, tagWords } from "./widgets.js";
@@ -104,7 +104,7 @@ export class MemberDetails {
     if (!instances) return [loadState(this.#instances, context), checkList(checks, context.agentNow)];
     const byInstance = Map.groupBy(checks, ({ instance }) => instance);
     const checksOf = (/** @type {string | undefined} */ id) => checkList(byInstance.get(id) ?? [], context.agentNow);
-    const sorted = instances.toSorted((a, b) => rank(instanceStatus(a)) - rank(instanceStatus(b)));
+    const sorted = instances.toSorted((a, b) => rank(a.status) - rank(b.status));
     const items = sorted.map((instance) => instanceItem(instance, checksOf(instance.id)));
     if (byInstance.has(undefined)) items.unshift(h("li", {}, "Checks of the whole node", checksOf(undefined)));
     return [
@@ -169,7 +169,7 @@ function instanceItem(instance, checks) {
   const { service, id } = instance;
   const link = h("a", { href: href("services", { service }) }, literal(service));
   const name = h("span", {}, link, id === service ? null : h("span", { class: "soft" }, " (", literal(id), ")"));
-  const heading = h("div", { class: "instance" }, name, statusLabel(instanceStatus(instance)));
+  const heading = h("div", { class: "instance" }, name, statusLabel(instance.status));
   return h("li", { "data-id": id }, heading, literal(reasonOf(instance)), checks);
 }
 

@@ -5,7 +5,7 @@ import { byId, h } from "../dom.js";
 import { href } from "../route.js";
 import { counted, integer } from "./format.js";
 import {
-  checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, healthyShare, instanceStatus, rank, reasonOf, serviceStatus, total,
+  checkList, CHECKS_POLL_MS, checksElsewhere, hasFailedCheck, healthyShare, rank, reasonOf, serviceStatus, total,
 } from "./instances.js";
 import { patch } from "./patch.js";
 import { isDotSegment, Resource } from "./resource.js";
@@ -69,9 +69,9 @@ const INSTANCES = {
   name: ({ node, id, service }) => (id === service ? node : `${node}\t${id}`),
   text(instance) {
     const tags = [...tagsOf(instance), ...tagWords(instance.meta ?? {})];
-    return [instance.node, instance.id, instanceStatus(instance), endpoint(instance), reasonOf(instance), ...tags].join(" ");
+    return [instance.node, instance.id, instance.status, endpoint(instance), reasonOf(instance), ...tags].join(" ");
   },
-  rank: (instance) => rank(instanceStatus(instance)),
+  rank: (instance) => rank(instance.status),
   cells(instance, { me, agentNow }, checks) {
     const own = instance.node === me ? checks.filter((check) => (check.instance ?? instance.id) === instance.id) : [];
     const reason = reasonOf(instance);
@@ -80,7 +80,7 @@ const INSTANCES = {
     const id = instance.id === instance.service ? null : detail(literal(instance.id));
     return [
       h("th", { scope: "row" }, link, local, id),
-      h("td", {}, statusLabel(instanceStatus(instance))),
+      h("td", {}, statusLabel(instance.status)),
       h("td", { class: "mono" }, literal(endpoint(instance)), instance.weight === 1 ? null : detail(`weight ${instance.weight}`)),
       h("td", {}, reason ? literal(reason) : null, checkList(own, agentNow)),
       h("td", {}, tagList(tagsOf(instance), MAX_ROW_TAGS)),
