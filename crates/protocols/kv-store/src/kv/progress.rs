@@ -106,6 +106,12 @@ impl Kv {
         }
     }
 
+    /// Discards the evidence about a peer's previous process. Otherwise the difference would age
+    /// through restarts that are too quick for a death, and a refused stream would make it a stall.
+    pub fn on_peer_restarted(&mut self, peer: PeerId) {
+        self.progress.stalls.close(Subject::Checksum(peer));
+    }
+
     pub(super) fn close_difference(&mut self, peer: PeerId) {
         self.progress.stalls.close(Subject::Checksum(peer));
         self.comparisons.forget(peer);

@@ -64,7 +64,7 @@ fn local_detection_time(seed: u64) -> u32 {
 /// About one seed in six misses the bound of 10 s.
 #[test]
 fn full_link_to_another_site_does_not_delay_a_local_death() {
-    let times = Vec::from_iter(effort::sample(SEEDS).into_iter().map(local_detection_time));
+    let times = Vec::from_iter(effort::sample(SEEDS).map(local_detection_time));
     assert!(times.iter().filter(|time| **time > 10).count() <= 1, "{times:?}");
 }
 
