@@ -5,6 +5,7 @@ use crate::node::Node;
 use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
 use bruit_stacks::Stack;
+use bruit_stacks::lifecycle::Unready;
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -18,6 +19,11 @@ pub(crate) trait Extension: Any + Debug + Send + Sync {
     /// Runs in the node's task before any other command. An error stops the node.
     fn on_start(&self, _full: &mut Stack, _cx: &mut Context<'_, Stack>) -> Result<(), StartError> {
         Ok(())
+    }
+
+    /// Runs in the node's task if the stack is ready. Returns why the feature is not.
+    fn unready(&self, _stack: &Stack) -> Option<Unready> {
+        None
     }
 
     /// Validates the node's tags before they are replaced.

@@ -118,15 +118,15 @@ impl Node {
     /// `ring().hand_over` or `ring().leave` first, which leave only the ring.
     ///
     /// # Errors
-    /// Returns [`Stopped`] if the node has stopped without a handover, before or during this call.
-    /// Events that only this node had are then lost, and so are such writes without a data
-    /// directory; [`Status::handover_failed`] is set.
+    /// Returns [`CallError::NotHandedOver`] or [`CallError::EventsNotHandedOver`] if the node has
+    /// left without a handover. Events that only this node had are then lost, and so are such
+    /// writes without a data directory. Also fails if the node had already stopped.
     ///
     /// # Cancel safety
     /// Once this has been polled, the node completes the leave and stops by itself.
-    pub async fn leave(&self) -> Result<(), Stopped> {
+    pub async fn leave(&self) -> Result<(), CallError> {
         let status = self.depart(Some(DEFAULT_HANDOVER_TIMEOUT), false).await?;
-        if status.handover_failed { Err(Stopped) } else { Ok(()) }
+        handover_result(status, DEFAULT_HANDOVER_TIMEOUT)
     }
 
     /// Leaves the cluster like [`leave`](Node::leave), but only if other nodes confirm its data and

@@ -3,6 +3,7 @@
 use crate::node::Node;
 use crate::types::error::CallError;
 use bruit_stacks::lifecycle::Unready;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -20,8 +21,13 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn readiness(&self) -> Result<(), CallError> {
-        let verdict = self.handle().call(|node, now| node.protocol().readiness(now.mono)).await?;
-        verdict.map_err(CallError::NotReady)?;
+        let extensions = Arc::clone(&self.extensions);
+        let verdict = self.handle().call(move |node, now| {
+            let stack = node.protocol();
+            stack.readiness(now.mono)?;
+            extensions.iter().find_map(|extension| extension.unready(stack)).map_or(Ok(()), Err)
+        });
+        verdict.await?.map_err(CallError::NotReady)?;
         match self.network_fault().await? {
             Some(fault) if fault.is_local => Err(CallError::NotReady(Unready::Network)),
             _ => Ok(()),

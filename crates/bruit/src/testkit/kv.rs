@@ -1,12 +1,12 @@
 //! The key-value store on simulated nodes.
 
 use super::{Cluster, RUN_TIMEOUT, SimNode};
+use crate::features::kv::Listing;
 use crate::features::kv::write::PendingWrite;
 use crate::features::kv::{
     Config, Cursor, Entry, LostWrite, PurgeError, PurgeOptions, PurgeProgress, Status, Tombstones,
     Waiters, WatchEvent, Write, Written, purge, watch,
 };
-use crate::kv::Listing;
 use crate::types::error::CallError;
 use bruit_proto::Context;
 use bruit_stacks::Stack;

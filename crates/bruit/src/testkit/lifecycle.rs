@@ -67,12 +67,8 @@ impl SimNode<'_> {
     ///
     /// # Errors
     /// Fails like [`Node::leave`](crate::Node::leave).
-    pub fn leave(&mut self) -> Result<(), Stopped> {
-        if self.depart(DEFAULT_HANDOVER_TIMEOUT, false)?.handover_failed {
-            Err(Stopped)
-        } else {
-            Ok(())
-        }
+    pub fn leave(&mut self) -> Result<(), CallError> {
+        handover_result(self.depart(DEFAULT_HANDOVER_TIMEOUT, false)?, DEFAULT_HANDOVER_TIMEOUT)
     }
 
     /// Leaves the cluster only if other nodes confirm the node's data and events within `handover`.

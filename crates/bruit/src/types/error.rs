@@ -409,6 +409,14 @@ pub enum CallError {
     /// The key-value store is not enabled on this node.
     #[error("the key-value store is not enabled; call `Builder::kv`")]
     NoKv,
+    /// A snapshot was asked for a key that does not start with its prefix.
+    #[error("the key {key:?} is outside the snapshot of {prefix:?}: give the whole key")]
+    OutsideSnapshot {
+        /// The key.
+        key: String,
+        /// The prefix of the snapshot.
+        prefix: String,
+    },
     /// The node is not ready for traffic, for this reason.
     #[error("the node is not ready: {0}")]
     NotReady(bruit_stacks::lifecycle::Unready),

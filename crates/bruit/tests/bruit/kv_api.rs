@@ -88,13 +88,13 @@ fn a_snapshot_follows_the_replica_until_the_node_stops() {
         snapshot.changed().await.unwrap();
         sleep(DEADLINE / 2).await;
         assert_eq!(snapshot.get("a/short").unwrap().as_deref(), Some(&b"1"[..]));
-        assert_eq!(snapshot.get("b"), Ok(None));
+        assert!(matches!(snapshot.get("b"), Err(CallError::OutsideSnapshot { .. })));
         sleep(DEADLINE).await;
         assert!(snapshot.current().unwrap().keys().eq(&expected));
 
         b.stop().await;
         while snapshot.changed().await.is_ok() {}
-        assert_eq!(snapshot.get("a/00001"), Err(bruit::Stopped));
+        assert_eq!(snapshot.get("a/00001"), Err(bruit::Stopped.into()));
     });
 }
 

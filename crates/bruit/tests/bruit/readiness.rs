@@ -5,8 +5,9 @@ use crate::network::SECOND;
 use bruit::lifecycle::{Unready, Wait};
 use bruit::ring::RingStatus;
 use bruit::testkit::{Network, for_each_seed};
-use bruit::{CallError, Node};
-use tokio::time::sleep;
+use bruit::{CallError, Node, PeerId};
+use std::net::SocketAddr;
+use tokio::time::{sleep, timeout};
 
 async fn start(network: &Network, name: &str) -> Node {
     let builder = Node::bind("0.0.0.0:7946").name(name).seeds(["a"]);
@@ -35,6 +36,32 @@ fn a_ready_node_has_the_keys_and_the_ring_of_its_cluster() {
         assert_eq!(a.members().await.unwrap().len(), 2);
         assert_eq!(a.live_members().await.unwrap().len(), 1);
     });
+}
+
+/// Only a real runtime computes the ring on another thread.
+#[tokio::test]
+async fn a_node_routes_its_own_keys_as_soon_as_it_is_ready() {
+    let start = async |name: &str, seeds: &[SocketAddr]| {
+        let builder = Node::bind("127.0.0.1:0").name(name).seed_addrs(seeds.iter().copied());
+        let builder = builder.ring(Default::default()).ring_status(RingStatus::Ready);
+        let node = builder.start().await.unwrap();
+        let ready = async {
+            while node.readiness().await.is_err() {
+                sleep(SECOND / 1000).await;
+            }
+        };
+        timeout(120 * SECOND, ready).await.expect("the node becomes ready");
+        node
+    };
+    let a = start("a", &[]).await;
+    for name in ["b", "c", "d"] {
+        let node = start(name, &[a.local_addr()]).await;
+        let snapshot = node.ring().snapshot().unwrap();
+        let is_owner =
+            |name| snapshot.get(PeerId::named(name)).is_some_and(|it| it.standing.owns());
+        assert!(is_owner("a") && is_owner(name), "{name}");
+        node.leave().await.unwrap();
+    }
 }
 
 #[test]

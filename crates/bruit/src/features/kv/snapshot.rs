@@ -19,6 +19,7 @@ pub type Values = BTreeMap<String, Arc<[u8]>>;
 /// snapshot keeps its last complete contents.
 #[derive(Clone, Debug)]
 pub struct LiveSnapshot {
+    prefix: Arc<str>,
     values: watch::Receiver<Arc<Values>>,
     _task: Arc<AbortOnDrop>,
 }
@@ -34,7 +35,9 @@ impl Drop for AbortOnDrop {
 
 impl Database<'_> {
     /// Returns a copy of the keys that start with `prefix`, which stays current and can be read
-    /// without waiting, as in a request handler. On a node that is not synced, this waits.
+    /// without waiting, as in a request handler. Like [`get`](Database::get), it reads the local
+    /// replica, so call this once the node [is ready](crate::Node::wait_until_ready). While the
+    /// replica is not readable, this waits without a limit.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.
@@ -46,7 +49,7 @@ impl Database<'_> {
         let first = read_all(&mut watch).await.ok_or(Stopped)?;
         let (sender, values) = watch::channel(Arc::new(first));
         let task = self.handle.spawn(async move { _ = follow(watch, sender).await });
-        Ok(LiveSnapshot { values, _task: Arc::new(AbortOnDrop(task)) })
+        Ok(LiveSnapshot { prefix: prefix.into(), values, _task: Arc::new(AbortOnDrop(task)) })
     }
 }
 
@@ -54,8 +57,15 @@ impl LiveSnapshot {
     /// Returns the value of a key, which includes the prefix.
     ///
     /// # Errors
-    /// Returns [`Stopped`] if the node has stopped.
-    pub fn get(&self, key: &str) -> Result<Option<Arc<[u8]>>, Stopped> {
+    /// Returns [`CallError::OutsideSnapshot`] if the key lacks the prefix, or
+    /// [`CallError::Stopped`].
+    pub fn get(&self, key: &str) -> Result<Option<Arc<[u8]>>, CallError> {
+        if !key.starts_with(&*self.prefix) {
+            return Err(CallError::OutsideSnapshot {
+                key: key.into(),
+                prefix: self.prefix.to_string(),
+            });
+        }
         self.values.has_changed().map_err(|_| Stopped)?;
         Ok(self.values.borrow().get(key).cloned())
     }

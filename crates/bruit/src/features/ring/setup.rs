@@ -13,6 +13,7 @@ use crate::types::error::{CallError, StartError};
 use bruit_proto::{Context, PeerId, Tags};
 use bruit_stacks::Membership;
 use bruit_stacks::Stack;
+use bruit_stacks::lifecycle::Unready;
 use bruit_stacks::parts::{Parts, RingPart};
 use std::sync::Arc;
 
@@ -56,6 +57,10 @@ impl Node {
 }
 
 impl Extension for RingState {
+    fn unready(&self, stack: &Stack) -> Option<Unready> {
+        (!self.has_caught_up(stack)).then_some(Unready::Ring)
+    }
+
     fn check_tags(&self, tags: &Tags) -> Result<(), CallError> {
         Ok(self.config.check(tags)?)
     }

@@ -17,6 +17,7 @@ use bruit_stacks::swim::{Member, Status};
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The tasks of a ring member whose node has not started yet.
 pub(super) struct Tasks {
@@ -35,8 +36,14 @@ impl Tasks {
     ) -> (Tasks, RingState) {
         let (snapshot_sender, snapshot) = watch::channel(Arc::new(RingSnapshot::empty(me)));
         let (failed_sender, failed) = watch::channel(BTreeSet::new());
-        let state =
-            RingState { me, config: Arc::clone(&config), snapshot, failed, role: role.clone() };
+        let state = RingState {
+            me,
+            config: Arc::clone(&config),
+            snapshot,
+            caught_up: Arc::default(),
+            failed,
+            role: role.clone(),
+        };
         (Tasks { config, snapshot: snapshot_sender, failed: failed_sender, role }, state)
     }
 
@@ -56,6 +63,7 @@ pub(crate) struct RingState {
     pub(crate) config: Arc<Config>,
     /// The last ring that was computed, also after the node has stopped.
     pub(super) snapshot: watch::Receiver<Arc<RingSnapshot>>,
+    caught_up: Arc<AtomicBool>,
     /// The members that are declared dead. A member that left gracefully is not among them.
     #[cfg_attr(not(feature = "forward"), allow(dead_code))]
     pub(super) failed: watch::Receiver<BTreeSet<PeerId>>,
@@ -69,6 +77,15 @@ impl RingState {
     /// keys.
     pub(crate) fn has_departed(&self) -> bool {
         self.role.has_changed().is_err() || self.role.borrow().has_departed
+    }
+
+    /// Whether the snapshot has had the members of a ready `stack`, at this or an earlier call. It
+    /// is computed off the node's task, so at first it lacks some.
+    pub(super) fn has_caught_up(&self, stack: &Stack) -> bool {
+        let is_current = || self.snapshot.borrow().members() == stack.ring_members(&self.config);
+        let has_caught_up = self.caught_up.load(Ordering::Relaxed) || is_current();
+        self.caught_up.store(has_caught_up, Ordering::Relaxed);
+        has_caught_up
     }
 
     /// The current ring, which is empty once the node has departed.

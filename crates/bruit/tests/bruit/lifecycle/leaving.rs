@@ -31,7 +31,7 @@ fn leave_that_loses_a_write_fails() {
             Err(CallError::NotHandedOver { .. })
         ));
         b.kv().put("k", "still accepted").await.unwrap();
-        assert_eq!(b.leave().await, Err(Stopped));
+        assert!(matches!(b.leave().await, Err(CallError::NotHandedOver { .. })));
         assert!(!b.is_running() && b.lifecycle().handover_failed);
     });
 }
@@ -83,7 +83,7 @@ fn simulated_leave_reports_a_failed_handover() {
         Err(CallError::NotHandedOver { .. })
     ));
     cluster.node(2).kv().put("k", "still accepted").unwrap();
-    assert_eq!(cluster.node(2).leave(), Err(Stopped));
+    assert!(matches!(cluster.node(2).leave(), Err(CallError::NotHandedOver { .. })));
     assert!(!cluster.world().is_up(2));
 }
 

@@ -101,8 +101,11 @@ impl Feature for LifecycleFeature {
             );
         }
         if agent.loaded().settings.get::<RingSettings>().status.is_some() {
-            health
-                .require(HealthCheck::Ring, waits_for(Unready::Ring, "the ring may lack members"));
+            let is_behind =
+                agent.node.readiness().await == Err(bruit::CallError::NotReady(Unready::Ring));
+            let problem = waits_for(Unready::Ring, "the ring may lack members")
+                .or(is_behind.then(|| "the first ring is being computed".into()));
+            health.require(HealthCheck::Ring, problem);
         }
         let lacks_events = report.unready.contains(&Unready::Events).then(|| {
             "no member has told the agent yet which events precede its join; this ends within \
