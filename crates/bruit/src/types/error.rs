@@ -353,7 +353,7 @@ pub enum CallError {
     #[error(transparent)]
     Aggregate(#[from] bruit_stacks::aggregate::Refused),
     /// No queried member has the gauge.
-    #[error("no member has a gauge named {name:?}; existing gauges: {known}")]
+    #[error("no queried member has a gauge named {name:?}; existing gauges: {known}")]
     NoNumber {
         /// The name of the requested gauge.
         name: String,

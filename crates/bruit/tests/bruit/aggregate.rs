@@ -68,7 +68,7 @@ async fn query_aggregates_over_all_members() {
     let unknown = nodes[0].aggregate().query(AggregateQuery::of("lod").unwrap(), TIMEOUT).await;
     assert_eq!(
         unknown.unwrap_err().to_string(),
-        "no member has a gauge named \"lod\"; existing gauges: load"
+        "no queried member has a gauge named \"lod\"; existing gauges: load"
     );
 }
 

@@ -81,6 +81,20 @@ fn validation_says_that_a_removed_instance_of_a_file_stays_away() {
 }
 
 #[test]
+#[ignore = "takes a minute, which is the shortest time until a removal"]
+fn a_removed_instance_of_a_file_returns_at_a_reload() {
+    let machine = Machine::new();
+    std::fs::create_dir(machine.path("d")).unwrap();
+    let check = json!({"ttl": "1h", "deregister_critical_service_after": "1m"});
+    machine.write("d/web.json", json!({"service": {"name": "web", "check": check}}).to_string());
+    let api = Api::new();
+    let _agent = api.start(&machine, "a", &["--services-dir", &machine.path("d")]);
+    wait_for_column(&api, "agent/services", "/ID", json!([]));
+    assert_exit(&machine.run("reload"), 0);
+    assert_eq!(api.column("agent/services", "/ID"), json!(["web"]));
+}
+
+#[test]
 fn validation_names_every_faulty_file() {
     let machine = Machine::new();
     std::fs::create_dir(machine.path("d")).unwrap();

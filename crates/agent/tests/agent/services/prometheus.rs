@@ -1,12 +1,24 @@
 //! A real Prometheus discovers its targets through `/v1/sd/prometheus`.
 
-use super::run;
+use super::{post, run};
 use crate::debian::{self, require};
 use crate::machine::{Agent, Machine};
 use crate::share;
 use crate::wait::Deadline;
 use serde_json::{Value, json};
 use std::process::{Command, Stdio};
+
+#[test]
+fn an_instance_without_a_port_does_not_hide_the_targets_of_other_zones() {
+    let machine = Machine::new();
+    let (_a, seed) = machine.start("a", &["--tag", "zone=east"]);
+    let _b = machine.start("b", &["--tag", "zone=west", "--join", &seed]);
+    run(&machine, "service add web --verbatim --agent a", 0);
+    run(&machine, "service add web --port 81 --agent b", 0);
+    run(&machine, "wait --service web --instances 2 --agent a --timeout 2m", 0);
+    let (_, targets) = post(&machine, "GET", "/v1/sd/prometheus?prefer_zone=true", "");
+    assert!(targets.contains(":81"), "{targets}");
+}
 
 #[test]
 #[ignore = "needs prometheus and curl"]

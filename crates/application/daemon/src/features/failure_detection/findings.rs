@@ -134,9 +134,8 @@ fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<Flapping>
              health` on both",
             accuser.name()
         ),
-        _ => "its messages get out, but probes of it fail; look for packet loss, a partition, a \
-              firewall that drops its incoming traffic, or a wrong `advertise`, and run `bruit \
-              health` there"
+        _ => "probes of it fail; look for packet loss, a partition, a firewall that drops its \
+              incoming traffic, or a wrong `advertise`, and run `bruit health` there"
             .into(),
     };
     let causes = match (stalls, others) {

@@ -72,7 +72,8 @@ pub(super) async fn service(
     let unchanged = since.is_some() && since == version;
     let count = if unchanged { 0 } else { catalog.instances(&name).len() };
     let build = move || {
-        let selected = if unchanged { Vec::new() } else { select(&catalog, Some(&name), &query) };
+        let selected =
+            if unchanged { Vec::new() } else { select(&catalog, Some(&name), &query, |_| true) };
         Json(Instances {
             name: Some(name),
             stale: catalog.is_stale(),
@@ -93,7 +94,7 @@ pub(super) async fn instances(
     let build = move || {
         Json(Instances {
             stale: catalog.is_stale(),
-            instances: select(&catalog, None, &query).iter().map(describe).collect(),
+            instances: select(&catalog, None, &query, |_| true).iter().map(describe).collect(),
             ..Instances::default()
         })
     };
@@ -138,11 +139,12 @@ pub(super) fn summaries(catalog: &Catalog) -> Vec<ServiceSummary> {
     catalog.names().map(summary).collect()
 }
 
-/// Returns the selected instances of one service or of all.
+/// Returns the selected instances of one service or of all, among those that are usable.
 pub(super) fn select(
     catalog: &Catalog,
     service: Option<&str>,
     query: &InstanceQuery,
+    is_usable: fn(&Instance) -> bool,
 ) -> Vec<Instance> {
     let mut selected = Vec::new();
     for name in service.map_or_else(|| catalog.names().collect(), |name| vec![name]) {
@@ -150,6 +152,7 @@ pub(super) fn select(
         let is_wanted = |instance: &&Instance| {
             query.healthy.is_none_or(|healthy| instance.is_healthy() == healthy)
                 && query.node.as_ref().is_none_or(|node| instance.node() == node)
+                && is_usable(instance)
         };
         let before = selected.len();
         if query.prefer_zone {

@@ -172,7 +172,10 @@ impl Feature for ServiceFeature {
         let registry = Arc::clone(&agent.state.registry);
         let settings = new.get::<ServiceSettings>();
         registry.set_networks(&settings);
-        if changed.contains(&"services") || changed.contains(&"checks") {
+        // An instance that has failed for too long is missing, although its file is unchanged.
+        let is_missing = |id| !registry.table().instances.contains_key(id);
+        let any_missing = settings.configured.keys().any(is_missing);
+        if any_missing || changed.contains(&"services") || changed.contains(&"checks") {
             // A task of its own completes the change even if the client disconnects.
             _ = tokio::spawn(async move { registry.reconfigure(&settings).await }).await;
         }

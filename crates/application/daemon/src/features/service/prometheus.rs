@@ -25,12 +25,11 @@ pub(super) async fn targets(
     let count = service.as_ref().map_or(catalog.len(), |name| catalog.instances(name).len());
     let build = move || {
         // The groups take several times the memory of their JSON, so they are not collected.
-        let selected = select(&catalog, service.as_deref(), &selection);
-        let groups = selected
-            .iter()
-            .map(describe)
-            .filter(|instance| instance.port != 0 && instance.address.parse::<Address>().is_ok())
-            .map(|instance| group(instance, catalog.is_stale()));
+        let selected = select(&catalog, service.as_deref(), &selection, |instance| {
+            instance.port() != 0 && instance.host().to_string().parse::<Address>().is_ok()
+        });
+        let groups =
+            selected.iter().map(describe).map(|instance| group(instance, catalog.is_stale()));
         let mut body = Vec::new();
         serde_json::Serializer::new(&mut body).collect_seq(groups).expect("labels are text");
         ([(CONTENT_TYPE, "application/json")], body)
