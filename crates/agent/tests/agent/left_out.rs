@@ -44,7 +44,7 @@ fn aggregates_and_events_name_the_dead_members_of_their_group() {
         let others = text(&until_exit(&machine, &format!("{command} --node c"), 0).stdout);
         assert!(!others.contains("dead"), "{others}");
     }
-    assert_stderr(&until_exit(&machine, "agg get sales", 6), 6, &["no member has", SUFFIX]);
+    assert_stderr(&until_exit(&machine, "agg get sales", 6), 6, &["no queried member has", SUFFIX]);
 
     assert_exit(&machine.run("force-leave b --agent a"), 0);
     machine.wait_for_status("a", "b", "left");

@@ -200,6 +200,11 @@ impl<S: Copy + Ord> Stalls<S> {
         self.position(subject).is_ok()
     }
 
+    /// Returns why the last attempt to repair the difference in `subject` has failed, if it has.
+    pub fn cause(&self, subject: S) -> Option<StallCause> {
+        self.open[self.position(subject).ok()?].cause
+    }
+
     /// Returns the subjects of the open differences in order, each with its age.
     pub fn ages(&self) -> impl Iterator<Item = (S, Duration)> {
         self.open.iter().map(|difference| (difference.subject, difference.age))

@@ -103,9 +103,6 @@ impl Protocols {
         self.update_disk(peer, matches!(event, state::Event::Removed(_)));
         self.update_participation(cx, peer);
         self.update_outdated(peer);
-        if let (state::Event::Restarted(_), Some(kv)) = (event, self.kv.get_mut()) {
-            kv.on_peer_restarted(peer);
-        }
     }
 
     /// Tells the store whether a member has a disk. One that has restarted keeps it until the new

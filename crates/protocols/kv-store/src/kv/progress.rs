@@ -106,10 +106,15 @@ impl Kv {
         }
     }
 
-    /// Discards the evidence about a peer's previous process. Otherwise the difference would age
-    /// through restarts that are too quick for a death, and a refused stream would make it a stall.
-    pub fn on_peer_restarted(&mut self, peer: PeerId) {
-        self.progress.stalls.close(Subject::Checksum(peer));
+    /// Closes the difference from a peer that may have restarted, unless its path is known to fail.
+    /// Otherwise it would age through restarts that are too quick for a death, and a stream that is
+    /// refused during one would make it a stall.
+    pub(super) fn note_possible_restart(&mut self, peer: PeerId) {
+        let stalls = &mut self.progress.stalls;
+        let subject = Subject::Checksum(peer);
+        if stalls.cause(subject).is_none_or(|cause| cause == StallCause::ConnectionsRefused) {
+            stalls.close(subject);
+        }
     }
 
     pub(super) fn close_difference(&mut self, peer: PeerId) {
