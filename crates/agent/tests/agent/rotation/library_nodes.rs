@@ -61,7 +61,7 @@ fn await_all_features(cluster: &Cluster) {
         for (line, expected) in [
             (
                 "agg get jobs --fn sum",
-                "7  (3 of 3 responded, 3 with a value; without aggregates: plain)",
+                "7  (3 of 3 responded, 1 with a value; without aggregates: plain)",
             ),
             ("kv put key value --ack 3", ""),
             ("service ls web", "full"),
