@@ -12,7 +12,7 @@ pub(crate) mod faults;
 pub(crate) mod handle;
 pub(crate) mod interfaces;
 mod ip_multicast;
-mod owned_task;
+pub(crate) mod owned_task;
 pub(crate) mod platform;
 pub(crate) mod request;
 pub(crate) mod resolve;

@@ -1,12 +1,13 @@
 //! A copy of the keys under a prefix that can be read without waiting.
 
 use super::{Database, Watch, WatchEvent};
+use crate::runtime::owned_task::OwnedTask;
 use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use futures_core::Stream;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
-use tokio::task::AbortHandle;
 
 /// The values of a [`LiveSnapshot`] at one moment, by their whole keys.
 pub type Values = BTreeMap<String, Arc<[u8]>>;
@@ -17,19 +18,16 @@ pub type Values = BTreeMap<String, Arc<[u8]>>;
 /// A change shows a moment after the replica has applied it, so a write of this node may not show
 /// yet when it returns. While the replica is not [readable](super::SyncState::is_readable), the
 /// snapshot keeps its last complete contents.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct LiveSnapshot {
     prefix: Arc<str>,
     values: watch::Receiver<Arc<Values>>,
-    _task: Arc<AbortOnDrop>,
+    _task: Arc<OwnedTask>,
 }
 
-#[derive(Debug)]
-struct AbortOnDrop(AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
+impl fmt::Debug for LiveSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "LiveSnapshot({:?})", self.prefix)
     }
 }
 
@@ -48,8 +46,9 @@ impl Database<'_> {
         let mut watch = self.watch(prefix)?;
         let first = read_all(&mut watch).await.ok_or(Stopped)?;
         let (sender, values) = watch::channel(Arc::new(first));
-        let task = self.handle.spawn(async move { _ = follow(watch, sender).await });
-        Ok(LiveSnapshot { prefix: prefix.into(), values, _task: Arc::new(AbortOnDrop(task)) })
+        let following = Box::pin(async move { _ = follow(watch, sender).await });
+        let task = OwnedTask::spawn(&**self.handle.platform(), following);
+        Ok(LiveSnapshot { prefix: prefix.into(), values, _task: Arc::new(task) })
     }
 }
 
