@@ -96,7 +96,7 @@ impl Endpoint {
     /// Records the `end` of a piece that is about to be applied. A complete copy stays complete: it
     /// has an older value of every key that a piece omits.
     pub(crate) fn expect(&mut self, end: u64) {
-        if end > 0 && !self.is_complete() {
+        if !self.is_complete() {
             let values = self.values.get_or_insert_default();
             values.end = values.end.max(end);
         }

@@ -113,9 +113,10 @@ impl State {
             let has_advanced = self.apply_delta(cx, from, delta, push, &mut wants)
                 && self.missing_above(delta.node, delta.generation) >= delta.digest();
             is_new |= has_advanced;
-            let has_more =
-                delta.is_truncated() || self.endpoint(delta.node).is_some_and(Endpoint::is_partial);
-            if has_advanced && has_more && (self.config.spread || !self.config.beats()) {
+            let has_more = || {
+                delta.is_truncated() || self.endpoint(delta.node).is_some_and(Endpoint::is_partial)
+            };
+            if has_advanced && has_more() && (self.config.spread || !self.config.beats()) {
                 wants.push(delta.digest());
             }
         }

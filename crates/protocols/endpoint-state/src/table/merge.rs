@@ -201,7 +201,9 @@ impl Table {
         let node = delta.node;
         let mut keys = KeyChanges::default();
         let mut last_rejected = 0;
-        self.change(node, |endpoint| endpoint.expect(delta.end));
+        if delta.end > 0 {
+            self.change(node, |endpoint| endpoint.expect(delta.end));
+        }
         for (key, value) in &delta.values {
             let is_outdated = self.get(node).is_some_and(|entry| {
                 entry.endpoint.latest(key).is_some_and(|old| old.version >= value.version)
