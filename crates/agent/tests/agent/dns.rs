@@ -319,6 +319,12 @@ fn the_own_zone_is_preferred_while_it_has_a_passing_instance() {
         assert_exit(&machine.run(&format!("service {command} --agent a")), 0);
         assert_eq!(dig(port, "+short web.service.bruit"), expected);
     }
+    assert_exit(&machine.run("service add db --port 80 --address far.example --agent b"), 0);
+    wait_for_records(port, "db.service.bruit CNAME", &["far.example."]);
+    assert_exit(&machine.run("service add db --port 80 --address near.example --agent a"), 0);
+    for _ in 0..20 {
+        assert_eq!(dig(port, "+short db.service.bruit CNAME"), "near.example.\n");
+    }
 }
 
 fn connect(port: u16) -> TcpStream {

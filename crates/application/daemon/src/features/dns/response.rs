@@ -4,7 +4,7 @@ use super::request::Request;
 use hickory_proto::ProtoError;
 use hickory_proto::op::{Edns, Header, HeaderCounts, Metadata, ResponseCode};
 use hickory_proto::rr::rdata::opt::EdnsOption;
-use hickory_proto::rr::{DNSClass, Name, RData};
+use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder, Place};
 
 /// The size limit of a UDP response without EDNS (RFC 1035, section 4.2.1).
@@ -42,7 +42,7 @@ pub(super) struct Summary {
     pub(super) extended_error: Option<ExtendedError>,
     /// Whether records other than additional ones were left out.
     pub(super) is_truncated: bool,
-    /// Whether there is an answer other than an alias.
+    /// Whether there is an answer, apart from an alias that was not asked for.
     pub(super) has_data: bool,
 }
 
@@ -57,6 +57,7 @@ pub(super) struct Response<'a> {
     limit: usize,
     transport: Transport,
     ttl: u32,
+    asks_for_alias: bool,
     summary: Summary,
 }
 
@@ -118,6 +119,8 @@ impl<'a> Response<'a> {
             limit,
             transport,
             ttl,
+            asks_for_alias: (request.question.as_ref())
+                .is_some_and(|question| question.query_type() == RecordType::CNAME),
             summary,
         }
     }
@@ -136,7 +139,7 @@ impl<'a> Response<'a> {
     pub(super) fn add_answer_for(&mut self, target: Option<&Name>, data: &RData) -> bool {
         let fits = self.add(target, data);
         self.header.counts.answers += u16::from(fits);
-        self.summary.has_data |= !matches!(data, RData::CNAME(_));
+        self.summary.has_data |= self.asks_for_alias || !matches!(data, RData::CNAME(_));
         self.summary.is_truncated |= !fits;
         fits
     }
