@@ -205,6 +205,9 @@ impl Protocols {
         self.call_unicast(cx, |unicast, cx| unicast.on_peer(cx, peer, change));
         let session = self.swim.member(peer).map(|member| member.record.session());
         self.call_queries(cx, |queries, cx| queries.on_member(cx, peer, change, session));
+        if let (Change::Changed, Some(session), Some(kv)) = (change, session, self.kv.get_mut()) {
+            kv.on_record_changed(peer, session);
+        }
     }
 
     fn synchronise_aggregate(&mut self) {

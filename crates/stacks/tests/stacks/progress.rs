@@ -250,6 +250,26 @@ fn replica_that_refuses_connections_fetches_the_value_itself() {
 }
 
 #[test]
+fn changing_tags_hide_no_stall() {
+    fn second_with_new_tags(world: &mut World<Stack>) {
+        let now = world.now().as_millis().to_string();
+        for i in 0..world.len() {
+            let tags = [("load", now.as_str())].into_iter().collect();
+            world.command(i, |stack, cx| stack.set_tags(cx, tags)).unwrap();
+        }
+        world.run(SECOND);
+    }
+    let mut world = cluster(3, 1, Setup::Default);
+    for i in 0..VICTIM {
+        world.reject(i, VICTIM);
+        world.reject(VICTIM, i);
+    }
+    second_with_new_tags(&mut world);
+    write_large(&mut world, DataSet::Keys);
+    assert_stalls(&mut world, second_with_new_tags, DataSet::Keys, StallCause::ConnectionsRefused);
+}
+
+#[test]
 fn full_store_is_reported_only_by_its_node() {
     let mut world = cluster(3, 1, Setup::SmallVictim);
     for key in 0..8 {

@@ -141,6 +141,7 @@ impl Kv {
         self.disks.forget(peer);
         self.absences.on_peer_lost(cx.now, peer);
         self.comparisons.forget(peer);
+        self.progress.forget_session(peer);
         self.generations.remove(&peer);
         self.review_sides(cx);
         self.follower.request_review();
@@ -155,7 +156,6 @@ impl Kv {
     /// contacts. A replica's new state emerges with the next message. Any other role could lead to
     /// a wrong decision, such as that no member has data.
     pub(super) fn on_peer_changed(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
-        self.note_possible_restart(peer);
         if self.replicas.role(peer).is_some_and(|role| !matches!(role, Role::Replica { .. })) {
             self.replicas.forget_role(peer);
             self.request_handshake(cx.now, peer);

@@ -33,6 +33,8 @@ pub(super) struct Progress {
     stalls: Stalls<Subject>,
     /// The ranges that have matched each watched peer since its difference began.
     matched: BTreeMap<PeerId, Ranges>,
+    /// The session in the last changed record of each live peer whose record has changed.
+    sessions: BTreeMap<PeerId, u64>,
     next_recheck: Time,
     last_pulled: PeerId,
     /// A peer that has just refused a stream. It may be restarting, so it does not wait for its turn.
@@ -44,6 +46,10 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn is_copy_stalled(&self) -> bool {
         self.is_copy_stalled
+    }
+
+    pub(super) fn forget_session(&mut self, peer: PeerId) {
+        self.sessions.remove(&peer);
     }
 
     /// Opens the difference from `peer`, unless `limit` are open. Only probes age it.
@@ -106,13 +112,17 @@ impl Kv {
         }
     }
 
-    /// Closes the difference from a peer that may have restarted, unless its path is known to fail.
-    /// Otherwise it would age through restarts that are too quick for a death, and a stream that is
-    /// refused during one would make it a stall.
-    pub(super) fn note_possible_restart(&mut self, peer: PeerId) {
-        let stalls = &mut self.progress.stalls;
+    /// Handles a changed member record of `peer`, which names its process by `session`.
+    ///
+    /// A restart closes the difference from the peer, unless its path is known to fail. Otherwise
+    /// it would age through restarts that are too quick for a death, and a stream that is refused
+    /// during one would make it a stall. The first change of a record counts as a restart.
+    pub fn on_record_changed(&mut self, peer: PeerId, session: u64) {
+        let Progress { stalls, sessions, .. } = &mut self.progress;
         let subject = Subject::Checksum(peer);
-        if stalls.cause(subject).is_none_or(|cause| cause == StallCause::ConnectionsRefused) {
+        if sessions.insert(peer, session) != Some(session)
+            && stalls.cause(subject).is_none_or(|cause| cause == StallCause::ConnectionsRefused)
+        {
             stalls.close(subject);
         }
     }
