@@ -198,8 +198,10 @@ fn a_seed_reports_the_address_of_a_joiner_with_a_duplicate_name() {
     let (machine, [a, _b, _c]) = start_three(&[]);
     let other = Machine::new();
     let address = crate::share::address();
-    let _twin =
-        other.agent(&["--node", "b", "--bind", &address, "--join", &machine.address_of("a")]);
+    let seed = machine.address_of("a");
+    // The refusal may arrive before the agent has logged its start.
+    let twin = other.run(&format!("agent --node b --bind {address} --join {seed}"));
+    assert!(text(&twin.stderr).contains("is in use by another running node"), "{twin:?}");
     until_shown(&machine, "why b --agent a", &format!("another node, at {address}, tried"));
     let log = a.terminate();
     assert!(log.contains(&format!("rename it name=\"b\" address={address}")), "{log}");
