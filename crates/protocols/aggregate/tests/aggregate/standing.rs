@@ -39,6 +39,24 @@ fn result_reaches_every_node_once_a_second() {
     assert!(all_have(&cluster, 100, 5150.0));
 }
 
+#[test]
+fn standing_query_costs_two_messages_per_node_and_second() {
+    for (n, subscribers) in [(64, 1), (64, 64), (500, 1)] {
+        let mut cluster = Cluster::new(n, 1, 0);
+        for site in 1..=subscribers {
+            cluster.h.turn(site, |node, cx| node.subscribe(cx, load())).unwrap();
+        }
+        let sent = |cluster: &Cluster| -> u64 {
+            (1..=n).map(|site| cluster.h.site(site).counters().sent).sum()
+        };
+        cluster.h.run(millis(5000));
+        let before = sent(&cluster);
+        cluster.h.run(millis(20_000));
+        let rate = (sent(&cluster) - before) as f64 / f64::from(n) / 20.0;
+        assert!((1.5..=2.5).contains(&rate), "{n} nodes, {subscribers} subscribers: {rate}");
+    }
+}
+
 /// Without subscribers, no timers remain and no messages are sent.
 #[test]
 fn query_stops_after_the_last_unsubscribe() {
