@@ -67,20 +67,6 @@ fn simulated_query_bench_keeps_its_bounds() {
 
 #[test]
 #[ignore = "a benchmark"]
-fn twelve_agents_rotate_their_key_under_load_without_loss_or_suspicion() {
-    // The long timeouts of this profile keep a busy machine from causing a suspicion.
-    let report = report(Command::new(BRUIT), "rotate --profile wan");
-    assert!(report["agents"] == 12 && report["events_sent"].as_u64() > Some(0), "{report}");
-    assert!(
-        ["events_lost", "suspicions", "agents_with_other_keys"]
-            .iter()
-            .all(|figure| report[figure] == 0),
-        "{report}"
-    );
-}
-
-#[test]
-#[ignore = "a benchmark"]
 fn scale_bench_converges_after_every_phase() {
     let report = report(low_priority(BRUIT), "scale --nodes 9 --batches 3");
     let phases = report["phases"].as_array().expect("a list");

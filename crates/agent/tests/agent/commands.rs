@@ -100,7 +100,7 @@ fn port_in_use_is_reported_with_remedy() {
 #[test]
 fn usage_error_exits_2() {
     for invalid in
-        [&["demo", "--nodes", "1"][..], &["bench", "cluster", "--loss", "5"], &["nonsense"], &[]]
+        [&["demo", "--nodes", "1"][..], &["bench", "query", "--seed", "5"], &["nonsense"], &[]]
     {
         let out = bruit(invalid);
         assert_exit(&out, 2);
@@ -116,97 +116,13 @@ fn empty_key_or_name_is_a_usage_error() {
 }
 
 #[test]
-fn virtual_cluster_bench_prints_results() {
-    let figures = &json(&["bench", "cluster", "--nodes", "8", "--virtual", "--trials", "2"])[0];
-    assert_eq!((&figures["nodes"], &figures["trials"]), (&8.into(), &2.into()));
-    for figure in
-        ["join_all_ms", "idle_bytes_per_node_s", "event_all_ms", "crash_all_ms", "delta_bytes"]
-    {
-        assert!(figures[figure]["median"].is_f64(), "{figure}: {figures}");
-    }
-    assert_eq!(figures["event_missed"]["max"], 0.0);
-}
-
-#[test]
-fn events_bench_counts_sent_and_delivered_events() {
-    let run = ["bench", "events", "--agents", "3", "--rate", "60", "--for", "2s"];
-    let out = bruit(&[&run[..], &["-o", "json"]].concat());
+fn bench_prints_its_report_and_no_progress_to_a_pipe() {
+    let out = bruit(&["bench", "query", "--virtual", "--nodes", "3", "-o", "json"]);
     assert_exit(&out, 0);
-    let report = &json_lines(&out)[0];
-    let (sent, each) =
-        (report["sent"].as_u64().expect("a number"), report["each"].as_array().expect("a list"));
-    assert!(sent > 0 && report["missed"] == 0 && each.len() == 3, "{report}");
-    assert!(
-        each.iter()
-            .all(|row| row["delivered"] == sent && row["missed"] == 0 && row["repeated"] == 0),
-        "{report}"
-    );
-    assert_eq!(each.iter().filter_map(|row| row["sent"].as_u64()).sum::<u64>(), sent);
+    assert_eq!(json_lines(&out)[0]["nodes"], 3);
     let warnings: Vec<String> = text(&out.stderr).lines().map(str::to_owned).collect();
-    assert!(
-        warnings.iter().all(|line| line.contains("not optimised")),
-        "progress must not be written to a pipe: {warnings:?}"
-    );
+    assert!(warnings.iter().all(|line| line.contains("not optimised")), "{warnings:?}");
     assert_eq!(warnings.len(), usize::from(cfg!(debug_assertions)));
-}
-
-#[test]
-fn agent_bench_reports_members_and_missed_bounds() {
-    let out = bruit(&["bench", "agent", "--members", "20", "--idle", "100ms", "--asked", "100ms"]);
-    let output = text(&out.stdout);
-    assert_exit(&out, output.contains("MISSED").into());
-    assert!(
-        output.lines().any(|line| line.split_whitespace().eq(["members", "20.00"])),
-        "{output}"
-    );
-    assert_eq!(output.matches("anonymous MiB of an idle agent").count(), 1, "{output}");
-}
-
-#[test]
-fn state_bench_prints_results() {
-    let report = &json(&[
-        "bench",
-        "state",
-        "--nodes",
-        "12",
-        "--virtual",
-        "--detector",
-        "phi",
-        "--alone",
-        "3",
-    ])[0];
-    let settings = report["settings"].as_array().expect("a list");
-    assert_eq!(settings.len(), 2);
-    for setting in settings {
-        for figure in ["join_all_ms", "idle_bytes_per_node_s", "set_all_ms", "largest_packet"] {
-            assert!(setting[figure]["median"].is_f64(), "{figure}: {setting}");
-        }
-    }
-    assert_eq!(report["bounds"][0]["kept"], true);
-    let settings = &json(&["bench", "state", "--nodes", "8", "--virtual", "--detector", "swim"])[0]
-        ["settings"];
-    assert!(
-        settings[0]["idle_added_bytes_per_node_s"]["median"]
-            .as_f64()
-            .is_some_and(|added| added > 0.0),
-        "{settings}"
-    );
-}
-
-#[test]
-fn soak_counts_false_deaths() {
-    let report = &json(&[
-        "bench",
-        "cluster",
-        "--nodes",
-        "8",
-        "--virtual",
-        "--udp-loss",
-        "5",
-        "--soak",
-        "10m",
-    ])[0];
-    assert_eq!(report["false_deaths"], 0.0);
 }
 
 /// As with `| head -1`, a closed pipe ends the command with exit code 141 and no message.

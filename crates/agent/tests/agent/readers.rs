@@ -128,12 +128,3 @@ fn a_watch_of_a_service_lists_the_members_only_when_it_connects() {
     assert!(at_first > 0);
     assert_eq!(register(81), at_first);
 }
-
-#[test]
-fn the_benchmark_of_readers_serves_them_all() {
-    let figures = Machine::new().json(&["bench", "agent", "--readers", "10"]);
-    for part in ["consul_waiters", "native_waiters", "listers"] {
-        assert_eq!(figures[part]["errors"], 0, "{figures}");
-    }
-    assert!(figures["list_one_key"]["cpu_us_after_90_departures"].is_number(), "{figures}");
-}

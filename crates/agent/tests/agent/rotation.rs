@@ -1,7 +1,8 @@
-//! `bruit keys rotate` and `bruit keys ls --cluster`. `bench.rs` has a rotation under load.
+//! `bruit keys rotate` and `bruit keys ls --cluster`.
 
 mod absent;
 mod library_nodes;
+mod load;
 
 use crate::cluster::Cluster;
 use crate::encryption::first_key;

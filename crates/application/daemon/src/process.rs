@@ -73,23 +73,10 @@ fn resident_in(path: &str) -> Result<u64> {
     Ok(pages * page_size() as u64)
 }
 
-/// Returns the resident set size of this process, in MiB. Linux only.
-pub fn resident_mib() -> Result<f64> {
-    Ok(resident()? as f64 / f64::from(1 << 20))
-}
-
 /// Returns the peak resident set size of this process since [`reset_peak`], in bytes. Linux only.
 pub fn peak() -> Result<u64> {
-    peak_in("/proc/self/status")
-}
-
-/// Returns the peak resident set size of a process, in bytes. Linux only.
-pub fn peak_of(process: u32) -> Result<u64> {
-    peak_in(&format!("/proc/{process}/status"))
-}
-
-fn peak_in(path: &str) -> Result<u64> {
-    let status = read_to_string(path).context("memory can only be measured on Linux")?;
+    let status =
+        read_to_string("/proc/self/status").context("memory can only be measured on Linux")?;
     Ok(field(&status, "VmHWM:")? << 10)
 }
 

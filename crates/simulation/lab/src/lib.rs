@@ -11,6 +11,7 @@ pub mod compare;
 pub mod crossover;
 pub mod epidemic;
 pub mod experiment;
+mod heartbeats;
 pub mod lifecycle;
 pub mod members;
 pub mod miss;

@@ -2,20 +2,15 @@
 //! `bruit lab run state`.
 //!
 //! This uses Dynamo's round (DeCandia et al. 2007, section 4.8.1): every second, each node
-//! reconciles with a random peer. The nodes run only the [`State`] protocol, in a [`Solo`]
-//! simulation.
+//! reconciles with a random peer. The nodes run only endpoint state.
 
-use crate::bench::state::{BASE_GENERATION, id, node, sees_all_alive, until};
-use bruit_sim::Solo;
-use bruit_state::{Config, Message, Round, State};
+use crate::heartbeats::{id, joined};
+use bruit_state::{Config, Message, Round};
 use serde::Serialize;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// The interval between checks of whether all nodes have joined.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The round limit of a run. For comparison, 1,000 nodes need about log2(1,000) = 10 rounds.
 const MAX_ROUNDS: u32 = 60;
 
@@ -46,11 +41,7 @@ pub struct RoundRecord {
 pub fn run(options: Options) -> Option<Vec<RoundRecord>> {
     let round = Round { live: options.peers, ..Round::DYNAMO };
     let config = Arc::new(Config { round, spread: false, trace: false, ..Config::phi() });
-    let hosts = (0..options.nodes).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
-    let mut solo = Solo::<State>::new(options.seed, hosts);
-    until(&mut solo, POLL_INTERVAL, |solo| {
-        solo.protocols().all(|state| sees_all_alive(state, options.nodes))
-    })?;
+    let mut solo = joined(options.nodes, options.seed, &config)?;
     let picks = Rc::new(RefCell::new(Vec::new()));
     let recorded = picks.clone();
     solo.tap(move |from, to, message| {

@@ -20,7 +20,7 @@ mod wheel;
 mod world;
 
 pub use crash_mid_send::CrashMidSend;
-pub use links::{Bandwidth, Burst, Delay, Direction, LinkModel, Links, PathFault, PathMtu, Uplink};
+pub use links::{Bandwidth, Burst, Delay, Direction, Links, PathFault, PathMtu, Uplink};
 pub use node_ids::NodeIds;
 pub use solo::{Observer, Order, SentTraffic, Solo, Stalls};
 #[doc(hidden)]

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-pub use model::{LinkModel, Uplink};
+pub(crate) use model::LinkModel;
+pub use model::Uplink;
 pub use mtu::PathMtu;
 
 /// The distribution of latency above the floor, scaled by [`Links::spread_us`].

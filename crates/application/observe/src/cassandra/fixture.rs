@@ -1,4 +1,4 @@
-//! A mock node, for tests and benchmarks.
+//! A mock node, for tests.
 
 use super::codec::{
     Ack, Category, EndpointState, Framing, Initiate, MAX_VERSION, MIN_VERSION, Message, Syn,

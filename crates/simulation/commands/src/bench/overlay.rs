@@ -54,10 +54,5 @@ pub(crate) fn overlay(options: &OverlayBenchOptions, format: Format) -> ExitCode
             ),
         ]
     });
-    bound::report_with_bounds(
-        format,
-        &json!({ "overlays": overlays }),
-        &bounds.collect::<Vec<_>>(),
-        || {},
-    )
+    bound::report(format, &json!({ "overlays": overlays }), &bounds.collect::<Vec<_>>())
 }

@@ -1,13 +1,13 @@
 //! `bruit bench stack` and `bruit bench scale`: default agents in the simulator.
 
-use super::{cell, spread_table};
+use super::cell;
 use crate::cli::{Format, NetworkOptions, ScaleOptions, StackOptions};
 use crate::output::{self, progress};
 use crate::text::{Align, Table};
 use bruit::service::MAX_INSTANCES;
 use bruit_daemon::process;
 use bruit_lab::bench::scale::{Cluster, Phase};
-use bruit_lab::bench::{stack, turnover};
+use bruit_lab::bench::{Spread, stack, turnover};
 use bruit_lab::{Bandwidth, Links};
 use serde::Serialize;
 use serde_json::json;
@@ -58,7 +58,12 @@ pub(crate) fn stack(options: &StackOptions, format: Format) -> ExitCode {
     bar.finish_and_clear();
     format.print(&json!({ "nodes": nodes, "trials": trials, "figures": summary }), || {
         println!("{nodes} simulated agents, {}, {trials} trials", describe(&options.network));
-        spread_table("", summary.rows().iter().cloned()).print();
+        let mut table = Table::of_figures();
+        table.row(["", "min", "median", "max"]);
+        for (name, Spread { min, median, max }) in summary.rows() {
+            table.row([name.clone(), cell(*min), cell(*median), cell(*max)]);
+        }
+        table.print();
     });
     ExitCode::SUCCESS
 }

@@ -27,11 +27,6 @@ pub(crate) enum Bench {
     /// every agent. Needs Linux. Without `serf` on the PATH, only bruit is measured.
     #[command(after_long_help = include_str!("methods/query.txt"))]
     Query(QueryBenchOptions),
-    /// Measure a key rotation in a cluster of agents that deliver events.
-    ///
-    /// Runs real processes on loopback. Exits 1 if an event is lost, a member is suspected or an
-    /// old key remains.
-    Rotate(RotateBenchOptions),
     /// Compare service discovery over DNS with Consul.
     ///
     /// Runs both in turns on loopback, encrypted and persistent, and measures DNS throughput,
@@ -39,13 +34,6 @@ pub(crate) enum Bench {
     /// leaves DNS. Needs Linux. Without `consul` on the PATH or --consul, only bruit is measured.
     #[command(after_long_help = include_str!("methods/services.txt"))]
     Services(ServicesBenchOptions),
-    /// Measure how soon `bruit observe` prints a large Cassandra cluster, and its memory.
-    ///
-    /// Observes mock nodes on loopback. Needs Linux. Exits 1 if a measurement exceeds its bound. At
-    /// the default size, a first view within 250 ms is reported as a known deviation from the bound
-    /// of 100 ms, and does not fail.
-    #[command(after_long_help = include_str!("methods/observe.txt"))]
-    Observe(ObserveBenchOptions),
     /// Measure the traffic and latency of simulated agents, with all their protocols.
     #[command(after_long_help = include_str!("methods/stack.txt"))]
     Stack(StackOptions),
@@ -54,51 +42,11 @@ pub(crate) enum Bench {
     /// Exits 1 if the cluster does not converge, or if a running node is declared dead.
     #[command(after_long_help = include_str!("methods/scale.txt"))]
     Scale(ScaleOptions),
-    /// Measure join time, idle traffic, event latency and crash detection of library nodes.
-    ///
-    /// Runs a cluster on loopback sockets, or in the simulator with --virtual. The nodes have no
-    /// endpoint state, key-value store or aggregates; `bench serf` and `bench stack` measure
-    /// agents.
-    #[command(after_long_help = include_str!("methods/cluster.txt"))]
-    Cluster(ClusterOptions),
-    /// Measure the simulator's speed and memory per node.
-    #[command(after_long_help = include_str!("methods/lab.txt"))]
-    Lab(LabOptions),
-    /// Measure the idle traffic and propagation time of endpoint state.
-    ///
-    /// Exits 1 if a measurement exceeds its bound.
-    State(StateOptions),
-    /// Measure the latency and traffic of aggregate queries.
-    ///
-    /// Exits 1 if a measurement exceeds its bound.
-    #[command(after_long_help = include_str!("methods/aggregate.txt"))]
-    Aggregate(AggregateOptions),
-    /// Measure key-value replication latency, throughput and bootstrap time.
-    ///
-    /// Exits 1 if the memory per entry exceeds its bound.
-    #[command(after_long_help = include_str!("methods/kv.txt"))]
-    Kv(KvBenchOptions),
     /// Measure idle traffic and event latency with partial membership.
     ///
     /// Exits 1 if a measurement exceeds its bound.
     #[command(after_long_help = include_str!("methods/overlay.txt"))]
     Overlay(OverlayBenchOptions),
-    /// Measure the cost and convergence time of ring changes, and forwarding latency.
-    ///
-    /// Exits 1 if a measurement exceeds its bound.
-    #[command(after_long_help = include_str!("methods/ring.txt"))]
-    Ring(RingBenchOptions),
-    /// Measure an agent's idle resource use, and its API latency in a large cluster.
-    ///
-    /// Exits 1 if the idle agent's anonymous memory exceeds its bound.
-    #[command(after_long_help = include_str!("methods/agent.txt"))]
-    Agent(BenchAgentOptions),
-    /// Check event delivery under a steady load.
-    ///
-    /// Every agent sends events at a steady rate. Prints how many each one sent, delivered and
-    /// missed. Exits 1 if an event was missed or delivered twice.
-    #[command(after_long_help = include_str!("methods/events.txt"))]
-    Events(BenchEventsOptions),
 }
 
 #[derive(Args, Debug)]
@@ -130,19 +78,6 @@ pub(crate) struct SerfOptions {
     /// Set by the command itself, when it has restarted in a private network namespace.
     #[arg(long, hide = true)]
     pub(crate) isolated: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RotateBenchOptions {
-    /// The number of agents.
-    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..=500))]
-    pub(crate) agents: u16,
-    /// The number of events per second, which the agents send in turns.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    pub(crate) rate: u32,
-    /// The timing profile of the agents.
-    #[arg(long, default_value = "lan", value_parser = ["local", "lan", "wan"])]
-    pub(crate) profile: String,
 }
 
 #[derive(Args, Debug)]
@@ -236,19 +171,6 @@ fn round_trip(text: &str) -> Result<Duration, String> {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct ObserveBenchOptions {
-    /// The number of endpoints in the cluster.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
-    pub(crate) endpoints: u16,
-    /// The number of tokens of each endpoint.
-    #[arg(long, default_value_t = 256, value_parser = clap::value_parser!(u16).range(1..=1536))]
-    pub(crate) tokens: u16,
-    /// The number of runs.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
-    pub(crate) trials: u16,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct StackOptions {
     /// The number of agents.
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(3..=5_000))]
@@ -300,36 +222,6 @@ pub(crate) struct ScaleOptions {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct AggregateOptions {
-    /// Run in the simulator instead of on sockets. This adds packet loss, churn and clusters of up
-    /// to 10,000 nodes.
-    #[arg(long = "virtual")]
-    pub(crate) simulated: bool,
-    /// The number of queries. With --virtual, the default is 300.
-    #[arg(long, default_value_t = 30, default_value_if("simulated", "true", "300"))]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) trials: u32,
-    /// The random seed.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct KvBenchOptions {
-    /// The number of entries to write.
-    #[arg(
-        long,
-        default_value_t = 1_000_000,
-        value_parser = clap::value_parser!(u64).range(1000..=20_000_000)
-    )]
-    pub(crate) entries: u64,
-    /// The directory for the nodes' data. The default is the system's temporary directory, which
-    /// may be in memory.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) dir: Option<PathBuf>,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct OverlayBenchOptions {
     /// The cluster sizes to measure.
     #[arg(
@@ -357,153 +249,4 @@ pub(crate) struct OverlayBenchOptions {
     /// The random seed.
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RingBenchOptions {
-    /// The number of ring members.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(2..=10_000))]
-    pub(crate) nodes: u32,
-    /// The number of times that a member leaves or rejoins the ring.
-    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) trials: u32,
-    /// The random seed.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct BenchAgentOptions {
-    /// How long to measure the idle agent.
-    #[arg(long, default_value = "30s", value_parser = bruit_api::duration::parse)]
-    pub(crate) idle: Duration,
-    /// The size of the busy agent's cluster. The members run in this process: 4000 take 15 minutes
-    /// and 5 GiB.
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(2..=4000))]
-    pub(crate) members: u16,
-    /// How long to send requests to the busy agent.
-    #[arg(long, default_value = "10s", value_parser = bruit_api::duration::parse)]
-    pub(crate) asked: Duration,
-    /// Measure instead what this many concurrent readers of keys cost one agent.
-    #[arg(
-        long,
-        conflicts_with_all = ["idle", "members", "asked"],
-        value_parser = clap::value_parser!(u16).range(10..=1000)
-    )]
-    pub(crate) readers: Option<u16>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct BenchEventsOptions {
-    /// The number of agents.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(2..=64))]
-    pub(crate) agents: u16,
-    /// Events per second, summed over all agents. Their `events.max_rate` is raised to match, up to
-    /// 25,000.
-    #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
-    pub(crate) rate: u32,
-    /// How long to send events, such as 1h.
-    #[arg(
-        long = "for",
-        value_name = "TIME",
-        default_value = "1m",
-        value_parser = bruit_api::duration::parse
-    )]
-    pub(crate) span: Duration,
-    /// Give each agent a temporary data directory.
-    #[arg(long)]
-    pub(crate) disk: bool,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct LabOptions {
-    /// The protocol to measure. By default, each is measured in turn.
-    #[arg(long)]
-    pub(crate) protocol: Option<LabProtocol>,
-    /// The number of nodes. The default is 1,000,000 for rumor, and 100,000 for swim and topology.
-    #[arg(long, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
-    pub(crate) nodes: Option<u32>,
-    /// The virtual time for which swim runs. A rumor runs until no node forwards it.
-    #[arg(long, default_value = "30s", value_parser = bruit_api::duration::parse)]
-    pub(crate) span: Duration,
-    /// The random seed.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum LabProtocol {
-    /// One rumor, pushed with feedback and a counter of 4. A hand-written loop serves as the
-    /// baseline.
-    Rumor,
-    /// Membership and failure detection in an idle cluster.
-    Swim,
-    /// Pull gossip on each generated topology. The same run without a topology serves as the
-    /// baseline.
-    Topology,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct ClusterOptions {
-    /// The number of nodes.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(3..=100_000))]
-    pub(crate) nodes: u32,
-    /// Run in the simulator instead of on sockets.
-    #[arg(long = "virtual")]
-    pub(crate) simulated: bool,
-    /// Encrypt all traffic, as agents do on addresses other than loopback.
-    #[arg(long)]
-    pub(crate) sealed: bool,
-    /// The packet loss, in percent. Datagrams are dropped, and streams are delayed.
-    #[arg(long, default_value = "0", requires = "simulated")]
-    pub(crate) loss: Share,
-    /// The loss of datagrams only, in percent.
-    #[arg(long, default_value = "0", requires = "simulated")]
-    pub(crate) udp_loss: Share,
-    /// The number of trials.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) trials: u32,
-    /// The first trial's seed.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-    /// Count false deaths over this much virtual time instead, such as 10h.
-    #[arg(long, value_parser = bruit_api::duration::parse, requires = "simulated")]
-    pub(crate) soak: Option<Duration>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct StateOptions {
-    /// The number of nodes.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(2..=10_000))]
-    pub(crate) nodes: u32,
-    /// Run in the simulator instead of on sockets. With phi this simulates the protocol alone; with
-    /// swim, complete nodes.
-    #[arg(long = "virtual")]
-    pub(crate) simulated: bool,
-    /// The failure detector. On sockets, phi runs alongside SWIM, which provides the addresses.
-    #[arg(long, default_value = "phi")]
-    pub(crate) detector: StateDetector,
-    /// Also measure propagation by periodic exchange alone, once for each of these numbers of live
-    /// peers per round. The default is 1,2,3, or none above 1,000 nodes, where each takes minutes.
-    #[arg(
-        long,
-        value_name = "N,..",
-        value_delimiter = ',',
-        value_parser = clap::value_parser!(u32).range(1..=3)
-    )]
-    pub(crate) alone: Vec<u32>,
-    /// The number of trials.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) trials: u32,
-    /// The first trial's seed.
-    #[arg(long, default_value_t = 1)]
-    pub(crate) seed: u64,
-}
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-pub(crate) enum StateDetector {
-    /// Phi accrual failure detection from heartbeats.
-    Phi,
-    /// SWIM membership.
-    Swim,
 }

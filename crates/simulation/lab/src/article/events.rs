@@ -1,47 +1,54 @@
 use super::Claim;
 use super::swim::formed;
-use crate::bench::{Options, measure};
 use crate::cluster::cluster;
 use crate::paper::Verdict;
 use bruit_data_structures::transmit_limit;
 use bruit_events::Filter;
 use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Stack};
+use bruit_stacks::{CoreConfig, Event, Stack};
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+/// The time after the join before a cluster is idle.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+/// The time limit for an event to reach all nodes.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Sends one event in a cluster of `n` nodes that loses 20 % of its packets. Returns the number of
+/// nodes that did not deliver it in time, which is all of them if the cluster does not form.
+fn missed_under_loss(n: u32, seed: u64) -> u32 {
+    let links = Links { loss_ppm: 200_000, ..Links::default() };
+    let Some(mut world) = formed(cluster(n, seed, links, CoreConfig::default(), None)) else {
+        return n;
+    };
+    world.run(SETTLE_TIME);
+    world
+        .command(n - 1, |stack, cx| stack.event(cx, "article", &[0; 64], Filter::all()))
+        .expect("event is within the size limit");
+    world.run(DELIVERY_TIMEOUT);
+    let reached: BTreeSet<u32> = world
+        .take_events()
+        .into_iter()
+        .filter(|emitted| matches!(emitted.event, Event::Delivered(_)))
+        .map(|emitted| emitted.node)
+        .collect();
+    n - reached.len() as u32
+}
 
 pub(super) const ALL: Claim = Claim {
     name: "events-reach-all",
     about: "events",
     claim: "an event reaches every node despite 20 % packet loss",
-    command: "bruit bench cluster --virtual --nodes 64 --loss 20 --trials 50",
+    command: "bruit lab article events-reach-all",
     measure: |effort| {
-        let options = Options {
-            nodes: effort.quick_or_full(24, 64),
-            trials: effort.quick_or_full(2, 50),
-            loss_ppm: 200_000,
-            threads: effort.threads,
-            seed: effort.seed(),
-            ..Options::default()
-        };
-        let figures = measure(&options, |_| ());
-        // A missing value means that the event never arrived.
-        let missed = figures.event_missed.max.unwrap_or(f64::INFINITY);
-        let never = f64::from(u8::from(figures.event_all_ms.max.is_none()));
-        let Options { nodes, trials, .. } = options;
-        vec![
-            Verdict::range(
-                format!("{trials} events, {nodes} nodes: maximum nodes missed by one event"),
-                missed,
-                0.0,
-                0.0,
-            ),
-            Verdict::range(
-                "1 if any event failed to reach all nodes within 30 s, else 0",
-                never,
-                0.0,
-                0.0,
-            ),
-        ]
+        let n = effort.quick_or_full(24, 64);
+        let events = effort.quick_or_full(2, 50);
+        let missed = effort.runner().seeded(events, |seed| missed_under_loss(n, seed));
+        vec![Verdict::exactly(
+            format!("{events} events, {n} nodes: deliveries missing after {DELIVERY_TIMEOUT:?}"),
+            missed.into_iter().map(u64::from).sum(),
+            0,
+        )]
     },
 };
 

@@ -1,6 +1,5 @@
 //! Named measurements, for benchmarks whose options determine what is measured.
 
-use super::Spread;
 use serde::{Serialize, Serializer};
 
 /// The measurements of one trial, in the order in which they were taken. A step that timed out is
@@ -16,6 +15,31 @@ impl Sample {
 
     fn get(&self, name: &str) -> Option<f64> {
         self.0.iter().find(|(other, _)| other == name).map(|(_, value)| *value)
+    }
+}
+
+/// The minimum, median and maximum of one measurement over all trials. `None` stands for a timeout
+/// or for no data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub struct Spread {
+    /// The minimum.
+    pub min: Option<f64>,
+    /// The median. For an even number of values, this is the lower of the middle two.
+    pub median: Option<f64>,
+    /// The maximum.
+    pub max: Option<f64>,
+}
+
+impl Spread {
+    /// Summarises `values`, rounded to one decimal.
+    pub fn of(values: impl IntoIterator<Item = f64>) -> Spread {
+        let mut values: Vec<f64> = values.into_iter().collect();
+        values.sort_by(f64::total_cmp);
+        let at = |i: usize| {
+            values.get(i).copied().filter(|x| x.is_finite()).map(|x| (x * 10.0).round() / 10.0)
+        };
+        let last = values.len().saturating_sub(1);
+        Spread { min: at(0), median: at(last / 2), max: at(last) }
     }
 }
 

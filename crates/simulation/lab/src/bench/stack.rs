@@ -4,8 +4,8 @@
 
 use super::agents::{Agents, Convergence, Cost, TICK, TIMEOUT};
 use super::breakdown::Breakdown;
-use super::trial::milliseconds;
-use super::{Sample, Spread, Summary, run_trials};
+use super::{Sample, Spread, Summary};
+use crate::paper::{Runner, Seeds};
 use bruit_events::Filter;
 use bruit_kv::Mutation;
 use bruit_proto::Rng;
@@ -46,9 +46,14 @@ pub struct Options {
 
 /// Runs the benchmark. Calls `progress` with the name of each step as it begins.
 pub fn measure(options: &Options, progress: &(dyn Fn(&'static str) + Sync)) -> Summary {
-    Summary::of(&run_trials(options.seed, options.trials, options.threads, |seed| {
-        trial(options, seed, progress)
-    }))
+    let runner = Runner::new(options.threads, Seeds::default());
+    let run = |number| trial(options, options.seed + number, progress);
+    Summary::of(&runner.numbered(options.trials.into(), run))
+}
+
+/// Converts a time for a [`Sample`], in which a timeout is infinity.
+fn milliseconds(took: Option<Duration>) -> f64 {
+    took.map_or(f64::INFINITY, |t| t.as_secs_f64() * 1_000.0)
 }
 
 fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sample {

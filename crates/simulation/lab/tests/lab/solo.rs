@@ -2,9 +2,11 @@
 
 use crate::effort;
 use bruit_lab::epidemic::One;
+use bruit_lab::members;
 use bruit_rumor::{Config, Exchange, Rumor, Stop};
 use bruit_sim::cycles::Complete;
 use bruit_sim::{Bandwidth, Burst, Delay, Links, Order, Solo, Stalls};
+use bruit_swim::Profile;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -161,4 +163,20 @@ fn stalled_process_suspects_a_peer_unless_it_detects_the_stall() {
         assert!(messages.try_iter().count() > 10);
         assert_eq!(suspected.try_iter().count(), usize::from(!detected));
     }
+}
+
+/// In a healthy cluster, each node wakes once per period and receives one ping and one ack (SWIM
+/// section 3.1). The timeout of an answered probe causes no wake-up.
+#[test]
+fn idle_node_processes_three_events_per_period() {
+    let nodes = 300;
+    let periods = 20;
+    let mut solo = members::solo(nodes, 1, bruit_swim::Config::of(Profile::Lan));
+    solo.run(Duration::from_secs(2));
+    let before = solo.events();
+    solo.run(Duration::from_secs(periods));
+    let events = solo.events() - before;
+    // Each node may have one message in flight at the start or the end of the measurement.
+    assert!(events.abs_diff(3 * u64::from(nodes) * periods) < u64::from(nodes), "{events}");
+    assert!(solo.protocols().all(|swim| swim.counters().suspicions == 0));
 }

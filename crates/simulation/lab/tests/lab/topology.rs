@@ -73,15 +73,6 @@ fn the_memory_estimate_follows_the_size_of_the_graph() {
 }
 
 #[test]
-fn the_benchmark_does_the_same_work_on_every_topology() {
-    let events = |model| bruit_lab::bench::topology::pull(model, 2048, 1);
-    let complete = events(None);
-    for model in Model::ALL {
-        assert!(events(Some(model)).abs_diff(complete) < complete / 10, "{model:?}");
-    }
-}
-
-#[test]
 fn spreading_time_is_linear_on_a_ring_and_a_square_root_on_a_grid() {
     let time = |topology: &str, nodes: u32| {
         let setup = setup(&format!("push:stop=linked,topology={topology}"));

@@ -10,7 +10,7 @@ const MAX_DEVIATIONS: f64 = 9.0;
 
 /// A [`Links`] configuration with precomputed tables for sampling.
 #[derive(Clone, Debug)]
-pub struct LinkModel {
+pub(crate) struct LinkModel {
     links: Links,
     /// Entry i is the delay above the floor, in microseconds, that is exceeded with probability i /
     /// [`CELLS`]. Empty for distributions that are sampled directly.
@@ -42,7 +42,7 @@ impl Deref for LinkModel {
 
 impl LinkModel {
     /// Precomputes the delay quantiles of `links`.
-    pub fn new(links: Links) -> LinkModel {
+    pub(crate) fn new(links: Links) -> LinkModel {
         let at = |cell: usize| links.exceeded(cell as f64 / CELLS as f64) as u32;
         let quantiles = match links.delay {
             Delay::Uniform | Delay::Pairs | Delay::Regions => Vec::new(),
@@ -91,7 +91,7 @@ impl LinkModel {
 
     /// Transmits a datagram of `bytes` bytes at time `at`. Returns its arrival time and that of its
     /// duplicate, if any, or `None` if it is lost in transit or the uplink queue is full.
-    pub fn transmit(
+    pub(crate) fn transmit(
         &self,
         (from, to): (u32, u32),
         at: u64,

@@ -13,8 +13,6 @@ pub struct SentTraffic {
     pub packets: u64,
     /// The total size of the datagrams in bytes, including envelopes.
     pub bytes: u64,
-    /// The size of the largest datagram, in bytes.
-    pub largest: usize,
 }
 
 impl Add for SentTraffic {
@@ -23,7 +21,7 @@ impl Add for SentTraffic {
     fn add(self, other: SentTraffic) -> SentTraffic {
         let packets = self.packets + other.packets;
         let bytes = self.bytes + other.bytes;
-        SentTraffic { packets, bytes, largest: self.largest.max(other.largest) }
+        SentTraffic { packets, bytes }
     }
 }
 
@@ -63,10 +61,9 @@ impl<M> Meter<M> {
     }
 
     fn close(&mut self, packet: usize) {
-        let SentTraffic { packets, bytes, largest } = &mut self.sent_traffic;
+        let SentTraffic { packets, bytes } = &mut self.sent_traffic;
         *packets += u64::from(packet > 0);
         *bytes += packet as u64;
-        *largest = (*largest).max(packet);
     }
 }
 
@@ -78,12 +75,8 @@ mod tests {
     fn messages_are_packed_and_oversized_ones_are_recorded() {
         let mut meter = Meter { size: |size: &usize| *size, sent_traffic: SentTraffic::default() };
         assert_eq!(meter.record(&[600, 500, 200]), 1_326);
-        assert_eq!(
-            meter.sent_traffic,
-            SentTraffic { packets: 2, bytes: 1_300 + 2 * 13, largest: 1_113 }
-        );
-        meter.record(&[1_300]);
-        assert_eq!(meter.sent_traffic.largest, 1_313);
+        assert_eq!(meter.sent_traffic, SentTraffic { packets: 2, bytes: 1_300 + 2 * 13 });
+        assert_eq!(meter.record(&[1_300]), 1_313);
         meter.record(&[]);
         assert_eq!(meter.sent_traffic.packets, 3);
     }

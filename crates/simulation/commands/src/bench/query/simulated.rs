@@ -34,5 +34,5 @@ pub(super) fn query(options: &QueryBenchOptions, format: Format) -> Result<ExitC
     };
     let bounds = CASES.map(measure);
     bar.finish_and_clear();
-    Ok(bound::report_with_bounds(format, &json!({ "nodes": nodes }), &bounds, || {}))
+    Ok(bound::report(format, &json!({ "nodes": nodes }), &bounds))
 }

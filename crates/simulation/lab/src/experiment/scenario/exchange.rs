@@ -2,9 +2,9 @@
 //! is infective once it has the value.
 
 use super::{Log, Run, Script, lossless_links, name};
-use crate::bench::state::{BASE_GENERATION, id, node};
 use crate::experiment::detail::{ExchangeMessage, PeerChoice, Table, TableRow};
 use crate::experiment::{Experiment, PacketKind, Round, State};
+use crate::heartbeats::{BASE_GENERATION, id, node};
 use bruit_proto::{PeerId, Wire};
 use bruit_sim::Solo;
 use bruit_sim::cycles::{CYCLE, Isolated};

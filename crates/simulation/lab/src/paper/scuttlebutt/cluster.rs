@@ -1,5 +1,5 @@
 use super::precise::Precise;
-use crate::bench::state::{BASE_GENERATION, id, node, sees_all_alive, until};
+use crate::heartbeats::joined;
 use bruit_proto::{Context, PeerId, Protocol, Rng};
 use bruit_sim::Solo;
 use bruit_state::{Config, Order, Round, State};
@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The interval between checks of whether all nodes have discovered each other.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum time for the initial value of every key to reach all nodes, in seconds.
 const SETTLE_TIMEOUT_SECS: usize = 600;
 
@@ -111,12 +109,7 @@ impl Cluster<State> {
             trace: false,
             ..Config::phi()
         });
-        let n = setup.participants;
-        let hosts = (0..n).map(|i| node(id(i), &config, BASE_GENERATION)).collect();
-        let mut solo = Solo::new(seed, hosts);
-        until(&mut solo, POLL_INTERVAL, |solo| {
-            solo.protocols().all(|state| sees_all_alive(state, n))
-        })?;
+        let solo = joined(setup.participants, seed, &config)?;
         Cluster::settled(setup, solo, seed)
     }
 }
