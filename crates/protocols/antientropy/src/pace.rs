@@ -59,23 +59,3 @@ impl Pace {
         self.agreed != Some(sum) || self.steady < ACTIVE_CYCLES || self.steady.is_multiple_of(rest)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn exchanges_slow_down_while_in_sync_and_unchanged() {
-        let mut pace = Pace::default();
-        let count = |pace: &mut Pace, sum| (0..60).filter(|_| pace.next(sum, 30)).count();
-        assert_eq!(count(&mut pace, 7), 60, "no peer has confirmed the checksum");
-        pace.agreed(7);
-        assert_eq!(count(&mut pace, 7), 2);
-        assert_eq!(count(&mut pace, 8), 60);
-        pace.agreed(8);
-        pace.resume();
-        assert_eq!(count(&mut pace, 8), 6);
-        pace.wake();
-        assert_eq!(count(&mut pace, 8), 60);
-    }
-}

@@ -58,33 +58,3 @@ impl Comparison {
         self.lead_ms.is_none() && now.since(self.sent) < REPLY_TIMEOUT
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_prompt_and_plausible_reply_counts() {
-        for (delay_ms, remote, expected) in [
-            (200, 9_900, Some(0)),
-            (0, 3_000, Some(-7_000)),
-            (1_000, 3_000, None),
-            (0, u64::MAX, None),
-        ] {
-            let mut clocks = Clocks::default();
-            assert!(clocks.begin(Time::ZERO, PeerId(1)));
-            assert_eq!(clocks.result(Time::ZERO, PeerId(1)), Poll::Pending);
-            clocks.on_reply(Time(delay_ms * 1_000), Wall(10_000), PeerId(1), Wall(remote));
-            assert_eq!(clocks.result(Time::ZERO + REPLY_TIMEOUT, PeerId(1)), Poll::Ready(expected));
-        }
-    }
-
-    #[test]
-    fn probes_are_bounded() {
-        let mut clocks = Clocks::default();
-        let probed: Vec<u64> =
-            (0..999).map(|i| i / 2).filter(|i| clocks.begin(Time::ZERO, PeerId(*i))).collect();
-        assert_eq!(probed, Vec::from_iter(0..MAX_COMPARISONS as u64));
-        assert!(clocks.begin(Time::ZERO + LIFETIME, PeerId(0)));
-    }
-}

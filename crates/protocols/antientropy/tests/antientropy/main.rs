@@ -4,4 +4,6 @@ mod behaviour;
 mod certificates;
 mod common;
 mod conformance;
+mod pace;
+mod parts;
 mod streams;

@@ -1,6 +1,8 @@
 //! Tests of the encodings and limits of queries, and the conformance tests. `bruit-stacks` tests
 //! whole queries in the simulator.
 
+mod clocks;
+
 use bruit_proto::conformance::{ConformanceTest, corrupted, corrupted_round_trips, round_trips};
 use bruit_proto::harness::{Harness, Links};
 use bruit_proto::{
