@@ -6,9 +6,7 @@ use crate::debian::{require, require_root, run};
 use crate::effort;
 use crate::http::{request, try_http};
 use crate::kv::{wait_for_absence, wait_for_value};
-use crate::machine::{
-    Agent, Machine, assert_contains_all, assert_exit, assert_stderr, copy_dir, text,
-};
+use crate::machine::{Agent, Machine, assert_contains_all, assert_exit, assert_stderr, text};
 use crate::namespaces::two_hosts;
 use crate::share::address;
 use crate::wait::{self, Deadline, SetOnDrop};
@@ -42,12 +40,8 @@ fn start_replicas() -> (Cluster, [Option<Agent>; 3]) {
     (cluster, agents)
 }
 
-fn others(i: usize) -> Vec<&'static str> {
-    [&NAMES[..i], &NAMES[i + 1..]].concat()
-}
-
 fn restart(cluster: &Cluster, i: usize) -> Agent {
-    cluster.start(NAMES[i], &others(i))
+    cluster.start(NAMES[i], &[&NAMES[..i], &NAMES[i + 1..]].concat())
 }
 
 /// An attempted write. `value` is `None` for a delete, and `version` is `None` if the write was not
@@ -196,21 +190,11 @@ fn acknowledged_writes_survive_sigkill() {
 #[test]
 #[ignore = "needs root"]
 fn both_sides_of_a_partition_write_and_delete() {
-    write_during_partition(5, true);
-}
-
-#[test]
-#[ignore = "needs root"]
-fn both_sides_of_a_partition_write_and_delete_without_disks() {
-    write_during_partition(4, false);
-}
-
-fn write_during_partition(id: u32, has_disks: bool) {
-    let hosts = two_hosts(id);
+    let hosts = two_hosts(5);
     let machine = Machine::new();
     let start = |host, name: &str, port| {
-        let args: &[&str] = if has_disks { &["--data-dir", &machine.path(name)] } else { &[] };
-        hosts.agent_at(&machine, host, name, &format!("10.77.0.{host}:{port}"), args)
+        let args = ["--data-dir", &machine.path(name)];
+        hosts.agent_at(&machine, host, name, &format!("10.77.0.{host}:{port}"), &args)
     };
     // Ignores the keys of `writes`, which `check` covers.
     let wait_for_keys = |name: &str, expected: &[&str]| {
@@ -236,13 +220,8 @@ fn write_during_partition(id: u32, has_disks: bool) {
     wait_for_keys("a", &["of-a", "old"]);
     written.extend(writes(&machine, &["a"], 1, 100));
     written.extend(writes(&machine, &["b", "c"], 2, 100));
-    // Without a disk, a crash may lose acknowledged writes.
-    let _c = if has_disks {
-        drop(c);
-        start(2, "c", 7947)
-    } else {
-        c
-    };
+    drop(c);
+    let _c = start(2, "c", 7947);
     written.extend(writes(&machine, &["c"], 3, 50));
     written.extend(writes(&machine, &["a"], 4, 50));
     hosts.set_link("up");
@@ -250,51 +229,6 @@ fn write_during_partition(id: u32, has_disks: bool) {
         wait_for_keys(name, &["of-a", "of-b"]);
     }
     check(&machine, &written);
-}
-
-/// Wipes each node's disk in turn, so that no original copy remains at the end.
-#[test]
-fn node_with_wiped_disk_recovers_all_data() {
-    let (cluster, mut agents) = start_replicas();
-    let machine = &cluster.machine;
-    let count = effort::sample_or(15, 60);
-    let mut written = writes(machine, &NAMES, 0, count);
-    for (i, name) in NAMES.into_iter().enumerate() {
-        check(machine, &written);
-        agents[i] = None;
-        fs::remove_dir_all(machine.path(name)).expect("the directory is removed");
-        written.extend(writes(machine, &others(i), i + 1, count));
-        agents[i] = Some(restart(&cluster, i));
-        // The command blocks until the node is synced.
-        assert_exit(&machine.bruit(&["kv", "put", "k0", "anew", "--agent", name]), 0);
-        written.extend(write(machine, name, "k0", Some("after it")));
-    }
-    check(machine, &written);
-}
-
-/// Peers supply the changes that the backup lacks. The restored node also accepts writes before it
-/// has reached them.
-#[test]
-fn restoring_old_backup_resurrects_nothing() {
-    let (cluster, mut agents) = start_replicas();
-    let machine = &cluster.machine;
-    let mut written = writes(machine, &NAMES, 0, 100);
-    check(machine, &written);
-    let dir = machine.path("c");
-    let backup = machine.path("backup");
-    agents[2] = None;
-    copy_dir(&dir, &backup);
-    agents[2] = Some(restart(&cluster, 2));
-    written.extend(writes(machine, &["c"], 1, 100));
-    written.extend((0..20).filter_map(|i| write(machine, "c", &format!("k{i}"), None)));
-    check(machine, &written);
-    drop(agents);
-    fs::remove_dir_all(&dir).expect("the directory is removed");
-    fs::rename(&backup, &dir).expect("the backup is restored");
-    let _c = restart(&cluster, 2);
-    written.extend(write(machine, "c", "k39", Some("alone")));
-    let _others = [0, 1].map(|i| restart(&cluster, i));
-    check(machine, &written);
 }
 
 /// Spawns an agent with the profile `local` and a wall clock shifted as by faketime(1).

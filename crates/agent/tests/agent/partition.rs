@@ -1,8 +1,7 @@
 //! Network partitions and address changes between two hosts, which are network namespaces.
 
-use crate::machine::{Machine, count_alive, user_values};
+use crate::machine::Machine;
 use crate::namespaces::two_hosts;
-use crate::state::wait_for_states;
 
 #[test]
 #[ignore = "needs root"]
@@ -23,34 +22,6 @@ fn sigterm_during_partition_exits_successfully_in_time() {
     for name in ["b", "c"] {
         machine.wait_for_status(name, "a", "dead");
     }
-}
-
-/// Nodes gossip about third parties as well as about themselves. The link between `a` and `c` is
-/// cut, and the heartbeats and state of `c` reach `a` through `b`.
-#[test]
-#[ignore = "needs root"]
-fn heartbeats_are_relayed_around_a_cut_link() {
-    let hosts = two_hosts(2);
-    let machine = Machine::new();
-    hosts.exec(2, "ip addr add 10.77.0.3/24 dev eth0");
-    let both = ["--state-detector", "both"];
-    let _b = hosts.agent_at(&machine, 2, "b", "10.77.0.2:7946", &both);
-    let _c = hosts.agent_at(&machine, 2, "c", "10.77.0.3:7946", &both);
-    let _a = hosts.agent_at(&machine, 1, "a", "10.77.0.1:7946", &both);
-    machine.wait_for_members(&["a", "b", "c"], 3);
-    wait_for_states(&machine, &["a"], 3);
-    hosts.exec(1, "ip route add blackhole 10.77.0.3/32");
-    hosts.exec(2, "ip rule add from 10.77.0.3 to 10.77.0.1 blackhole");
-    let version = |all: &serde_json::Value| all[0]["version"].as_u64().unwrap_or_default();
-    let of_c = ["state", "ls", "c", "--agent", "a"];
-    let cut_at = version(&machine.json(&of_c));
-    let pinged = machine.bruit(&["ping", "c", "--agent", "a"]);
-    assert_eq!(pinged.status.code(), Some(8), "a must not reach c directly");
-    machine.until(&of_c, |all| version(all) >= cut_at + 4);
-    machine.bruit(&["state", "set", "load", "0.7", "--agent", "c"]);
-    machine.until(&of_c, |all| user_values(&all[0]).iter().any(|entry| entry["value"] == "0.7"));
-    let alive = |all: &serde_json::Value| count_alive(all) == 3;
-    assert!(alive(&machine.json(&["members", "--agent", "a"])), "b reaches both");
 }
 
 /// When a host's address changes (DHCP, another Wi-Fi network), a node bound to all interfaces

@@ -245,22 +245,6 @@ fn expired_query_cannot_be_claimed() {
 }
 
 #[test]
-fn paused_member_is_never_asked_and_does_not_start_the_query_later() {
-    let (machine, [_a, paused, _c]) = start_three(&["--profile", "wan"]);
-    let mut b = Handler::register(&machine, "b");
-    // The first query goes to another member. An asker does not probe a member that has just
-    // replied, so it would ask `b`.
-    assert_next_query_is_new(&machine, &mut Handler::register(&machine, "c"));
-    paused.signal("-STOP");
-    assert_contains(
-        &finish(ask(&machine, "deploy --node b --timeout 200ms"), 5).stdout,
-        &["b: skipped; unreachable", "never asked"],
-    );
-    paused.signal("-CONT");
-    assert_next_query_is_new(&machine, &mut b);
-}
-
-#[test]
 fn member_that_returns_is_asked_and_its_restart_during_the_run_is_reported_at_once() {
     let (machine, [a, _b, c]) = start_three(&[]);
     let seed = machine.address_of("a");

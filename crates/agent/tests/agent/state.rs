@@ -10,7 +10,7 @@ use std::process::Output;
 /// Waits until each of these agents has the state of `count` nodes. `state ls NODE` fails until
 /// that node's state has arrived.
 #[track_caller]
-pub(crate) fn wait_for_states(machine: &Machine, names: &[&str], count: usize) {
+fn wait_for_states(machine: &Machine, names: &[&str], count: usize) {
     for name in names {
         machine.until(&["state", "ls", "--agent", name], |all| {
             all.as_array().is_some_and(|all| all.len() == count)

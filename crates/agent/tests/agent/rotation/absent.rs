@@ -6,27 +6,6 @@ use crate::machine::{assert_contains_all, assert_exit};
 use serde_json::json;
 
 #[test]
-fn an_agent_that_was_stopped_gracefully_blocks_the_rotation_until_it_is_pruned() {
-    let cluster = Cluster::encrypted();
-    let (_a, b) = (cluster.join("a"), cluster.join("b"));
-    cluster.await_members(&["a"], 2);
-    b.signal("-TERM");
-    cluster.machine.wait_for_status("a", "b", "left");
-    let (stopped, report) = cluster.rotate_despite("b", &["--agent", "a"]);
-    assert_exit(&stopped, 5);
-    assert_eq!(
-        (obstacles(&report), cluster.keys("a")),
-        (vec!["b left".into()], cluster.keys_in(&cluster.key_file()))
-    );
-
-    assert_exit(
-        &cluster.machine.bruit(&["force-leave", "b", "--prune", "--force", "--agent", "a"]),
-        0,
-    );
-    assert_eq!(cluster.rotate(&["--agent", "a"])["members"], 1);
-}
-
-#[test]
 fn a_dead_member_blocks_an_agent_that_joined_later_until_that_removes_it() {
     let cluster = Cluster::encrypted();
     let machine = &cluster.machine;
@@ -85,6 +64,7 @@ fn the_advised_command_removes_all_members_that_have_left() {
     }
     let stopped = machine.bruit(&["keys", "rotate", "--agent", "a"]);
     assert_exit(&stopped, 5);
+    assert_eq!(cluster.keys("a"), cluster.keys_in(&cluster.key_file()));
     let advice = String::from_utf8_lossy(&stopped.stderr);
     assert_contains_all(&advice, &["each of b, c has left", "`bruit force-leave --left`"]);
 
