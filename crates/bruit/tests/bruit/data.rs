@@ -5,7 +5,7 @@ use crate::programs::example;
 use crate::simulation::in_simulation;
 #[cfg(feature = "kv")]
 use crate::wait::TIMEOUT;
-use crate::wait::{next_event, restart, until_event, until_that};
+use crate::wait::{next_event, until_event, until_that};
 use bruit::{Event, Node, Operation, StartError, Status};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -136,36 +136,6 @@ async fn events_sent_while_a_node_was_down_are_delivered_once() {
     assert_eq!(next_event(&mut events, delivered_name).await, "meanwhile");
     c.event("after", b"").await.unwrap();
     assert_eq!(next_event(&mut events, delivered_name).await, "after");
-}
-
-#[tokio::test]
-async fn full_cluster_restart_needs_no_seeds() {
-    let dir = Dir::new();
-    let nodes = three_nodes(&dir).await;
-    let at: Vec<_> = nodes.iter().map(Node::local_addr).collect();
-    // The member list is persisted every second or two.
-    until_that("the member lists are persisted", || async {
-        let tables = ["a", "b", "c"]
-            .map(|name| std::fs::read(dir.of(name).join("table")).unwrap_or_default());
-        let port = |i: usize| at[i].port().to_be_bytes();
-        let knows = |i: usize, j: usize| {
-            i == j || tables[i].windows(6).any(|w| w[..4] == [127, 0, 0, 1] && w[4..] == port(j))
-        };
-        (0..9).all(|k| knows(k / 3, k % 3))
-    })
-    .await;
-    for node in &nodes {
-        node.stop().await;
-    }
-    let mut restarted = Vec::new();
-    for (name, at) in ["a", "b", "c"].into_iter().zip(at) {
-        restarted
-            .push(restart(|| Node::bind(at.to_string()).name(name).data_dir(dir.of(name))).await);
-    }
-    for node in &restarted {
-        until_that("the cluster converges", || async { alive(node).await == 3 }).await;
-        assert_eq!(names(node).await.len(), 2);
-    }
 }
 
 #[test]

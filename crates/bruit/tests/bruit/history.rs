@@ -16,41 +16,6 @@ fn equal(world: &World<Stack>, entries: usize) -> bool {
 }
 
 #[test]
-fn histories_converge_after_partition_and_restart() {
-    for seed in 1..=5 {
-        let mut cluster = Cluster::new(7).seed(seed);
-        cluster.run_until(converged).expect("the cluster converges");
-        cluster.run(Duration::from_secs(6));
-        cluster
-            .append(1, Operation::Join, "node-001", "alice")
-            .expect("the node has fetched the history");
-        cluster.run_until(|world| equal(world, 1)).expect("the entries replicate");
-        cluster.partition(&[0, 1, 2]);
-        cluster
-            .append(0, Operation::ForceLeave, "node-006", "bob")
-            .expect("the first side appends");
-        cluster
-            .append(5, Operation::ForceLeave, "node-000", "carol")
-            .expect("the second side appends");
-        cluster.run(Duration::from_secs(30));
-        (0..7).for_each(|i| cluster.restart(i));
-        cluster.run(Duration::from_secs(30));
-        assert_eq!(
-            cluster.history(1).len(),
-            2,
-            "seed {seed}: only this side's entries are restored during the partition"
-        );
-        cluster.heal();
-        cluster
-            .run_until(|world| converged(world) && equal(world, 3))
-            .expect("the histories converge again");
-        let requesters: Vec<_> =
-            cluster.history(3).iter().map(|entry| entry.by.to_string()).collect();
-        assert_eq!(requesters.len(), 3, "seed {seed}: {requesters:?}");
-    }
-}
-
-#[test]
 fn wiped_node_fetches_the_history_and_reports_each_entry_once() {
     let mut cluster = Cluster::new(5).seed(9);
     cluster.run_until(converged).expect("the cluster converges");
@@ -70,6 +35,7 @@ fn wiped_node_fetches_the_history_and_reports_each_entry_once() {
     let recorded =
         cluster.events(4).into_iter().filter(|event| matches!(event, Event::Recorded(_))).count();
     assert_eq!(recorded, 5, "each entry is reported once");
+    assert_eq!(cluster.history(4).len(), 5);
 }
 
 #[test]

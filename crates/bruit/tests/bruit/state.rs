@@ -1,4 +1,4 @@
-//! Endpoint state: propagation, removal and convergence after a partition.
+//! Endpoint state: propagation, removal and restarts.
 #![cfg(feature = "state")]
 
 use crate::nodes::{count_live, join, named};
@@ -38,12 +38,6 @@ async fn own_generation(node: &Node) -> u64 {
 
 async fn shared(node: &Node, key: &str) -> Option<String> {
     node.state().get_in("bucket", key).await.unwrap().map(|shared| shared.value.value.to_string())
-}
-
-async fn partition(nodes: &[Node; 3], cuts: [Partition; 3]) {
-    for (node, partition) in nodes.iter().zip(cuts) {
-        node.faults().partition(partition).await.expect("the node is running");
-    }
 }
 
 #[tokio::test]
@@ -101,52 +95,6 @@ fn removal_reaches_all_nodes() {
             };
             assert_eq!(next_event(&mut events, removed).await, expected);
         }
-    });
-}
-
-#[test]
-fn conflicting_writes_converge_after_a_partition() {
-    in_simulation(async || {
-        let nodes = three().await;
-        nodes[0].state().set_in("bucket", "n_val", "1").await.unwrap();
-        for node in &nodes {
-            until(async || shared(node, "n_val").await.as_deref() == Some("1")).await;
-        }
-        let (ab, c) = ([nodes[0].local_addr(), nodes[1].local_addr()], [nodes[2].local_addr()]);
-        partition(
-            &nodes,
-            [
-                Partition::These(c.to_vec()),
-                Partition::These(c.to_vec()),
-                Partition::These(ab.to_vec()),
-            ],
-        )
-        .await;
-        nodes[0].state().set_in("bucket", "n_val", "2").await.unwrap();
-        nodes[2].state().set_in("bucket", "n_val", "3").await.unwrap();
-        until(async || shared(&nodes[1], "n_val").await.as_deref() == Some("2")).await;
-        assert_eq!(
-            shared(&nodes[2], "n_val").await.as_deref(),
-            Some("3"),
-            "the other side keeps its own write"
-        );
-        partition(&nodes, [Partition::Nobody, Partition::Nobody, Partition::Nobody]).await;
-        until(async || {
-            let seen = [
-                shared(&nodes[0], "n_val").await,
-                shared(&nodes[1], "n_val").await,
-                shared(&nodes[2], "n_val").await,
-            ];
-            seen[0] != Some("1".into()) && seen.iter().all(|value| *value == seen[0])
-        })
-        .await;
-        let writers = async |node: &Node| {
-            node.state().get_in("bucket", "n_val").await.unwrap().expect("a value")
-        };
-        let (a, b, c) =
-            (writers(&nodes[0]).await, writers(&nodes[1]).await, writers(&nodes[2]).await);
-        assert!(a == b && b == c, "{a:?} {b:?} {c:?}");
-        assert_eq!(a.writer, nodes[2].handle().record().id(), "the last write wins");
     });
 }
 

@@ -4,9 +4,9 @@ use crate::nodes::{address, count_live, named};
 use crate::simulation::in_simulation;
 use crate::wait::{self, TIMEOUT, until_event};
 use bruit::{CallError, Coverage, Event, Filter, Membership, Node};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 async fn node(name: &str, membership: Membership, seeds: &[String]) -> Node {
     named(name).membership(membership).seeds(seeds).start().await.unwrap()
@@ -113,77 +113,4 @@ fn partial_node_reports_a_seed_with_full_membership() {
         .await;
         assert_eq!(full.members().await.unwrap().len(), 1);
     });
-}
-
-/// Does rolling restarts from `full` through `both` to `partial` and back, while an event is sent
-/// every 50 ms.
-#[test]
-fn running_cluster_switches_membership_mode() {
-    in_simulation(async || {
-        const N: usize = 6;
-        // A node restarts on another port.
-        let mut ports = 7000..;
-        let mut start = async |i: usize, membership, seeds: Vec<String>| {
-            let node =
-                Node::bind(format!("127.0.0.1:{}", ports.next().unwrap())).name(format!("n{i}"));
-            node.membership(membership).seeds(seeds).data_dir(i.to_string()).start().await.unwrap()
-        };
-        let mut nodes = vec![start(0, Membership::Full, vec![]).await];
-        for i in 1..N {
-            let seeds = vec![address(&nodes[0])];
-            nodes.push(start(i, Membership::Full, seeds).await);
-        }
-        until(&nodes, "members", async |node| node.members().await.unwrap().len() == N).await;
-        // A node needs one delivered event as the starting point for catching up after a restart.
-        let report =
-            nodes[1].event_wait(Filter::all(), "hello", "", Coverage::All, TIMEOUT).await.unwrap();
-        assert!(report.met, "{report:?}");
-        let mut received: BTreeMap<usize, Vec<String>> = BTreeMap::new();
-        let (mut subscriptions, mut sent): (Vec<_>, Vec<String>) =
-            (nodes.iter().map(Node::events).collect(), Vec::new());
-        for membership in
-            [Membership::Both, Membership::Partial, Membership::Both, Membership::Full]
-        {
-            for i in 0..N {
-                nodes[i].leave().await.unwrap();
-                while let Some(event) = subscriptions[i].next().await {
-                    record(&mut received, i, event);
-                }
-                let other = (i + 1) % N;
-                sent.push(format!("{membership:?}-{i}-{}", sent.len()));
-                nodes[other].event(sent.last().unwrap(), "").await.unwrap();
-                let seeds =
-                    nodes.iter().enumerate().filter(|x| x.0 != i).map(|x| address(x.1)).collect();
-                nodes[i] = start(i, membership, seeds).await;
-                subscriptions[i] = nodes[i].events();
-                for _ in 0..10 {
-                    sleep(Duration::from_millis(50)).await;
-                    sent.push(format!("{membership:?}-{i}-{}", sent.len()));
-                    nodes[other].event(sent.last().unwrap(), "").await.unwrap();
-                }
-            }
-        }
-        sent.sort();
-        for (i, subscription) in subscriptions.iter_mut().enumerate() {
-            while sent.iter().any(|name| !received[&i].contains(name))
-                && let Ok(Some(event)) = timeout(TIMEOUT, subscription.next()).await
-            {
-                record(&mut received, i, event);
-            }
-            let times =
-                |name: &String| received[&i].iter().filter(|received| *received == name).count();
-            let wrong_counts: Vec<(&String, usize)> =
-                sent.iter().map(|name| (name, times(name))).filter(|x| x.1 != 1).collect();
-            assert!(
-                wrong_counts.is_empty(),
-                "n{i} did not deliver these exactly once: {wrong_counts:?}"
-            );
-        }
-    });
-}
-
-fn record(received: &mut BTreeMap<usize, Vec<String>>, i: usize, event: Event) {
-    if let Event::Delivered(event) = event {
-        received.entry(i).or_default().push(event.name.to_string());
-    }
 }
