@@ -33,6 +33,8 @@ fn is_announcement(key: &Key, value: &str) -> bool {
         ring_membership::KEY => {
             value.split(' ').next().is_some_and(|status| status.parse::<RingStatus>().is_ok())
         }
+        // Peers of 0.8.0 read this as an instance, although no node writes it.
+        name if name.starts_with('@') && value.starts_with("service/1 ") => true,
         name => is_instance(name, value),
     }
 }

@@ -1,19 +1,16 @@
 //! The representation of an instance in endpoint state, which `docs/internals/wire.md` specifies.
 //!
 //! ```text
-//!   @web               = service/1 5f3a09c1 8080 failing HTTP 503<tab>version=2<tab>zone=a
 //!   @:c46662e179e6be3c = service/2 5f3a09c1 8080 passing<tab>web<tab>web-2<tab>10.1.0.7<tab>5
 //!                        <tab>canary=<tab><tab>owner=ops
 //!   @:c46662e179e6be3c = service/3 5f3a09c1 0 passing<tab><tab>=3:web5:web-20:1:11:11:01:0
 //! ```
 //!
 //! Format 2 is keyed by a hash of the id. Format 3 has the same key, and is used only for what
-//! format 2 cannot hold. Format 1 is keyed by the name of the service, and has no id, address,
-//! weight or metadata. It is only read, because nodes of 0.7.0 write it.
+//! format 2 cannot hold.
 //!
-//! A key has at most 64 bytes and a name up to 63, so the prefix is one character. The marker in
-//! the value distinguishes an instance from an application's key of the same name. The session
-//! identifies the process that published it.
+//! The marker in the value distinguishes an instance from an application's key of the same name.
+//! The session identifies the process that published it.
 
 mod compact;
 mod header;
@@ -24,22 +21,13 @@ mod tests;
 pub(super) use header::Header;
 
 use super::Service;
-use super::definition::is_label;
 use bruit_proto::{PeerId, mix};
 use bruit_state::State;
 
-const NAME_PREFIX: &str = "@";
 const ID_PREFIX: &str = "@:";
-const MARKER_1: &str = "service/1 ";
 const MARKER_2: &str = "service/2 ";
 const MARKER_3: &str = "service/3 ";
 const PART_SEPARATOR: char = '.';
-const MOVED: &str = " moved";
-
-/// Returns the key of format 1.
-fn name_key(name: &str) -> String {
-    format!("{NAME_PREFIX}{name}")
-}
 
 /// Returns the key of format 2, and of the head in format 3.
 pub(super) fn id_key(id: &str) -> String {
@@ -59,22 +47,14 @@ fn hash(text: &str) -> u64 {
     text.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)))
 }
 
-/// Returns the name of the service that one of a node's own keys would hold in format 1.
-pub(super) fn service_name(key: &str) -> Option<&str> {
-    key.strip_prefix(NAME_PREFIX)
-        .filter(|name| is_label(name) && !name.bytes().any(|byte| byte.is_ascii_uppercase()))
-}
-
 /// Returns whether one of a node's own keys could hold an instance.
 pub(super) fn is_instance_key(key: &str) -> bool {
-    key.starts_with(ID_PREFIX) || service_name(key).is_some()
+    key.starts_with(ID_PREFIX)
 }
 
 /// Returns whether peers try to decode this value of a node's own key as an instance.
 pub(crate) fn is_instance(key: &str, value: &str) -> bool {
-    (value.starts_with(MARKER_1) && service_name(key).is_some())
-        || ((value.starts_with(MARKER_2) || value.starts_with(MARKER_3))
-            && key.starts_with(ID_PREFIX))
+    is_instance_key(key) && (value.starts_with(MARKER_2) || value.starts_with(MARKER_3))
 }
 
 /// A key of endpoint state and its value.
@@ -91,12 +71,6 @@ pub(super) fn encode(service: &Service, session: u64) -> Vec<Entry> {
     vec![Entry { key: id_key(service.id()), value: compact::encode(service, session) }]
 }
 
-/// Decodes what takes the place of an instance of format 1 that has moved to the key of its id.
-fn decode_placeholder(text: &str) -> Option<Published<'_>> {
-    let session = u32::from_str_radix(text.strip_suffix(MOVED)?, 16).ok()?;
-    Some(Published { session, content: Content::Partial(None) })
-}
-
 /// A decoded instance.
 #[derive(Debug, PartialEq)]
 pub(super) struct Published<'a> {
@@ -108,7 +82,7 @@ pub(super) struct Published<'a> {
 pub(super) enum Content<'a> {
     Complete(Service),
     /// Some of the instance's keys are missing, or belong to another version of it.
-    Partial(Option<Header<'a>>),
+    Partial(Header<'a>),
 }
 
 impl Published<'_> {
@@ -130,18 +104,14 @@ impl Published<'_> {
 }
 
 /// Decodes the instance in one of a node's own keys, whose values `get` returns. Returns `None` if
-/// the value is malformed, exceeds a limit, or is a copy or a part.
+/// the value is malformed, exceeds a limit, or is a part.
 fn decode<'a>(key: &str, get: impl Fn(&str) -> Option<&'a str>) -> Option<Published<'a>> {
     if !is_instance_key(key) || head_key(key) != key {
         return None;
     }
     let value = get(key)?;
-    if let Some(name) = service_name(key) {
-        let text = value.strip_prefix(MARKER_1)?;
-        return decode_placeholder(text).or_else(|| compact::decode_basic(name, text));
-    }
     let published = match value.strip_prefix(MARKER_2) {
-        Some(text) => compact::decode_extended(text),
+        Some(text) => compact::decode(text),
         None => multipart::decode(key, value.strip_prefix(MARKER_3)?, get),
     };
     published.filter(|it| it.service().is_none_or(|service| id_key(service.id()) == key))
@@ -152,21 +122,10 @@ pub(super) fn read<'a>(state: &'a State, node: PeerId, key: &str) -> Option<Publ
     decode(key, |key| state.get(node, key).map(|held| &*held.value))
 }
 
-/// Returns the instance with this id in the state of a node. While it changes its format, it has
-/// two keys.
-pub(super) fn find<'a>(
-    state: &'a State,
-    node: PeerId,
-    id: &str,
-    session: u64,
-) -> Option<Published<'a>> {
-    let has_id = |it: &Published<'_>| it.service().is_none_or(|service| service.id() == id);
-    let read = |key: String| read(state, node, &key).filter(has_id);
-    match read(id_key(id)) {
-        Some(extended) if extended.is_from(session) => Some(extended),
-        // The key of an earlier process remains until its owner has confirmed that it is gone.
-        other => read(name_key(id)).or(other),
-    }
+/// Returns the instance with this id in the state of a node.
+pub(super) fn find<'a>(state: &'a State, node: PeerId, id: &str) -> Option<Published<'a>> {
+    read(state, node, &id_key(id))
+        .filter(|it| it.service().is_none_or(|service| service.id() == id))
 }
 
 /// Returns the instances in the state of a node.

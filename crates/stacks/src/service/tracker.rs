@@ -36,7 +36,7 @@ pub(super) struct Sources<'a> {
 enum Evidence<'a> {
     Present(Service),
     /// The member has the instance, but only some of its latest change has arrived.
-    Partial(Option<Header<'a>>),
+    Partial(Header<'a>),
     Absent,
     /// The member has restarted, and its record or some of its state has not arrived yet.
     Pending,
@@ -44,7 +44,7 @@ enum Evidence<'a> {
 
 impl<'a> Sources<'a> {
     fn evidence(self, member: &Member, id: &str) -> Evidence<'a> {
-        match encoding::find(self.state, member.id(), id, member.record.session()) {
+        match encoding::find(self.state, member.id(), id) {
             Some(published) if published.is_from(member.record.session()) => {
                 match published.content {
                     Content::Complete(service) => Evidence::Present(service),
@@ -185,7 +185,7 @@ impl Tracker {
         let current = || Some(Arc::clone(&encoding::read(sources.state, peer, key)?.service()?.id));
         let removed =
             || self.instances.get(&peer)?.keys().find(|id| encoding::id_key(id) == key).cloned();
-        encoding::service_name(key).map(Arc::from).or_else(current).or_else(removed)
+        current().or_else(removed)
     }
 
     fn add_due_members(&mut self, sources: Sources<'_>, due: &mut BTreeSet<PeerId>) {
@@ -312,7 +312,7 @@ impl Tracker {
             {
                 // A failure applies at once. A recovery may be due to the new description.
                 let mut service = old.definition().clone();
-                if let Some(header) = header.filter(|header| !header.is_serving()) {
+                if !header.is_serving() {
                     service = header.apply(service);
                 }
                 (Some(Instance::new(&member.record, service, is_up)), false)

@@ -5,7 +5,7 @@ use super::simulated::{
 };
 use super::web;
 use crate::effort;
-use bruit::proto::{Origin, Path, Protocol};
+use bruit::proto::{Origin, Path, Protocol, mix};
 use bruit::service::{MAX_INSTANCES, MAX_SERVICES_PER_NODE, Service, ServiceError, Status};
 use bruit::stacks::Message;
 use bruit::stacks::{state, swim};
@@ -128,13 +128,7 @@ fn instance_keys_are_reserved_and_other_values_are_not() {
 fn garbage_from_a_peer_is_ignored() {
     let mut cluster = web_cluster(2, 1);
     let value = cluster.node(1).state().get("node-001", WEB_KEY).unwrap().unwrap().value;
-    for (key, value) in [
-        (WEB_KEY, "service/2 \u{1b}"),
-        ("@web", "service/1 \u{1b}"),
-        ("@a", "mine"),
-        ("@b", "service/1 0 80 passing"),
-        ("@C", &value),
-    ] {
+    for (key, value) in [(WEB_KEY, "service/2 \u{1b}"), ("@:a", "mine"), ("@C", &value)] {
         write_unchecked(&mut cluster, 1, key, value);
     }
     settle(&mut cluster, [0], &current([0]));
@@ -185,12 +179,13 @@ fn add_member(cluster: &mut Cluster, number: usize, count: usize) {
     let record = Arc::new(
         Record::new(&format!("member-{number}"), 1, vec![address], Tags::default()).unwrap(),
     );
-    let (node, value) = (record.id(), |version| Value {
-        value: "service/1 00000001 80 passing".into(),
-        version,
-        stamp: None,
-    });
-    let values = (1..=count as u64).map(|i| (Key::own(&format!("@s{i}")), value(i + 1))).collect();
+    let node = record.id();
+    let instance = |i: u64| {
+        let hash = format!("s{i}").bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
+        let value = format!("service/2 00000001 80 passing\ts{i}\ts{i}\t\t1").into();
+        (Key::own(&format!("@:{hash:016x}")), Value { value, version: i + 1, stamp: None })
+    };
+    let values = (1..=count as u64).map(instance).collect();
     let delta = state::Delta {
         node,
         generation: 1,

@@ -1,4 +1,4 @@
-//! Formats 1 and 2, which hold an instance in one value.
+//! Format 2, which holds an instance in one value.
 
 use super::header::{self, Header, attribute};
 use super::{MARKER_2, Published};
@@ -78,17 +78,9 @@ fn encode_pairs(pairs: &Tags) -> String {
     pairs.iter().flat_map(|(key, value)| ["\t", key, "=", value]).collect()
 }
 
-/// Decodes what follows the marker of format 1.
-pub(super) fn decode_basic<'a>(name: &str, text: &'a str) -> Option<Published<'a>> {
-    let mut fields = text.split('\t');
-    let header = Header::decode(fields.next()?, Vec::new())?;
-    let service = Service::new(name, header.port).ok()?.with_tags(&decode_pairs(fields)?).ok()?;
-    service.is_compact().then(|| Published::complete(&header, service))
-}
-
 /// Decodes what follows the marker of format 2. An empty field ends the tags, and another the
 /// metadata.
-pub(super) fn decode_extended(text: &str) -> Option<Published<'_>> {
+pub(super) fn decode(text: &str) -> Option<Published<'_>> {
     let mut fields = text.split('\t');
     let [header, name, id, address, weight] = std::array::from_fn(|_| fields.next());
     let mut section = || decode_pairs(fields.by_ref().take_while(|field| !field.is_empty()));

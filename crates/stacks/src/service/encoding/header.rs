@@ -1,9 +1,7 @@
-//! What all formats have in common: the process, the port and the health of an instance.
+//! What both formats have in common: the process, the port and the health of an instance.
 
 use crate::service::{Service, Status};
 
-/// The prefix of the port in a *copy*, which repeats an instance of format 2 in format 1.
-const COPY_SIGN: char = '+';
 const WARNING: char = 'w';
 const DRAIN_REASON: char = 'd';
 const NODE_DRAIN_REASON: char = 'n';
@@ -44,12 +42,12 @@ pub(in crate::service) struct Header<'a> {
 }
 
 impl<'a> Header<'a> {
-    /// Returns `None` if the header is malformed, or is that of a copy.
+    /// Returns `None` if the header is malformed.
     pub(super) fn decode(text: &'a str, attributes: Vec<&'a str>) -> Option<Header<'a>> {
         let mut words = text.splitn(4, ' ');
         Some(Header {
             session: u32::from_str_radix(words.next()?, 16).ok()?,
-            port: words.next().filter(|port| !port.starts_with(COPY_SIGN))?.parse().ok()?,
+            port: words.next()?.parse().ok()?,
             status: match words.next()? {
                 "passing" => Status::Passing,
                 "failing" => Status::Failing,

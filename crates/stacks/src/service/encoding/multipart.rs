@@ -62,7 +62,7 @@ pub(super) fn decode<'a>(
         (0..count).map(|index| get(&part_key(key, index))?.strip_prefix(MARKER_3)).collect();
     Some(match description.filter(|description| hash(description) == expected) {
         Some(description) => Published::complete(&header, parse(&description, header.port)?),
-        None => Published { session: header.session, content: Content::Partial(Some(header)) },
+        None => Published { session: header.session, content: Content::Partial(header) },
     })
 }
 

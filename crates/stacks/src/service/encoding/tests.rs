@@ -35,24 +35,7 @@ fn assert_round_trip(service: &Service, marker: &str) {
 }
 
 #[test]
-fn format_1_is_read() {
-    let service =
-        Service::new("Web", 8080).unwrap().with_status(Status::Failing).with_reason("HTTP\t503");
-    let service = service.with_tag("zone", "a b=ü").unwrap().with_tag("canary", "").unwrap();
-    let value = "service/1 5f3a09c1 8080 failing HTTP 503\tcanary=\tzone=a b=ü";
-    assert_eq!(
-        decode("@web", |_| Some(value)),
-        Some(Published { content: Content::Complete(service), session: 0x5f3a_09c1 })
-    );
-    assert_eq!(decode_one("@web", "service/1 00000001 +8080 passing"), None, "a copy");
-    assert_eq!(
-        decode("@web", |_| Some("service/1 00000001 moved")),
-        Some(Published { content: Content::Partial(None), session: 1 })
-    );
-}
-
-#[test]
-fn extended_format_is_stable_and_ignores_later_sections() {
+fn compact_format_is_stable_and_ignores_later_sections() {
     let service = Service::new("web", 8080)
         .unwrap()
         .with_id("web-2")
@@ -82,7 +65,7 @@ fn extended_format_is_stable_and_ignores_later_sections() {
 }
 
 #[test]
-fn largest_extended_instance_fits_a_value() {
+fn largest_compact_instance_fits_a_value() {
     let mut service = Service::new("n", u16::MAX)
         .unwrap()
         .with_weight(u16::MAX)
@@ -106,20 +89,17 @@ fn largest_extended_instance_fits_a_value() {
 
 #[test]
 fn malformed_values_are_rejected() {
-    let too_large = format!("1 80 passing\tk={}", "v".repeat(compact::MAX_BYTES));
-    let headers = ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"];
-    for rest in headers.into_iter().chain([
-        "1 80 passing\tk",
-        "1 80 passing\t=v",
-        "1 80 passing\tk=\x1b",
-        &too_large,
-    ]) {
-        assert_eq!(decode_one("@web", &format!("{MARKER_1}{rest}")), None, "{rest:?}");
+    let decode_web = |header: &str, tags: &str| {
+        decode_one(&id_key("web"), &format!("{MARKER_2}{header}\tweb\tweb\t\t1\t{tags}"))
+    };
+    assert!(decode_web("1 80 passing", "k=v").is_some());
+    for header in ["", "1", "1 80", "x 80 passing", "1 0 passing", "1 65536 passing", "1 80 well"] {
+        assert_eq!(decode_web(header, "k=v"), None, "{header:?}");
     }
-    assert_eq!(
-        ["web", "@", "@Web", "@a.b", "@-a", "@a-1"].map(service_name),
-        [None, None, None, None, None, Some("a-1")]
-    );
+    let too_large = format!("k={}", "v".repeat(compact::MAX_BYTES));
+    for tags in ["k", "=v", "k=\x1b", &too_large] {
+        assert_eq!(decode_web("1 80 passing", tags), None, "{tags:?}");
+    }
 }
 
 #[test]
@@ -190,8 +170,8 @@ fn a_missing_or_outdated_part_is_detected() {
     for index in 0..3 {
         let mut entries = version("a");
         entries[index] = version("b").remove(index);
-        assert!(matches!(decode_all(&entries), Content::Partial(Some(_))));
+        assert!(matches!(decode_all(&entries), Content::Partial(_)));
         entries.remove(index);
-        assert!(matches!(decode_all(&entries), Content::Partial(Some(_))));
+        assert!(matches!(decode_all(&entries), Content::Partial(_)));
     }
 }

@@ -151,7 +151,7 @@ function report({ summary, findings, heading, steps, notes }) {
 /** @param {StateValue} value */
 function isService({ namespace, key, value }) {
   if (namespace !== undefined) return false;
-  return key.startsWith("@:") ? /^service\/[23] /.test(value) : /^@[a-z0-9-]+$/.test(key) && value.startsWith("service/1 ");
+  return key.startsWith("@:") && /^service\/[23] /.test(value);
 }
 
 /**

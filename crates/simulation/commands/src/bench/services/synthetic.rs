@@ -4,7 +4,7 @@
 //! They answer no probe, so the agents that list them need an outage tolerance of [`TOLERANCE`].
 
 use anyhow::Result;
-use bruit::proto::{Origin, Path, Protocol};
+use bruit::proto::{Origin, Path, Protocol, mix};
 use bruit::stacks::Message;
 use bruit::stacks::{state, swim};
 use bruit::{Key, Node, PeerId, Record, StateConfig, Tags, Value};
@@ -39,10 +39,13 @@ impl Feeder {
         port: u16,
     ) -> Result<()> {
         let record = Record::new(name, SESSION, vec![self.sink.local_addr()?], Tags::default())?;
-        let value: Arc<str> = format!("service/1 {SESSION:08x} {port} passing").into();
-        let instance = |(service, version)| {
-            let value = Value { value: Arc::clone(&value), version, stamp: None };
-            (Key::own(&format!("@{service}")), value)
+        let instance = |(name, version): (&String, u64)| {
+            let hash = name.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte)));
+            let value = format!("service/2 {SESSION:08x} {port} passing\t{name}\t{name}\t\t1");
+            (
+                Key::own(&format!("@:{hash:016x}")),
+                Value { value: value.into(), version, stamp: None },
+            )
         };
         let delta = state::Delta {
             node: record.id(),
