@@ -51,7 +51,6 @@ use bruit_unicast::{self as unicast, Unicast};
 use bruit_wire::tags;
 use queries::QueryFeature;
 use shared::SharedKeySync;
-use std::collections::BTreeSet;
 use std::ops::Deref;
 
 /// The protocols of a node, and the features that act on several of them.
@@ -97,8 +96,6 @@ pub struct Protocols {
     /// Whether the node announces its wire revision even without an optional protocol.
     announces_revision: bool,
     has_announced: bool,
-    /// The live members that announce a release before 0.7.0.
-    outdated: BTreeSet<PeerId>,
     /// Present if a feature depends on the endpoint state of all members.
     arrivals: Option<Arrivals>,
     /// When the outlook of the store may next be refreshed in a large cluster.

@@ -56,7 +56,6 @@ fn subject(check: &str) -> &str {
         "joined" | "connected" => "cluster",
         "catalog" | "vanished" => "services",
         "checks" => "node checks",
-        "compatible" => "versions",
         "progress" => "replication",
         "responsive" => "responsiveness",
         "reachable" => "network",

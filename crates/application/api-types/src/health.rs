@@ -104,7 +104,7 @@ checks! {
     /// services.
     #[serde(skip_serializing_if = "Option::is_none")]
     Services => services: Option<bool>,
-    /// No member runs a release before 0.7.0. An agent of 0.7.0 omits this without instances.
+    /// Always passes, because all supported releases can share a cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     Compatible => compatible: Option<bool>,
     /// The key-value store uses less than 90 % of its limit.

@@ -1,9 +1,8 @@
 //! The announcement of a node's wire revision.
 
-use crate::endpoint::Endpoint;
 use crate::state::State;
 use crate::value::{Key, Value};
-use bruit_proto::{Context, PeerId};
+use bruit_proto::Context;
 
 /// The key under which a node announces its wire revision.
 pub const REVISION_KEY: &str = "bruit.wire";
@@ -14,21 +13,9 @@ const MARKER_PREFIX: &str = "wire/";
 /// Returns whether a value is the one that [`State::announce_revision`] publishes.
 #[doc(hidden)]
 pub fn is_revision_marker(key: &Key, value: &str) -> bool {
-    marked_revision(key, value).is_some()
-}
-
-fn marked_revision(key: &Key, value: &str) -> Option<u8> {
-    if key.is_shared() || &*key.name != REVISION_MARKER_KEY {
-        return None;
-    }
-    value.strip_prefix(MARKER_PREFIX)?.parse().ok()
-}
-
-fn announced(endpoint: &Endpoint) -> Option<u8> {
-    match endpoint.find("", REVISION_KEY) {
-        Some(announced) => Some(announced.value.parse().unwrap_or(1)),
-        None => endpoint.hidden().iter().find_map(|(key, it)| marked_revision(key, &it.value)),
-    }
+    !key.is_shared()
+        && &*key.name == REVISION_MARKER_KEY
+        && value.strip_prefix(MARKER_PREFIX).is_some_and(|revision| revision.parse::<u8>().is_ok())
 }
 
 impl State {
@@ -44,10 +31,5 @@ impl State {
         if self.is_running() && !self.publish_on_tree(cx, above) {
             self.disseminate(cx, self.me, above, None);
         }
-    }
-
-    /// Returns the wire revision that a node has announced.
-    pub fn revision(&self, node: PeerId) -> Option<u8> {
-        announced(self.endpoint(node)?)
     }
 }

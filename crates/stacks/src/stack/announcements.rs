@@ -10,7 +10,6 @@ use crate::participants::{Capability, Participants};
 use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol, Time};
 use bruit_state::{self as state, REVISION_KEY, REVISION_MARKER_KEY};
 use bruit_wire::REVISION;
-use std::collections::BTreeSet;
 
 /// The keys under which a node announces its custom protocol, aggregation and the key-value store.
 pub(crate) const PROTOCOLS_KEY: &str = "protocols";
@@ -18,9 +17,6 @@ pub(crate) const AGGREGATE_KEY: &str = "aggregate";
 pub(crate) const KV_KEY: &str = "kv";
 /// The key under which it announces that its store has a disk.
 pub(crate) const DISK_KEY: &str = "bruit.disk";
-
-/// The wire revision of 0.7.0, the oldest release that can share a cluster with this one.
-const OLDEST_REVISION: u8 = 7;
 
 const KEYS: [&str; 6] =
     [PROTOCOLS_KEY, AGGREGATE_KEY, KV_KEY, DISK_KEY, REVISION_KEY, REVISION_MARKER_KEY];
@@ -102,7 +98,6 @@ impl Protocols {
         self.update_arrival(peer, cx.now);
         self.update_disk(peer, matches!(event, state::Event::Removed(_)));
         self.update_participation(cx, peer);
-        self.update_outdated(peer);
     }
 
     /// Tells the store whether a member has a disk. One that has restarted keeps it until the new
@@ -201,24 +196,6 @@ impl Protocols {
             None => self
                 .state()
                 .is_none_or(|state| state.get(peer, key).is_some_and(|held| held.value == *value)),
-        }
-    }
-
-    /// Returns the live members that announce a release before 0.7.0.
-    pub fn outdated_members(&self) -> &BTreeSet<PeerId> {
-        &self.outdated
-    }
-
-    /// The first releases announce only the key-value store, or nothing.
-    pub(super) fn update_outdated(&mut self, peer: PeerId) {
-        let is_outdated = self.state().is_some_and(|state| match state.revision(peer) {
-            Some(revision) => revision < OLDEST_REVISION,
-            None => state.get(peer, KV_KEY).is_some_and(|held| &*held.value == "1"),
-        });
-        if is_outdated && self.swim.contains(peer) {
-            self.outdated.insert(peer);
-        } else {
-            self.outdated.remove(&peer);
         }
     }
 

@@ -17,7 +17,6 @@ use bruit_proto::{Part, PeerId, Record, Restored, Rng, StreamId, Time, Wiring};
 use bruit_state::{self as state, State};
 use bruit_swim::Swim;
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// A callback for the events of [`Aggregate`].
@@ -100,7 +99,6 @@ impl Stack {
             defers_pass: false,
             announces_revision: false,
             has_announced: false,
-            outdated: BTreeSet::new(),
             arrivals: None,
             next_outlook: Time::ZERO,
             next_datagram_test: Time::ZERO,

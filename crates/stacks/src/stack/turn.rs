@@ -197,7 +197,6 @@ impl Protocols {
         self.call_history(cx, |history, cx| history.on_peer(cx, peer, change));
         self.call_state(cx, |state, cx| state.on_peer(cx, peer, change));
         self.update_state_partner(cx, peer);
-        self.update_outdated(peer);
         self.notify_announced_protocols(cx, peer, change);
         if matches!(change, Change::Up | Change::Changed) {
             self.verify_state(cx, peer);

@@ -193,21 +193,6 @@ fn a_change_of_health_is_one_datagram_and_no_key_is_left_behind() {
     wait_until_listed(&mut cluster, &[]);
 }
 
-#[test]
-fn a_member_is_outdated_while_it_announces_a_release_before_0_7_0() {
-    let mut cluster = pair();
-    for (revision, outdated) in [("6", 1), ("7", 0), ("8", 0), ("6", 1)] {
-        cluster.command(1, |stack, cx| {
-            stack.in_state(cx, |state, cx| state.set(cx, "bruit.wire", revision).unwrap());
-        });
-        cluster.run(secs(1));
-        assert_eq!(cluster.protocol(0).outdated_members().len(), outdated);
-    }
-    cluster.kill(1);
-    cluster.run(secs(60));
-    assert!(cluster.protocol(0).outdated_members().is_empty());
-}
-
 #[cfg(feature = "serde")]
 #[test]
 fn serde_keeps_every_field() {

@@ -8,12 +8,7 @@ use super::{
     async_trait,
 };
 use crate::api::Rule::{FullMembership, WaitsForCluster};
-use bruit::Member;
-use bruit::stacks::Stack;
 use bruit_api::health::HealthCheck;
-
-/// The maximum number of members that a health check names.
-const MAX_NAMED_MEMBERS: usize = 3;
 
 pub(super) struct MembershipFeature;
 
@@ -38,23 +33,9 @@ impl Feature for MembershipFeature {
         node.membership(launch.settings.membership).seeds(&launch.settings.join)
     }
 
-    async fn health(&self, health: &mut Health, agent: &Agent, _: Freshness) -> Outcome<Stopped> {
-        let problem = agent.node.handle().inspect(describe_outdated).await?;
-        health.report(HealthCheck::Compatible, problem);
+    async fn health(&self, health: &mut Health, _: &Agent, _: Freshness) -> Outcome<Stopped> {
+        // It cannot fail, but clients and dashboards may read it.
+        health.report(HealthCheck::Compatible, None);
         Ok(())
     }
-}
-
-fn describe_outdated(stack: &Stack) -> Option<String> {
-    let outdated = stack.outdated_members();
-    let members = outdated.iter().filter_map(|peer| stack.swim().member(*peer));
-    let names = Vec::from_iter(members.map(Member::name).take(MAX_NAMED_MEMBERS));
-    (!outdated.is_empty()).then(|| {
-        format!(
-            "some members run a release before 0.7.0, which cannot share a cluster with this one: \
-             {} ({} in total); upgrade all agents to 0.7.0 first",
-            names.join(", "),
-            outdated.len()
-        )
-    })
 }
