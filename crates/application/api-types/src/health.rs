@@ -111,7 +111,7 @@ checks! {
     Space => space: bool,
     /// The data directory can be written.
     Stored => stored: bool,
-    /// No member has another database or is too old for a purged one, and no writes that a merge or
+    /// No member has another database or does not follow a purge, and no writes that a merge or
     /// a purge has discarded await review.
     NoSplitBrain => no_split_brain: bool,
     /// The program at `upstream` accepts connections. Only on agents that forward.

@@ -276,7 +276,7 @@ pub struct ReplicaStatus {
     pub diverged: Vec<String>,
     /// Always empty, because any two databases can be merged.
     pub unmergeable: Vec<String>,
-    /// The members whose release is too old to exchange data with a purged database.
+    /// The members that have yet to report their generation to this purged replica.
     pub outdated: Vec<String>,
     /// Whether an operator has created this replica, or accepted it as complete, since the agent
     /// started. Absent if not.

@@ -129,7 +129,7 @@ pub enum PurgeError {
          it from the cluster, or force the purge"
     )]
     LostMembers(Vec<PeerId>),
-    /// These replicas run a release that cannot follow a purge.
+    /// Never returned, because all supported releases can follow a purge.
     #[error("a replica runs a release that cannot follow a purge: upgrade it")]
     TooOld(Vec<PeerId>),
     /// The clocks of these replicas differ from the local one by more than a minute.
@@ -139,7 +139,7 @@ pub enum PurgeError {
     )]
     Clocks(Vec<PeerId>),
     /// These replicas have not answered.
-    #[error("a replica has not answered: check its release, and its link to this node")]
+    #[error("a replica has not answered: check its link to this node")]
     Unanswered(Vec<PeerId>),
     /// These replicas are not synced with this node, or cannot write to their disks.
     #[error(

@@ -39,8 +39,8 @@ pub(crate) enum Role {
     /// The peer has an independently created database or a diverged part of this one, which only
     /// the operator can merge.
     Conflicting { database: u64, readable: bool },
-    /// The local database has been purged, and the peer's release cannot follow that safely.
-    Outdated,
+    /// The local database has been purged, and the peer has yet to report its generation.
+    UnknownGeneration,
     /// The peer has the same database.
     Replica { readable: bool, has_data: bool },
 }

@@ -189,7 +189,7 @@ pub(in crate::client) fn status(status: &ReplicaStatus) {
         &status.diverged,
         "either side may be stale, so replace no machine; see `bruit health`",
     );
-    print_members("outdated", &status.outdated, "too old for a purged database, until upgraded");
+    print_members("outdated", &status.outdated, "not known to have followed the purge");
 }
 
 /// Formats the number of tombstones, and their share of the size.

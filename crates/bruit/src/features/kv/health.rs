@@ -11,7 +11,7 @@ pub struct Verdicts {
     pub kv_synced: bool,
     /// The store uses less than 90 % of its limit.
     pub space: bool,
-    /// No member has another database, has diverged or is too old to follow a purge, and the replica
+    /// No member has another database, has diverged or does not follow a purge, and the replica
     /// holds no writes that a merge or purge has discarded.
     pub no_split_brain: bool,
 }

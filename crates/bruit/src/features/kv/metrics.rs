@@ -94,7 +94,7 @@ fn write_tombstones(page: &mut Exposition, tombstones: &Tombstones) {
     );
     page.gauge(
         "kv_outdated_members",
-        "Members whose release is too old to replicate this purged database.",
+        "Members that have yet to report their generation to this purged replica.",
         tombstones.outdated_peers.len(),
     );
     page.gauge(

@@ -103,8 +103,8 @@ pub struct Tombstones {
     pub generation: u64,
     /// Whether the replica is changing to a new generation.
     pub following: bool,
-    /// The members whose release cannot follow a purge. They exchange no data with this replica
-    /// until they are upgraded.
+    /// The members that have yet to report their generation to this purged replica, and exchange no
+    /// data with it until then. A member stays here only if its link is faulty.
     pub outdated_peers: Vec<PeerId>,
     /// The members with a part of this database that was purged without this one, or the other way
     /// round, including stopped ones. Both parts keep serving until you [merge](Database::merge) them, or empty one.
@@ -157,8 +157,7 @@ impl Database<'_> {
     ///
     /// A deleted key still never returns. A replica that was away drops its values from before the
     /// horizon that the others lack, and reports them in [`lost`](Database::lost). Replicas that
-    /// have kept running elsewhere [diverge](Tombstones::diverged_peers) instead. Releases without
-    /// this method can neither replicate a purged database nor open its data directory.
+    /// have kept running elsewhere [diverge](Tombstones::diverged_peers) instead.
     ///
     /// The wait has no time limit. [`purge_progress`](Database::purge_progress) names the replicas
     /// that have yet to follow.
@@ -209,7 +208,7 @@ impl Database<'_> {
         self.handle.inspect(PurgeProgress::of).await?
     }
 
-    /// Returns the size of the tombstones, the purge horizon, and the members that cannot follow.
+    /// Returns the size of the tombstones, the purge horizon, and the members that do not follow.
     ///
     /// # Errors
     /// Returns [`CallError`] if the store is not enabled or the node has stopped.

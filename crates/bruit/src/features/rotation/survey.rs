@@ -191,7 +191,7 @@ impl View {
             }
             (_, Some(Err(_))) if is_permissive => Some(Reason::Permissive),
             (_, Some(Err(NoReply::Refused))) => Some(Reason::Unsupported),
-            // The first release has no direct messages, so it cannot refuse one.
+            // It publishes no status, so it has not opted in, even if its refusal was lost.
             (_, Some(Err(_))) if published.has_state && published.status.is_none() => {
                 Some(Reason::Unsupported)
             }

@@ -431,7 +431,7 @@ impl Kv {
                     self.expiry.on_replica(cx.rng, peer, replicas);
                 }
             }
-            Role::Outdated => {}
+            Role::UnknownGeneration => {}
             Role::Conflicting { .. } if matches!(old, Some(Role::Conflicting { .. })) => {}
             Role::Conflicting { .. } => {
                 self.contacts.schedule_review(cx.now);

@@ -218,7 +218,7 @@ impl Kv {
         let is_fetch = matches!(message, Repair::TransferRequest { .. });
         let is_accepted = |peer| {
             let may_copy = self.generations.contains_key(&peer)
-                && self.replicas.role(peer) != Some(Role::Outdated);
+                && self.replicas.role(peer) != Some(Role::UnknownGeneration);
             self.replicas.is_active(peer) || (is_fetch && may_copy)
         };
         if !is_open && !peer.is_some_and(is_accepted) {

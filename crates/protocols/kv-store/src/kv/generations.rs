@@ -27,9 +27,10 @@ impl Kv {
         }
     }
 
-    /// Returns the peers whose release cannot exchange data with a purged database.
+    /// Returns the peers that have yet to report their generation to this purged replica. They
+    /// exchange no data with it until then.
     pub fn outdated_peers(&self) -> impl Iterator<Item = PeerId> {
-        self.replicas.having(|role| role == Role::Outdated)
+        self.replicas.having(|role| role == Role::UnknownGeneration)
     }
 
     pub(super) fn source(&self) -> Source {
@@ -111,7 +112,7 @@ impl Kv {
             self.generations.remove(&peer);
             if self.generation().is_purged() {
                 self.contacts.add(peer);
-                self.replicas.set(peer, Role::Outdated);
+                self.replicas.set(peer, Role::UnknownGeneration);
             }
             return !self.generation().is_purged();
         };

@@ -98,7 +98,7 @@ impl Kv {
                     evidence.other_offered = Some(database)
                 }
                 Role::Conflicting { database, readable: false } => evidence.other = Some(database),
-                Role::New | Role::Empty { .. } | Role::Unsettled | Role::Outdated => {}
+                Role::New | Role::Empty { .. } | Role::Unsettled | Role::UnknownGeneration => {}
             }
         }
         evidence.other = evidence.other_offered.or(evidence.other);

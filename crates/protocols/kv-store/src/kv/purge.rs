@@ -211,7 +211,6 @@ impl Kv {
             swept: is_sweeping.then(|| self.follower.swept_permille()),
             knows_members: !outlook.unknown_members && !outlook.joining,
             behind: replicas.clone().filter(is_behind).collect(),
-            too_old: self.outdated_peers().collect(),
             replicas: replicas.collect(),
         }
     }

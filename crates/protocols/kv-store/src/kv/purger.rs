@@ -58,8 +58,6 @@ pub(super) struct Evidence {
     pub(super) replicas: Vec<PeerId>,
     /// Those that have not settled in this purge's generation or a later one.
     pub(super) behind: BTreeSet<PeerId>,
-    /// Those whose release cannot follow.
-    pub(super) too_old: BTreeSet<PeerId>,
 }
 
 /// What the node has to do in a round.
@@ -191,10 +189,7 @@ impl Purger {
         }
         let (differing, silent): (Vec<PeerId>, Vec<PeerId>) =
             self.status.waiting_for.iter().partition(|peer| self.matched.contains_key(peer));
-        let is_too_old = |peer: &PeerId| evidence.too_old.contains(peer);
-        Err(if silent.iter().any(is_too_old) {
-            PurgeError::TooOld(silent.into_iter().filter(is_too_old).collect())
-        } else if !silent.is_empty() {
+        Err(if !silent.is_empty() {
             PurgeError::Unanswered(silent)
         } else if !differing.is_empty() {
             PurgeError::Differing(differing)
@@ -271,7 +266,6 @@ mod tests {
             knows_members: !facts.contains("unknown"),
             replicas: peer_if(!facts.contains("gone")).collect(),
             behind: peer_if(!facts.contains("gone") && !facts.contains("followed")).collect(),
-            too_old: peer_if(facts.contains("old")).collect(),
         }
     }
 
@@ -305,7 +299,6 @@ mod tests {
             (plain, "matches round fails gone round", Done),
             (plain.dry_run(true), "matches round", Done),
             (plain, "timeout round", Refused(Unanswered(vec![PEER]))),
-            (plain, "old timeout round", Refused(TooOld(vec![PEER]))),
             (plain, "differs timeout round", Refused(Differing(vec![PEER]))),
             (plain.force(true), "differs timeout round", Refused(Differing(vec![PEER]))),
             (plain, "busy timeout round", Refused(Differing(vec![PEER]))),

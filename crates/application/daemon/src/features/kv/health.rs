@@ -184,8 +184,8 @@ pub(super) fn awaited_sides(stack: &Stack) -> String {
 fn outdated_members(stack: &Stack) -> Option<String> {
     names(stack, stack.kv()?.outdated_peers()).map(|names| {
         format!(
-            "{names}: release too old for a purged database, so reads there are stale and writes \
-             there are not replicated; upgrade it, or check its link if it runs this release"
+            "{names}: no answer to the handshake of this purged database, so reads there are \
+             stale and writes there are not replicated; check the link with `bruit why`"
         )
     })
 }

@@ -32,14 +32,11 @@ pub(super) fn describe_refusal(error: &PurgeError) -> String {
              use --force if this is the last replica"
                 .into()
         }
-        PurgeRefusal::TooOld(_) => {
-            format!("an older release cannot follow a purge; upgrade {names}")
-        }
         PurgeRefusal::Clocks(_) => format!(
             "the time on {names} differs from this agent's by more than a minute; correct the \
              wrong clock"
         ),
-        PurgeRefusal::Unanswered(_) => format!(
+        PurgeRefusal::Unanswered(_) | PurgeRefusal::TooOld(_) => format!(
             "no answer from {names}; a silent member is paused or unreachable (see `bruit why`)"
         ),
         PurgeRefusal::Differing(_) => format!(
