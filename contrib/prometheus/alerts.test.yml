@@ -64,7 +64,6 @@ tests:
       - { series: 'bruit_health_check{job="bruit", instance="a", check="stored"}', values: 0x10 }
       - { series: 'bruit_health_check{job="bruit", instance="a", check="space"}', values: 1x10 }
       - { series: 'bruit_health_check{job="bruit", instance="a", check="responsive"}', values: 0x10 }
-      - { series: 'bruit_health_check{job="bruit", instance="old", check="punctual"}', values: 0x10 }
     alert_rule_test:
       - { alertname: BruitHealthCheckFailing, eval_time: 4m }
       - alertname: BruitHealthCheckFailing
@@ -79,7 +78,6 @@ tests:
     input_series:
       - { series: 'bruit_health_check{job="bruit", instance="a", check="responsive"}', values: 1x10 0 0 0 1 0x10 }
       - { series: 'bruit_health_check{job="bruit", instance="b", check="responsive"}', values: 1x10 0 1x14 }
-      - { series: 'bruit_health_check{job="bruit", instance="old", check="punctual"}', values: 1x10 0 0 0 1 0x10 }
     alert_rule_test:
       - { alertname: BruitAgentOverloaded, eval_time: 14m }
       - alertname: BruitAgentOverloaded
@@ -89,27 +87,6 @@ tests:
             exp_annotations:
               summary: "a keeps missing probes"
               description: "Check the load and the network of its machine."
-          - exp_labels: { job: bruit, instance: old, check: punctual, severity: warning }
-            exp_annotations:
-              summary: "old keeps missing probes"
-              description: "Check the load and the network of its machine."
-
-  - interval: 1m
-    input_series:
-      - { series: 'bruit_health_check{job="bruit", instance="a", check="kv_synced"}', values: 0x10 }
-      - { series: 'bruit_health_check{job="bruit", instance="old", check="whole"}', values: 0x10 }
-    alert_rule_test:
-      - alertname: BruitHealthCheckFailing
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: { job: bruit, instance: a, check: kv_synced, severity: warning }
-            exp_annotations:
-              summary: "a fails the health check kv_synced"
-              description: "`bruit health` on that agent prints the cause and the remedy."
-          - exp_labels: { job: bruit, instance: old, check: whole, severity: warning }
-            exp_annotations:
-              summary: "old fails the health check whole"
-              description: "`bruit health` on that agent prints the cause and the remedy."
 
   - interval: 1m
     input_series:

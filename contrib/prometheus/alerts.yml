@@ -1,7 +1,6 @@
 # Alert rules for agents and library nodes. They expect one scrape job per cluster, with a name that starts with `bruit`.
 # In Kubernetes, the pod label `app="bruit"` or `app="bruit-node"` also identifies an agent, and a job may have one cluster per `namespace`.
 # Scrape mirrors in a separate job, with a name that starts with `bruit-mirror`.
-# In release 0.7.0, the check `responsive` is named `punctual`. The rules match both names, for a cluster that is being upgraded.
 # docs/reference/health.md has the remedy for each health check. Test changes with `promtool test rules alerts.test.yml`.
 groups:
   - name: bruit
@@ -33,7 +32,7 @@ groups:
           description: "`bruit health` on that agent prints the cause and the remedy."
 
       - alert: BruitHealthCheckFailing
-        expr: bruit_health_check{check!~"responsive|punctual"} == 0 unless bruit_health_check{check="progress"}
+        expr: bruit_health_check{check!="responsive"} == 0 unless bruit_health_check{check="progress"}
         for: 5m
         labels:
           severity: warning
@@ -52,7 +51,7 @@ groups:
 
       # This check fails briefly after any lost probe, so only its average matters.
       - alert: BruitAgentOverloaded
-        expr: avg_over_time(bruit_health_check{check=~"responsive|punctual"}[10m]) < 0.5
+        expr: avg_over_time(bruit_health_check{check="responsive"}[10m]) < 0.5
         for: 5m
         labels:
           severity: warning
