@@ -41,7 +41,7 @@ use bruit_history::History;
 use bruit_hyparview::HyParView;
 use bruit_kv::Kv;
 use bruit_proto::custom::AnyProtocol;
-use bruit_proto::{PeerId, Protocol, Rng, Time, Wiring, compose};
+use bruit_proto::{Protocol, Rng, Time, Wiring, compose};
 use bruit_query::Queries;
 use bruit_ring::agreement::Agreement;
 use bruit_ring::control::{Control, Role};

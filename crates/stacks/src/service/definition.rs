@@ -117,10 +117,6 @@ pub(super) fn is_name(name: &str) -> bool {
         && name.ends_with(is_alphanumeric)
 }
 
-pub(super) fn is_label(name: &str) -> bool {
-    is_name(name) && !name.contains(['_', '.'])
-}
-
 /// Returns the key of the first pair that is not a printable `key=value`.
 pub(super) fn find_malformed<'a>(
     mut pairs: impl Iterator<Item = (&'a str, &'a str)>,
