@@ -452,7 +452,10 @@ impl Notation for Message {
             Message::Rumor(rumor::Message::Want(id)) => format!("rumor {} wanted", of(id)),
             Message::Rumor(other) => format!("rumor: {other:?}").to_lowercase(),
             Message::Mail(mail::Message::Ack(id)) => format!("mail {} came", of(id)),
-            Message::Tree(tree::Message::Session { key, highest: seq, .. }) => {
+            Message::Tree(
+                tree::Message::Session { key, highest: seq, .. }
+                | tree::Message::Poll { key, highest: seq },
+            ) => {
                 format!("tree of {} goes to {seq}", name(key.origin))
             }
             Message::Tree(tree::Message::Ack { key, .. }) => {

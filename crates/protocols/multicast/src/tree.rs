@@ -25,6 +25,7 @@ use ack::AckRepair;
 use bruit_data_structures::{Edges, Set, SpanningTree};
 use bruit_proto::{Change, Context, Origin, PeerId, Peers, Protocol};
 use join::Joined;
+use message::{POLL_HOP, POLL_ROUND};
 use nak::{Nak, NakRepair, Session};
 use outbox::Transmission;
 use std::collections::VecDeque;
@@ -145,6 +146,28 @@ impl<S: Set> Tree<S> {
         }
         Some(Arrival { stream: i, key, seq, sender: from.peer, is_new })
     }
+
+    /// Handles a session message or a poll. Both reveal the end of a stream, and the receiver's
+    /// kind of repair decides its answer.
+    fn on_stream_end(
+        &mut self,
+        cx: Cx<'_, '_, S>,
+        from: Origin,
+        key: Key,
+        highest: u64,
+        round: u32,
+        hop: u8,
+    ) {
+        let is_new = highest > self.node.highest_known(key);
+        let Some(i) = self.extend_stream(cx, from, key, highest) else { return };
+        match &mut self.repair {
+            Repairer::None => {}
+            Repairer::Ack(ack) => ack.on_poll(&mut self.node, cx, from, i),
+            Repairer::Nak(nak) => {
+                nak.on_session(&mut self.node, cx, from, i, Session { is_new, round, hop })
+            }
+        }
+    }
 }
 
 impl<S: Set> Node<S> {
@@ -215,15 +238,10 @@ impl<S: Set> Protocol for Tree<S> {
                 }
             }
             Message::Session { key, highest, round, hop } => {
-                let is_new = highest > self.node.highest_known(key);
-                let Some(i) = self.extend_stream(cx, from, key, highest) else { return };
-                match &mut self.repair {
-                    Repairer::None => {}
-                    Repairer::Ack(ack) => ack.on_poll(&mut self.node, cx, from, i),
-                    Repairer::Nak(nak) => {
-                        nak.on_session(&mut self.node, cx, from, i, Session { is_new, round, hop })
-                    }
-                }
+                self.on_stream_end(cx, from, key, highest, round, hop)
+            }
+            Message::Poll { key, highest } => {
+                self.on_stream_end(cx, from, key, highest, POLL_ROUND, POLL_HOP)
             }
 
             // A tree that is built by joining (`tree/join.rs`).

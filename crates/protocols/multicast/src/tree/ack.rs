@@ -159,8 +159,7 @@ impl AckRepair {
             neighbour.note_silent_interval();
             is_waiting = true;
             if neighbour.needs_poll() {
-                let poll = Message::Session { key, highest, round: 0, hop: 1 };
-                node.send_control(cx, neighbour.peer, poll);
+                node.send_control(cx, neighbour.peer, Message::Poll { key, highest });
             }
         }
         is_waiting

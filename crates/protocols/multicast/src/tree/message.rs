@@ -55,17 +55,24 @@ pub enum Message<Item> {
         /// The number of further hops to relay the repair.
         hops_left: u8,
     },
-    /// Announces the end of a stream, which reveals a lost last item. With ACK repair, the receiver
-    /// replies with an [`Ack`](Message::Ack).
+    /// Announces the end of a stream, which reveals a lost last item to NAK repair.
     Session {
         /// The stream.
         key: Key,
         /// Its highest sequence number.
         highest: u64,
-        /// With NAK repair, the number of session messages that the origin has sent.
+        /// The number of session messages that the origin has sent.
         round: u32,
-        /// With NAK repair, the receiver's distance from the origin, in hops.
+        /// The receiver's distance from the origin, in hops.
         hop: u8,
+    },
+    /// Asks a silent neighbour for an [`Ack`](Message::Ack). It has no tag of its own, and is
+    /// encoded as a [`Session`](Message::Session) of round 0 and hop 1.
+    Poll {
+        /// The stream.
+        key: Key,
+        /// Its highest sequence number.
+        highest: u64,
     },
     /// Acknowledges the items that the sender has of a stream.
     Ack {
@@ -120,6 +127,21 @@ const WELCOME: u8 = 7;
 const REDIRECT: u8 = 8;
 const DETACH: u8 = 9;
 
+/// The round and the hop count that make a session message a poll.
+pub(super) const POLL_ROUND: u32 = 0;
+pub(super) const POLL_HOP: u8 = 1;
+
+impl<Item> Message<Item> {
+    /// Returns a session message as its receiver decodes it. That of an origin before its first
+    /// round is a poll.
+    pub(super) fn session(key: Key, highest: u64, round: u32, hop: u8) -> Self {
+        match (round, hop) {
+            (POLL_ROUND, POLL_HOP) => Message::Poll { key, highest },
+            _ => Message::Session { key, highest, round, hop },
+        }
+    }
+}
+
 fn head(out: &mut Vec<u8>, tag: u8, key: &Key, seq: u64) {
     out.push(tag);
     out.extend(key.origin.0.to_be_bytes());
@@ -156,6 +178,11 @@ impl<Item: Wire> Wire for Message<Item> {
                 head(out, SESSION, key, *highest);
                 out.extend(round.to_be_bytes());
                 out.push(*hop);
+            }
+            Message::Poll { key, highest } => {
+                head(out, SESSION, key, *highest);
+                out.extend(POLL_ROUND.to_be_bytes());
+                out.push(POLL_HOP);
             }
             Message::Ack { key, received, is_reply } => {
                 head(out, if *is_reply { ACK_REPLY } else { ACK }, key, received.next);
@@ -194,12 +221,7 @@ impl<Item: Wire> Wire for Message<Item> {
                 let [hop, hops_left] = input.array()?;
                 Message::Repair { key, seq, hop, item: Item::decode(input)?, hops_left }
             }
-            SESSION => Message::Session {
-                key: key(input)?,
-                highest: seq(input)?,
-                round: input.u32()?,
-                hop: input.u8()?,
-            },
+            SESSION => Message::session(key(input)?, seq(input)?, input.u32()?, input.u8()?),
             tag @ (ACK | ACK_REPLY) => {
                 let key = key(input)?;
                 let next = seq(input)?;
@@ -239,7 +261,7 @@ impl<Item: Wire> Wire for Message<Item> {
         match self {
             Message::Data { seq, item, .. } => head(seq) + 1 + item.size(),
             Message::Repair { seq, item, .. } => head(seq) + 2 + item.size(),
-            Message::Session { highest, .. } => head(highest) + 5,
+            Message::Session { highest, .. } | Message::Poll { highest, .. } => head(highest) + 5,
             Message::Ack { received, .. } => {
                 head(&received.next) + varint_size(received.have.len() as u64) + received.have.len()
             }

@@ -294,12 +294,8 @@ impl NakRepair {
 
     /// Returns a session message with the highest number of `stream`.
     pub(super) fn session_for<Id: Copy, Item>(&self, stream: &Stream<Id>) -> Message<Item> {
-        Message::Session {
-            key: stream.key,
-            highest: stream.highest(),
-            round: self.session_rounds.get(&stream.key).copied().unwrap_or(0),
-            hop: stream.hop.saturating_add(1),
-        }
+        let round = self.session_rounds.get(&stream.key).copied().unwrap_or(0);
+        Message::session(stream.key, stream.highest(), round, stream.hop.saturating_add(1))
     }
 }
 

@@ -26,6 +26,7 @@ fn samples() -> Vec<Message<Number>> {
             Message::Data { key, seq: 3, hop: 1, item: Number(300) },
             Message::Repair { key, seq: 2, hop: 1, item: Number(7), hops_left: 2 },
             Message::Session { key, highest: 200, round: 2, hop: 3 },
+            Message::Poll { key, highest: 200 },
             Message::Ack { key, received: report.clone(), is_reply: false },
             Message::Ack { key, received: Report { next: 1, have: Vec::new() }, is_reply: true },
             Message::Nak { key, seq: 4, hop: 1, hops_left: 2 },

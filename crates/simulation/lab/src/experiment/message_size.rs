@@ -49,13 +49,14 @@ pub(super) fn mail<I, T>(message: &mail::Message<I, T>) -> usize {
 
 /// Returns the size of a tree multicast message.
 pub(super) fn tree(message: &tree::Message<()>) -> usize {
-    use tree::Message::{Ack, Data, Detach, Join, Nak, Redirect, Repair, Session, Welcome};
+    use tree::Message::{Ack, Data, Detach, Join, Nak, Poll, Redirect, Repair, Session, Welcome};
     let filled = match message.clone() {
         Data { key, seq, hop, item: () } => Data { key, seq, hop, item: the_item() },
         Repair { key, seq, hop, item: (), hops_left } => {
             Repair { key, seq, hop, item: the_item(), hops_left }
         }
         Session { key, highest, round, hop } => Session { key, highest, round, hop },
+        Poll { key, highest } => Poll { key, highest },
         Ack { key, received, is_reply } => Ack { key, received, is_reply },
         Nak { key, seq, hop, hops_left } => Nak { key, seq, hop, hops_left },
         Join => Join,

@@ -51,12 +51,12 @@ impl PacketKind {
     }
 
     pub(super) fn of_tree(message: &tree::Message<()>) -> Self {
-        use tree::Message::{Ack, Data, Nak, Repair, Session};
+        use tree::Message::{Ack, Data, Nak, Poll, Repair, Session};
         match message {
             Data { .. } | Repair { .. } => Self::Update,
             Ack { .. } => Self::Ack,
             Nak { .. } => Self::Nak,
-            Session { .. } => Self::Digest,
+            Session { .. } | Poll { .. } => Self::Digest,
             _ => Self::Other,
         }
     }
