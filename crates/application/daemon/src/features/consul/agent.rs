@@ -1,11 +1,12 @@
 //! The routes below `/v1/agent` that read this agent's instances and checks.
 
 use super::answer::Answer;
-use super::check::{CRITICAL, Check, MAINTENANCE, PASSING, WARNING};
+use super::check::{Check, MAINTENANCE};
 use super::filter::Shape;
 use super::model::{self, ServiceEntry};
 use super::parameters::Parameters;
 use super::{Consul, unsupported};
+use crate::features::service::consul_format::{CRITICAL, PASSING, WARNING};
 use crate::features::service::{InstanceOverview, Local, Overview};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};

@@ -2,38 +2,19 @@
 
 use super::answer::Fingerprint;
 use super::model::{self, Indexes};
+use crate::features::service::consul_format::{
+    CRITICAL, LIVENESS_ID, NODE_MAINTENANCE_ID, PASSING, SERVICE_MAINTENANCE_PREFIX, WARNING,
+    default_name, is_reserved_id,
+};
 use crate::features::service::is_due_to;
 use bruit::service::{Catalog, Instance, Service, Status};
 use bruit_api::check::{CheckStatus, LocalCheck};
-use bruit_api::service::Registration;
-use bruit_http::{Problem, abridge};
 use serde::Serialize;
 
-pub(super) const PASSING: &str = "passing";
-pub(super) const WARNING: &str = "warning";
-pub(super) const CRITICAL: &str = "critical";
 /// The type of a check that stands for a drain, and the combined status of any list that has one.
 pub(super) const MAINTENANCE: &str = "maintenance";
 
-pub(super) const LIVENESS_ID: &str = "serfHealth";
 const LIVENESS_NAME: &str = "Serf Health Status";
-pub(super) const NODE_MAINTENANCE_ID: &str = "_node_maintenance";
-/// The id of the instance follows it.
-pub(super) const SERVICE_MAINTENANCE_PREFIX: &str = "_service_maintenance:";
-
-pub(super) fn default_name(service: &str) -> String {
-    format!("Service '{service}' check")
-}
-
-/// Returns the name of an unnamed check in a registration, whose service is given in lower case.
-pub(crate) fn default_check_name(service: &str, registration: &Registration) -> String {
-    default_name(registration.meta.get(model::SPELLING).map_or(service, String::as_str))
-}
-
-/// Returns whether the id stands for liveness or maintenance.
-pub(super) fn is_reserved_id(id: &str) -> bool {
-    id == LIVENESS_ID || id == NODE_MAINTENANCE_ID || id.starts_with(SERVICE_MAINTENANCE_PREFIX)
-}
 
 /// Returns whether the id is that of a check in the catalog. One with a further colon, such as
 /// `service:web:1`, may mean a single check, which the catalog lacks.
@@ -46,18 +27,6 @@ pub(super) fn is_catalog_name(name: &str) -> bool {
     name == LIVENESS_NAME
         || matches!(name.strip_suffix(" Maintenance Mode"), Some("Node" | "Service"))
         || (name.starts_with("Service '") && name.ends_with("' check"))
-}
-
-pub(super) fn parse_status(text: &str) -> Result<CheckStatus, Problem> {
-    match text {
-        PASSING | "pass" => Ok(CheckStatus::Passing),
-        WARNING | "warn" => Ok(CheckStatus::Warning),
-        CRITICAL | "fail" => Ok(CheckStatus::Failing),
-        _ => Err(Problem::bad_request(format!(
-            "Invalid check status {:?}: expected passing, warning or critical",
-            abridge(text)
-        ))),
-    }
 }
 
 #[derive(Clone, Default, Serialize)]

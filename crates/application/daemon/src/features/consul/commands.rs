@@ -1,9 +1,10 @@
 //! The routes below `/v1/agent` that change this agent's instances and checks.
 
 use super::Consul;
-use super::check::{NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, parse_status};
 use super::parameters::Parameters;
-use super::registration::{self, SeparateCheck};
+use crate::features::service::consul_format::{
+    self, NODE_MAINTENANCE_ID, SERVICE_MAINTENANCE_PREFIX, SeparateCheck, parse_status,
+};
 use crate::features::service::{Local, OtherChecks, Removable};
 use axum::Extension;
 use axum::extract::State;
@@ -21,7 +22,7 @@ type Shared = State<Arc<Consul>>;
 type Done = Result<(), Problem>;
 
 pub(super) async fn register(State(consul): Shared, parameters: Parameters, body: Body) -> Done {
-    let (name, registration) = registration::translate(body_json(&body)?)?;
+    let (name, registration) = consul_format::translate(body_json(&body)?)?;
     let replaces = parameters.switch("replace-existing-checks")?;
     let others = if replaces { OtherChecks::Remove } else { OtherChecks::Keep };
     Local::of(&consul.agent).register(&name, registration, others).await.map(drop)

@@ -11,25 +11,18 @@ mod check;
 mod cluster;
 mod commands;
 mod contact;
-mod definitions;
 mod events;
-mod fields;
-mod file_syntax;
 mod filter;
 mod interest;
 mod keys;
 mod model;
 mod parameters;
 mod redirect;
-mod registration;
 mod router;
 mod settings;
 mod views;
 
-pub(super) use check::default_check_name;
-pub(super) use definitions::Definitions;
 pub(super) use keys::Keys;
-pub(super) use registration::SeparateCheck;
 pub use router::routes;
 pub(super) use settings::{Trust, address, datacenter, trust};
 
@@ -37,12 +30,12 @@ use super::{
     Agent, Event, Exposition, Fault, Feature, Launch, Node, Outcome, Problem, Setting, Settings,
     Values, async_trait,
 };
+use crate::features::service::consul_format::unsupported;
 use crate::launch::Api;
 use crate::startup::{REQUEST_WAIT, delegate};
 use axum::Router;
-use axum::http::StatusCode;
 use blocking::Waiters;
-use bruit_http::{ConnectionLimit, HeaderCase, ProblemCode, raise_descriptors};
+use bruit_http::{ConnectionLimit, HeaderCase, raise_descriptors};
 use contact::Contact;
 use events::Events;
 use interest::Subscriptions;
@@ -171,9 +164,4 @@ pub struct Consul {
     events: Events,
     contact: Contact,
     waiters: Arc<Waiters>,
-}
-
-/// Returns the error for a feature that this API lacks. Clients would read a 404 as "absent".
-fn unsupported(reason: impl Into<String>) -> Problem {
-    Problem::new(StatusCode::NOT_IMPLEMENTED, ProblemCode::NoSuchRoute, reason)
 }

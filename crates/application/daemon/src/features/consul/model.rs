@@ -2,20 +2,15 @@
 
 use super::answer::Fingerprint;
 use super::check::Check;
+use crate::features::service::consul_format::{
+    SPELLING, TAG_OVERRIDE, is_reserved, tagged_address,
+};
 use bruit::Record;
 use bruit::proto::mix;
 use bruit::service::{Catalog, Instance, Service};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-/// The start of the metadata keys that hold an instance's tagged addresses, as `PORT ADDRESS`.
-/// Consul's own keys have no dots.
-pub(super) const TAGGED_ADDRESS: &str = "address.";
-/// The key of the metadata that holds a service's name as it was registered, if that has capitals.
-pub(super) const SPELLING: &str = "consul.name";
-/// The key of the metadata that is present if `EnableTagOverride` was set.
-pub(super) const TAG_OVERRIDE: &str = "consul.tag-override";
 
 #[derive(Clone, Copy, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -91,18 +86,6 @@ struct TaggedAddress {
     port: u16,
 }
 
-/// Returns the tag and the address that an entry of the metadata holds, if any.
-fn tagged_address<'a>(key: &'a str, value: &str) -> Option<(&'a str, TaggedAddress)> {
-    let tag = key.strip_prefix(TAGGED_ADDRESS)?;
-    let (port, address) = value.split_once(' ')?;
-    Some((tag, TaggedAddress { address: address.into(), port: port.parse().ok()? }))
-}
-
-/// Returns whether an entry of the metadata holds another field of a registration.
-pub(super) fn is_reserved(key: &str, value: &str) -> bool {
-    key == SPELLING || key == TAG_OVERRIDE || tagged_address(key, value).is_some()
-}
-
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Weights {
@@ -155,7 +138,10 @@ impl<'a> ServiceEntry<'a> {
         let repeated = address.parse().into_iter().flat_map(family_tags);
         let tagged_addresses = repeated
             .map(|tag| (tag, TaggedAddress { address: address.clone(), port }))
-            .chain(meta.iter().filter_map(|(key, value)| tagged_address(key, value)))
+            .chain(meta.iter().filter_map(|(key, value)| {
+                let (tag, address, port) = tagged_address(key, value)?;
+                Some((tag, TaggedAddress { address: address.into(), port }))
+            }))
             .collect();
         ServiceEntry {
             id: service.id(),

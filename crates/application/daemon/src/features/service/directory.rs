@@ -1,9 +1,9 @@
 //! Reads `services_dir`: files of services and checks, in bruit's TOML or in Consul's JSON.
 
 use super::check::Check;
+use super::consul_format::{Definitions, SeparateCheck};
 use super::definition::Definition;
 use super::settings::ServiceSettings;
-use crate::features::consul::{Definitions, SeparateCheck};
 use crate::settings::{Fault, Location, Settings, apply_tables, read_text};
 use std::io;
 use std::path::{Path, PathBuf};

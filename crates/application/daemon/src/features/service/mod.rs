@@ -5,6 +5,7 @@ mod check;
 mod check_state;
 mod commands;
 mod connection;
+pub(super) mod consul_format;
 mod credentials;
 mod definition;
 mod description;

@@ -1,6 +1,6 @@
 //! The form of the agent's instances on disk. A field is omitted while it has its default.
 
-use crate::features::consul::default_check_name;
+use super::consul_format::default_check_name;
 use bruit_api::service::{Check, Registration};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

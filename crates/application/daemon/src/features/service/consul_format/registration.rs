@@ -1,10 +1,11 @@
 //! Translates Consul's definitions of services and checks. No check and no field with an effect is
 //! dropped silently.
 
-use super::check::{default_name, is_reserved_id, parse_status};
 use super::fields::{Fields, is_empty};
-use super::model::{SPELLING, TAG_OVERRIDE, TAGGED_ADDRESS, is_reserved};
-use super::unsupported;
+use super::{
+    SPELLING, TAG_OVERRIDE, TAGGED_ADDRESS, default_name, is_reserved, is_reserved_id,
+    parse_status, unsupported,
+};
 use bruit_api::check::CheckStatus;
 use bruit_api::service::{Check, Registration, Secret};
 use bruit_http::{Problem, abridge};
@@ -41,7 +42,7 @@ const CHECK_OPTIONS: &[&str] = &[
 ];
 
 /// Returns the name of the service and its registration.
-pub(super) fn translate(body: Value) -> Result<(String, Registration), Problem> {
+pub(crate) fn translate(body: Value) -> Result<(String, Registration), Problem> {
     let mut fields = Fields::new(body, "the service")?;
     let name: String =
         fields.take("Name")?.ok_or_else(|| Problem::bad_request("Missing service name"))?;
@@ -127,7 +128,7 @@ pub(crate) struct SeparateCheck {
 }
 
 impl SeparateCheck {
-    pub(super) fn translate(body: Value) -> Result<SeparateCheck, Problem> {
+    pub(crate) fn translate(body: Value) -> Result<SeparateCheck, Problem> {
         let mut fields = Fields::new(body, "the check")?;
         let id: Option<String> = fields.take("ID")?;
         let instance: Option<String> = fields.take("ServiceID")?;
