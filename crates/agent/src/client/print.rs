@@ -101,38 +101,46 @@ pub(super) fn text(command: &Client, body: &Value) -> Result<(), Failure> {
 pub(super) fn stream_line(event: &Activity) -> String {
     let kind = &event.kind;
     let name = or_empty(&event.name);
-    let why = or_empty(&event.why);
+    let why = or_empty(&event.fault.why);
     let member = event
         .member
         .as_ref()
         .map(|member| format!("{} {}", member.name, first(&member.addresses)))
         .unwrap_or_default();
     let node = or_empty(&event.node);
-    let value = or_empty(&event.value);
-    let key = state::key(&event.namespace, or_empty(&event.key));
-    let missed = event.missed.unwrap_or_default();
+    let value = or_empty(&event.change.value);
+    let key = state::key(&event.change.namespace, or_empty(&event.change.key));
+    let missed = event.gap.missed.unwrap_or_default();
     let line = match kind {
         Kind::Event => {
-            let payload = event.payload.as_deref().unwrap_or(or_empty(&event.payload_base64));
-            let late = if event.late == Some(true) { " (late)" } else { "" };
+            let payload = event
+                .delivery
+                .payload
+                .as_deref()
+                .unwrap_or(or_empty(&event.delivery.payload_base64));
+            let late = if event.delivery.late == Some(true) { " (late)" } else { "" };
             format!("event {name} from {}{late}: {payload}", or_empty(&event.from))
         }
-        Kind::State if event.namespace.is_some() => format!("state {key}={value} by {node}"),
+        Kind::State if event.change.namespace.is_some() => format!("state {key}={value} by {node}"),
         Kind::State => format!("state {node} {key}={value}"),
-        Kind::StateRemoved if event.namespace.is_some() => format!("state {key} removed by {node}"),
+        Kind::StateRemoved if event.change.namespace.is_some() => {
+            format!("state {key} removed by {node}")
+        }
         Kind::StateRemoved => format!("state {node} {key} removed"),
         Kind::Suspect => format!("suspect {member} by {}", or_empty(&event.by)),
         Kind::Up | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => {
             format!("{kind} {member}")
         }
         Kind::Missed => format!("missed: {missed} events never reached this agent"),
-        Kind::Lagged if event.restarted == Some(true) => "lagged: the agent was restarted".into(),
+        Kind::Lagged if event.gap.restarted == Some(true) => {
+            "lagged: the agent was restarted".into()
+        }
         Kind::Lagged => format!("lagged: {missed} missed"),
         Kind::RingDiffers => format!("ring-differs {name}: {why}"),
-        Kind::Mismatch => format!("mismatch: {} {why}", or_empty(&event.address)),
+        Kind::Mismatch => format!("mismatch: {} {why}", or_empty(&event.fault.address)),
         Kind::JoinFailed => format!(
             "join-failed: {} {why}",
-            [&event.address, &event.seed].map(or_empty).join(" ").trim()
+            [&event.fault.address, &event.fault.seed].map(or_empty).join(" ").trim()
         ),
         _ => format!("{kind} {name}").trim_end().into(),
     };

@@ -73,9 +73,63 @@ keywords! {
 pub struct Activity {
     /// The kind of event.
     pub kind: ActivityKind,
-    /// For `lagged`: present if the missed items are packet samples rather than events with an id.
+    /// For `packet`, `traffic`, `exchange` and `kept`.
+    #[serde(flatten)]
+    pub sample: Sample,
+    /// For `runs`, `loss`, `caption` and `scene`.
+    #[serde(flatten)]
+    pub demo: Demo,
+    /// The size in bytes of one packet, of the total traffic, or of SYN, ACK and ACK2.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub of: Option<Missed>,
+    pub bytes: Option<Size>,
+    /// The watched node that observed this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// Unix time in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(range(min = 0)))]
+    pub at_ms: Option<serde_json::Number>,
+    /// The member whose status or record changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<Member>,
+    /// The node that suspects the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// The name of the user event, or of the node concerned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The origin of a user event, or the sender of a packet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// For `event` and `infection`.
+    #[serde(flatten)]
+    pub delivery: Delivery,
+    /// The node whose state or run state changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
+    /// For `state` and `state-removed`.
+    #[serde(flatten)]
+    pub change: StateChange,
+    /// For `join-failed`, `mismatch` and `ring-differs`.
+    #[serde(flatten)]
+    pub fault: Fault,
+    /// For `missed` and `lagged`.
+    #[serde(flatten)]
+    pub gap: Gap,
+}
+
+impl Activity {
+    /// Creates an event that has only its kind.
+    pub fn new(kind: ActivityKind) -> Activity {
+        Activity { kind, ..Activity::default() }
+    }
+}
+
+/// A sample of the traffic, an exchange or the averages.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Sample {
     /// The receiver of a packet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
@@ -106,6 +160,13 @@ pub struct Activity {
     /// The averages of the active standing queries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept: Option<Vec<StandingQuery>>,
+}
+
+/// What the demo does to its cluster, and the result.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Demo {
     /// Demo only: the node's run state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runs: Option<RunState>,
@@ -141,28 +202,13 @@ pub struct Activity {
     /// The time from the scene's first action until its goal was reached, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ms: Option<u64>,
-    /// The size in bytes of one packet, of the total traffic, or of SYN, ACK and ACK2.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub bytes: Option<Size>,
-    /// The watched node that observed this.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub at: Option<String>,
-    /// Unix time in milliseconds.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(test, schemars(range(min = 0)))]
-    pub at_ms: Option<serde_json::Number>,
-    /// The member whose status or record changed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub member: Option<Member>,
-    /// The node that suspects the member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub by: Option<String>,
-    /// The name of the user event, or of the node concerned.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The origin of a user event, or the sender of a packet.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub from: Option<String>,
+}
+
+/// A user event, and how it has reached a node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Delivery {
     /// The user event's Lamport timestamp.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ltime: Option<u64>,
@@ -190,9 +236,19 @@ pub struct Activity {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(extend("enum" = ["removed"])))]
     pub state: Option<InfectionState>,
-    /// The node whose state or run state changed.
+    /// The user event's payload, if it is valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub node: Option<String>,
+    pub payload: Option<String>,
+    /// The user event's payload in base64, if it is not valid UTF-8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_base64: Option<String>,
+}
+
+/// A changed or removed key of endpoint state.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct StateChange {
     /// The namespace, if the key is shared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<String>,
@@ -202,12 +258,13 @@ pub struct Activity {
     /// The new value of the key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
-    /// The user event's payload, if it is valid UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub payload: Option<String>,
-    /// The user event's payload in base64, if it is not valid UTF-8.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub payload_base64: Option<String>,
+}
+
+/// A failure to join, or to agree with another node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Fault {
     /// The cause of a failure or difference.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
@@ -218,19 +275,22 @@ pub struct Activity {
     /// The seed name that resolved to `address`, or that could not be resolved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<String>,
+}
+
+/// What a node or a stream has missed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Gap {
+    /// For `lagged`: present if the missed items are packet samples rather than events with an id.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub of: Option<Missed>,
     /// The number of events that were missed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missed: Option<u64>,
     /// For `lagged`: the client's last id is from a previous run of the agent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restarted: Option<bool>,
-}
-
-impl Activity {
-    /// Creates an event that has only its kind.
-    pub fn new(kind: ActivityKind) -> Activity {
-        Activity { kind, ..Activity::default() }
-    }
 }
 
 /// One or several sizes, in bytes.

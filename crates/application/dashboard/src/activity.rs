@@ -5,7 +5,7 @@ use crate::names::NameCache;
 use bruit::proto::CloseReason;
 use bruit::ring::Health;
 use bruit::{Delivered, Event, Key, Member, Mismatch, Node, PeerId};
-use bruit_api::activity::{Activity, ActivityKind as Kind};
+use bruit_api::activity::{Activity, ActivityKind as Kind, Delivery, Fault, Gap, StateChange};
 use bruit_api::bytes;
 use bruit_api::events::InfectionState;
 use serde_json::Number;
@@ -45,9 +45,8 @@ pub(crate) async fn describe(
     let now = node.now();
     let of_member =
         |kind, m: &Member| Activity { member: Some(member(m, now)), ..Activity::new(kind) };
-    let of_key = |kind, key: &Key| Activity {
-        namespace: namespace(key),
-        key: Some(key.name.to_string()),
+    let of_key = |kind, key: &Key, value| Activity {
+        change: StateChange { namespace: namespace(key), key: Some(key.name.to_string()), value },
         ..Activity::new(kind)
     };
     let activity = match event {
@@ -61,30 +60,40 @@ pub(crate) async fn describe(
         Event::Changed(m) => of_member(Kind::Changed, m),
         Event::Delivered(delivery) => delivered(node, names, delivery).await,
         Event::Late(delivery) => {
-            Activity { late: Some(true), ..delivered(node, names, delivery).await }
+            let mut activity = delivered(node, names, delivery).await;
+            activity.delivery.late = Some(true);
+            activity
         }
         Event::Replayed { event, .. } => {
-            Activity { replayed: Some(true), ..delivered(node, names, event).await }
+            let mut activity = delivered(node, names, event).await;
+            activity.delivery.replayed = Some(true);
+            activity
         }
         Event::Quiet(id) => Activity {
-            id: Some(id.to_string()),
-            state: Some(InfectionState::Removed),
+            delivery: Delivery {
+                id: Some(id.to_string()),
+                state: Some(InfectionState::Removed),
+                ..Delivery::default()
+            },
             ..Activity::new(Kind::Infection)
         },
         Event::State { node: by, key, value } => Activity {
             node: Some(names.get(node, *by).await),
-            value: Some(value.to_string()),
-            ..of_key(Kind::State, key)
+            ..of_key(Kind::State, key, Some(value.to_string()))
         },
-        Event::StateRemoved { node: by, key } => {
-            Activity { node: Some(names.get(node, *by).await), ..of_key(Kind::StateRemoved, key) }
-        }
+        Event::StateRemoved { node: by, key } => Activity {
+            node: Some(names.get(node, *by).await),
+            ..of_key(Kind::StateRemoved, key, None)
+        },
         Event::Mismatch { address, why } => Activity {
-            address: Some(address.to_string()),
-            why: Some(match why {
-                Mismatch::Name if node.is_manual().await == Ok(true) => Node::SAME_NAME.into(),
-                _ => why.to_string(),
-            }),
+            fault: Fault {
+                address: Some(address.to_string()),
+                why: Some(match why {
+                    Mismatch::Name if node.is_manual().await == Ok(true) => Node::SAME_NAME.into(),
+                    _ => why.to_string(),
+                }),
+                ..Fault::default()
+            },
             ..Activity::new(Kind::Mismatch)
         },
         // Agents that wait for `init` turn each other away, and the node logs another cluster.
@@ -97,8 +106,7 @@ pub(crate) async fn describe(
         Event::SeedUnresolved { seed, why } => {
             let why = format!("cannot resolve the name: {why}");
             Activity {
-                seed: Some(seed.to_string()),
-                why: Some(why),
+                fault: Fault { seed: Some(seed.to_string()), why: Some(why), ..Fault::default() },
                 ..Activity::new(Kind::JoinFailed)
             }
         }
@@ -113,10 +121,13 @@ pub(crate) async fn describe(
         Event::Ring(Health::Unowned) => Activity::new(Kind::RingUnowned),
         Event::Ring(Health::Differs { member, why }) => Activity {
             name: Some(member.to_string()),
-            why: Some(why.to_string()),
+            fault: Fault { why: Some(why.to_string()), ..Fault::default() },
             ..Activity::new(Kind::RingDiffers)
         },
-        Event::Missed(n) => Activity { missed: Some(*n), ..Activity::new(Kind::Missed) },
+        Event::Missed(n) => Activity {
+            gap: Gap { missed: Some(*n), ..Gap::default() },
+            ..Activity::new(Kind::Missed)
+        },
         Event::Lagged(n) => lagged(*n),
         _ => return None,
     };
@@ -125,7 +136,7 @@ pub(crate) async fn describe(
 
 /// Creates the event that reports a gap in a stream.
 pub(crate) fn lagged(missed: u64) -> Activity {
-    Activity { missed: Some(missed), ..Activity::new(Kind::Lagged) }
+    Activity { gap: Gap { missed: Some(missed), ..Gap::default() }, ..Activity::new(Kind::Lagged) }
 }
 
 async fn delivered(node: &Node, names: &mut NameCache, delivery: &Delivered) -> Activity {
@@ -135,15 +146,18 @@ async fn delivered(node: &Node, names: &mut NameCache, delivery: &Delivered) -> 
         None => None,
     };
     Activity {
-        id: Some(delivery.id.to_string()),
+        delivery: Delivery {
+            id: Some(delivery.id.to_string()),
+            ltime: Some(delivery.ltime),
+            via: Some(via),
+            hop: Some(delivery.hop),
+            age_ms: Some(delivery.age.as_millis() as u64),
+            payload,
+            payload_base64,
+            ..Delivery::default()
+        },
         name: Some(delivery.name.to_string()),
-        ltime: Some(delivery.ltime),
         from: Some(names.get(node, delivery.origin).await),
-        via: Some(via),
-        hop: Some(delivery.hop),
-        age_ms: Some(delivery.age.as_millis() as u64),
-        payload,
-        payload_base64,
         ..Activity::new(Kind::Event)
     }
 }
@@ -160,9 +174,11 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
         _ => None,
     };
     Activity {
-        address: address.map(|address| address.to_string()),
-        seed: contact.and_then(|contact| contact.seed).map(|seed| seed.to_string()),
-        why: problem.or_else(|| Some(format!("{reason:?}").to_lowercase())),
+        fault: Fault {
+            address: address.map(|address| address.to_string()),
+            seed: contact.and_then(|contact| contact.seed).map(|seed| seed.to_string()),
+            why: problem.or_else(|| Some(format!("{reason:?}").to_lowercase())),
+        },
         ..Activity::new(Kind::JoinFailed)
     }
 }
@@ -171,8 +187,9 @@ async fn join_failed(node: &Node, contact: PeerId, reason: CloseReason) -> Activ
 pub(crate) fn log(entry: &Activity, uptime: Duration) {
     let member = entry.member.as_ref().map(|member| member.name.as_str()).or(entry.name.as_deref());
     let kind = &entry.kind;
-    let address = entry.address.as_deref();
-    let why = entry.why.as_deref();
+    let address = entry.fault.address.as_deref();
+    let why = entry.fault.why.as_deref();
+    let count = entry.gap.missed;
     match kind {
         // The library logs these.
         Kind::Up | Kind::Suspect | Kind::Refuted | Kind::Dead | Kind::Left | Kind::Changed => {}
@@ -183,22 +200,23 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
             warn!(target: LOG, member, "name-taken: another running node has this agent's name")
         }
         Kind::Lagged => {
-            warn!(target: LOG, count = entry.missed, "lagged: the log has skipped cluster activity")
+            warn!(target: LOG, count, "lagged: the log has skipped cluster activity")
         }
         Kind::State | Kind::StateRemoved => {
-            debug!(target: LOG, node = entry.node.as_deref(), key = entry.key.as_deref(), "{kind}")
+            let key = entry.change.key.as_deref();
+            debug!(target: LOG, node = entry.node.as_deref(), key, "{kind}")
         }
         Kind::Missed => {
             warn!(
                 target: LOG,
-                count = entry.missed,
+                count,
                 "events were missed: peers no longer had them when this node caught up"
             )
         }
         Kind::Infection => {
-            debug!(target: LOG, id = entry.id.as_deref(), "stopped gossiping an event")
+            debug!(target: LOG, id = entry.delivery.id.as_deref(), "stopped gossiping an event")
         }
-        Kind::Event if entry.replayed.is_some() => {}
+        Kind::Event if entry.delivery.replayed.is_some() => {}
         Kind::Event => debug!(target: LOG, name = member, from = entry.from.as_deref(), "event"),
         Kind::RingAlone => {
             warn!(target: LOG, "this agent is the only ring member and serves all keys")
@@ -221,7 +239,7 @@ pub(crate) fn log(entry: &Activity, uptime: Duration) {
                 }
                 _ => why,
             });
-            warn!(target: LOG, address, seed = entry.seed.as_deref(), why, "join failed")
+            warn!(target: LOG, address, seed = entry.fault.seed.as_deref(), why, "join failed")
         }
         _ => info!(target: LOG, member, "{kind}"),
     }

@@ -45,7 +45,7 @@ impl Infections {
     /// Records that `node` received an event. `event` is the journal entry for the delivery.
     /// `addressed` is the number of nodes that can receive it now.
     pub(super) fn delivered(&mut self, node: &str, event: &Activity, addressed: usize) {
-        let id = event.id.as_deref().unwrap_or_default();
+        let id = event.delivery.id.as_deref().unwrap_or_default();
         let tracked = match self.0.iter().position(|tracked| tracked.event.id == id) {
             Some(i) => &mut self.0[i],
             None => {
@@ -56,9 +56,10 @@ impl Infections {
                     id: id.into(),
                     name: event.name.clone().unwrap_or_default(),
                     payload: event
+                        .delivery
                         .payload
                         .clone()
-                        .or_else(|| event.payload_base64.clone())
+                        .or_else(|| event.delivery.payload_base64.clone())
                         .unwrap_or_default(),
                     from: event.from.clone().unwrap_or_default(),
                     at_ms: at_ms(event),
@@ -73,8 +74,8 @@ impl Infections {
         {
             tracked.infections.push(Delivery {
                 node: node.into(),
-                via: event.via.clone().flatten(),
-                hop: event.hop.unwrap_or_default(),
+                via: event.delivery.via.clone().flatten(),
+                hop: event.delivery.hop.unwrap_or_default(),
                 at_ms: at_ms(event),
                 state: InfectionState::Infective,
                 removed_ms: None,
@@ -86,7 +87,7 @@ impl Infections {
     /// restart is ignored.
     pub(super) fn stopped_forwarding(&mut self, node: &str, event: &Activity) {
         let tracked =
-            self.0.iter_mut().find(|tracked| event.id.as_ref() == Some(&tracked.event.id));
+            self.0.iter_mut().find(|tracked| event.delivery.id.as_ref() == Some(&tracked.event.id));
         let infection = tracked.and_then(|tracked| {
             tracked.infections.iter_mut().find(|infection| infection.node == node)
         });
@@ -140,7 +141,9 @@ mod tests {
     use super::*;
 
     fn event(id: usize) -> Activity {
-        Activity { id: Some(id.to_string()), ..Activity::default() }
+        let mut event = Activity::default();
+        event.delivery.id = Some(id.to_string());
+        event
     }
 
     #[test]

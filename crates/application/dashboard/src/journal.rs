@@ -50,8 +50,8 @@ impl JoinFailures {
     /// Returns whether to report a failure, and records it if so. Failures are identified by node,
     /// seed and reason. All addresses of one DNS name count as the same seed.
     fn should_report(&mut self, data: &Activity, now: Instant) -> bool {
-        let seed = data.seed.as_ref().or(data.address.as_ref());
-        let failure = format!("{:?} {seed:?} {:?}", data.at, data.why);
+        let seed = data.fault.seed.as_ref().or(data.fault.address.as_ref());
+        let failure = format!("{:?} {seed:?} {:?}", data.at, data.fault.why);
         self.0.retain(|(_, at)| now.duration_since(*at) < JOIN_FAILURE_INTERVAL);
         let is_new = self.0.iter().all(|(reported, _)| *reported != failure);
         if is_new {
@@ -154,7 +154,7 @@ impl Journal {
         if entries.len() == self.max_entries {
             entries.pop_front();
         }
-        let is_replayed = data.replayed.is_some();
+        let is_replayed = data.delivery.replayed.is_some();
         let entry = Arc::new(Entry {
             number,
             kind: data.kind.clone(),
@@ -186,6 +186,7 @@ impl Journal {
 mod tests {
     use super::*;
     use bruit::EVENT_QUEUE_CAPACITY;
+    use bruit_api::activity::Fault;
 
     const MAX_ENTRIES: usize = 8_192;
 
@@ -203,9 +204,11 @@ mod tests {
         let (mut failures, start) = (JoinFailures::default(), Instant::now());
         let mut at = |second, address: &str, seed: Option<&str>, why: &str| {
             let data = Activity {
-                address: Some(address.into()),
-                seed: seed.map(Into::into),
-                why: Some(why.into()),
+                fault: Fault {
+                    address: Some(address.into()),
+                    seed: seed.map(Into::into),
+                    why: Some(why.into()),
+                },
                 ..Activity::default()
             };
             failures.should_report(&data, start + Duration::from_secs(second))

@@ -31,7 +31,7 @@ pub use watched::{RunState, Watched};
 
 use axum::http::StatusCode;
 use bruit::{Event, Events, Membership, Node};
-use bruit_api::activity::{Activity, ActivityKind};
+use bruit_api::activity::{Activity, ActivityKind, Demo};
 use bruit_http::{Problem, ProblemCode};
 use infections::Infections;
 use names::{Departed, NameCache};
@@ -214,7 +214,7 @@ impl Observed {
         self.journal.add(&Activity {
             at: node.clone(),
             node,
-            runs,
+            demo: Demo { runs, ..Demo::default() },
             ..activity::now(ActivityKind::RunState)
         });
     }
@@ -222,7 +222,10 @@ impl Observed {
     /// Records the packet loss that the demo injects from now on, in percent.
     pub fn set_loss(&self, percent: u32) {
         self.loss.store(percent, Ordering::Relaxed);
-        self.journal.add(&Activity { percent: Some(percent), ..activity::now(ActivityKind::Loss) });
+        self.journal.add(&Activity {
+            demo: Demo { percent: Some(percent), ..Demo::default() },
+            ..activity::now(ActivityKind::Loss)
+        });
     }
 
     /// Returns all watched nodes, in the natural order of their names.

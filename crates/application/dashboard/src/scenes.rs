@@ -1,7 +1,7 @@
 //! Records the demo's scenes for the page.
 
 use crate::{Observed, activity, lock};
-use bruit_api::activity::{Activity, ActivityKind, Size};
+use bruit_api::activity::{Activity, ActivityKind, Demo, Size};
 use bruit_api::demo::{SceneCaption, SceneResult};
 
 /// The state of the demo's scenes. It is empty in an agent.
@@ -31,11 +31,14 @@ impl Observed {
             Some(SceneCaption { step, claim, goal, bound, preparation }) => {
                 scenes.results.retain(|result| result.step != step);
                 Activity {
-                    step: Some(step),
-                    claim: Some(claim),
-                    goal: Some(goal),
-                    bound: Some(bound),
-                    preparation,
+                    demo: Demo {
+                        step: Some(step),
+                        claim: Some(claim),
+                        goal: Some(goal),
+                        bound: Some(bound),
+                        preparation,
+                        ..Demo::default()
+                    },
                     ..activity
                 }
             }
@@ -47,14 +50,17 @@ impl Observed {
     pub fn record_scene(&self, scene: SceneResult) {
         lock(&self.scenes).results.push(scene.clone());
         self.journal.add(&Activity {
-            step: Some(scene.step),
-            claim: Some(scene.claim),
-            goal: Some(scene.goal),
-            seen: Some(scene.seen),
-            bound: Some(scene.bound),
-            done: Some(scene.done),
-            ok: Some(scene.ok),
-            ms: Some(scene.ms),
+            demo: Demo {
+                step: Some(scene.step),
+                claim: Some(scene.claim),
+                goal: Some(scene.goal),
+                seen: Some(scene.seen),
+                bound: Some(scene.bound),
+                done: Some(scene.done),
+                ok: Some(scene.ok),
+                ms: Some(scene.ms),
+                ..Demo::default()
+            },
             bytes: Some(Size::Total(scene.bytes)),
             ..activity::now(ActivityKind::Scene)
         });

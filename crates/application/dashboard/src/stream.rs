@@ -10,7 +10,7 @@ use crate::activity::{lagged, to_json};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, KeepAlive, Sse};
-use bruit_api::activity::{Activity, ActivityKind, Missed, StreamQuery};
+use bruit_api::activity::{Activity, ActivityKind, Gap, Missed, StreamQuery};
 use bruit_http::{Problem, ProblemCode, Query};
 use futures_util::{Stream, stream};
 use std::convert::Infallible;
@@ -106,7 +106,7 @@ impl Reader {
             Some(First::Restarted) => {
                 return Some(
                     event(&Activity {
-                        restarted: Some(true),
+                        gap: Gap { restarted: Some(true), ..Gap::default() },
                         ..Activity::new(ActivityKind::Lagged)
                     })
                     .id(id(self)),
@@ -176,7 +176,11 @@ async fn next_sample(packets: &mut Option<Subscription>) -> Event {
     let Some(subscription) = packets else { return pending().await };
     match subscription.receiver.recv().await {
         Ok(sample) => Event::default().event(sample.0.as_str()).data(&sample.1),
-        Err(RecvError::Lagged(n)) => event(&Activity { of: Some(Missed::Packets), ..lagged(n) }),
+        Err(RecvError::Lagged(n)) => {
+            let mut activity = lagged(n);
+            activity.gap.of = Some(Missed::Packets);
+            event(&activity)
+        }
         Err(RecvError::Closed) => pending().await,
     }
 }

@@ -81,7 +81,7 @@ pub(in crate::client) struct Start {
 
 /// Returns the stamp of a user event.
 pub(in crate::client) fn stamp(event: &Activity) -> Option<Stamp> {
-    Some(Stamp { ltime: event.ltime?, id: event.id.as_ref()?.parse().ok()? })
+    Some(Stamp { ltime: event.delivery.ltime?, id: event.delivery.id.as_ref()?.parse().ok()? })
 }
 
 impl Seen {
@@ -111,10 +111,10 @@ impl Seen {
         if self.contains(&stamp) {
             return false;
         }
-        if event.replayed != Some(true) {
+        if event.delivery.replayed != Some(true) {
             return true;
         }
-        let Some(age_ms) = event.age_ms else {
+        let Some(age_ms) = event.delivery.age_ms else {
             return true;
         };
         if self.uncertain.iter().any(|it| it.run.contains(&stamp)) {
@@ -137,7 +137,7 @@ impl Seen {
     /// Returns whether an event that is not new may never have been passed, because it is late and
     /// its hole may have been closed.
     pub(in crate::client) fn may_have_skipped(&self, event: &Activity) -> bool {
-        event.late == Some(true)
+        event.delivery.late == Some(true)
             && stamp(event)
                 .is_some_and(|stamp| stamp.ltime < self.closed_below && self.contains(&stamp))
     }
@@ -155,7 +155,7 @@ impl Seen {
             |it: &Passed| !is_later(it) && stamp.serials_since(&it.run.last).is_none();
         let latest = self.runs.iter().rfind(|it| it.run.first.id.origin == stamp.id.origin);
         self.runs.iter().any(|it| is_later(it) && it.handled > stamp.ltime)
-            || (event.late == Some(true)
+            || (event.delivery.late == Some(true)
                 && latest.is_some_and(|it| it.handled > 0 && is_of_other_process(it)))
     }
 
@@ -223,24 +223,31 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bruit_api::activity::Delivery;
 
     const SINCE_MS: u64 = 1_000_000;
 
     fn event(origin: u64, serial: u32, ltime: u64) -> Activity {
         Activity {
-            id: Some(format!("{origin:x}.{serial:x}")),
-            ltime: Some(ltime),
+            delivery: Delivery {
+                id: Some(format!("{origin:x}.{serial:x}")),
+                ltime: Some(ltime),
+                ..Delivery::default()
+            },
             ..Activity::default()
         }
     }
 
-    fn replayed(event: Activity, sent_ms: u64) -> Activity {
-        Activity {
-            replayed: Some(true),
-            at_ms: Some((sent_ms + 500).into()),
-            age_ms: Some(500),
-            ..event
-        }
+    fn replayed(mut event: Activity, sent_ms: u64) -> Activity {
+        event.at_ms = Some((sent_ms + 500).into());
+        event.delivery.replayed = Some(true);
+        event.delivery.age_ms = Some(500);
+        event
+    }
+
+    fn late(mut event: Activity) -> Activity {
+        event.delivery.late = Some(true);
+        event
     }
 
     fn begun() -> Seen {
@@ -311,9 +318,9 @@ mod tests {
         assert!(seen.is_overtaken(&event(1, 2, 20)));
         let of_another_process = event(1, 9_000, 20);
         assert!(!seen.is_overtaken(&of_another_process) && !seen.is_overtaken(&event(2, 2, 20)));
-        assert!(seen.is_overtaken(&Activity { late: Some(true), ..of_another_process }));
+        assert!(seen.is_overtaken(&late(of_another_process)));
         assert!(
-            seen.is_overtaken(&Activity { late: Some(true), ..event(1, 9_000, 50) }),
+            seen.is_overtaken(&late(event(1, 9_000, 50))),
             "the later process has lost its clock"
         );
     }
@@ -330,7 +337,7 @@ mod tests {
         seen.shrink(u64::MAX);
         assert_eq!(seen.runs.len(), MAX_HOLES + 1);
         assert!((2..=2_000).step_by(2).all(|n| !seen.is_new(&nth(n))) && seen.is_new(&nth(1_999)));
-        let late = |n| Activity { late: Some(true), ..nth(n) };
+        let late = |n| late(nth(n));
         assert!(
             (3..2_000).step_by(2).all(|n| seen.is_new(&late(n)) != seen.may_have_skipped(&late(n)))
         );

@@ -131,7 +131,7 @@ impl Reader {
         let received_ms =
             activity.at_ms.as_ref().and_then(serde_json::Number::as_f64).unwrap_or_default() as u64;
         let record = Record { id: id.into(), received_ms };
-        let missed = activity.missed.unwrap_or_default();
+        let missed = activity.gap.missed.unwrap_or_default();
         let is_new = activity.kind == Kind::Event && self.output.seen.lock().is_new(&activity);
         let is_selected = activity.name.as_ref().is_some_and(|name| {
             self.handler.filter.users.contains(name) && self.agent.admits_event(name)
@@ -141,7 +141,7 @@ impl Reader {
                 self.enqueue(Job::User(record, Box::new(activity))).await
             }
             Kind::Event if is_selected && self.output.seen.lock().may_have_skipped(&activity) => {
-                let id = activity.id.unwrap_or_default();
+                let id = activity.delivery.id.unwrap_or_default();
                 self.handler.log(format_args!(
                     "gap: event {id} is skipped, because it is too late to tell whether it has run"
                 ));
@@ -152,7 +152,7 @@ impl Reader {
                     self.on_member(record, member).await;
                 }
             }
-            Kind::Lagged if activity.restarted == Some(true) => {
+            Kind::Lagged if activity.gap.restarted == Some(true) => {
                 self.handler.log(
                     "gap: the agent has restarted; events that had not been read are lost unless \
                      a peer has them",

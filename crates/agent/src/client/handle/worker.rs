@@ -153,10 +153,13 @@ impl Worker {
     }
 
     async fn on_user_event(&mut self, record: Record, event: Activity) -> Result<(), Halt> {
-        let payload =
-            bytes::decode("payload", event.payload.as_deref(), event.payload_base64.as_deref())
-                .map_err(malformed)?;
-        let ltime = event.ltime.unwrap_or_default();
+        let payload = bytes::decode(
+            "payload",
+            event.delivery.payload.as_deref(),
+            event.delivery.payload_base64.as_deref(),
+        )
+        .map_err(malformed)?;
+        let ltime = event.delivery.ltime.unwrap_or_default();
         let trigger = Trigger::user(event.name.clone().unwrap_or_default(), ltime, payload);
         let description = format!(
             "{trigger} (from {}, ltime {ltime})",
@@ -169,7 +172,7 @@ impl Worker {
         }
         self.check_agent().await?;
         self.cursor.after = Some(record.id);
-        let sent_ms = record.received_ms.saturating_sub(event.age_ms.unwrap_or_default());
+        let sent_ms = record.received_ms.saturating_sub(event.delivery.age_ms.unwrap_or_default());
         if self.is_stale(sent_ms, &description) || self.is_late(&event, &description) {
             self.cursor.seen.lock().pass(&event);
             return Ok(());

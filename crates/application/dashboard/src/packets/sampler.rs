@@ -9,7 +9,7 @@ use bruit::capture::notes;
 use bruit::proto::Protocol;
 use bruit::stacks::Stack;
 use bruit::{Direction, Tapped, Traffic};
-use bruit_api::activity::{Activity, ActivityKind, Size};
+use bruit_api::activity::{Activity, ActivityKind, Sample, Size};
 use bruit_api::state::Exchange;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
@@ -74,7 +74,10 @@ impl Sampler {
             }
             if base_rate > 0 && self.ticks.is_multiple_of(TICKS_PER_HALF_SECOND) {
                 let kept = Some(standing_queries::snapshot(&nodes).await);
-                self.broadcast(Activity { kept, ..activity::now(ActivityKind::Averages) });
+                self.broadcast(Activity {
+                    sample: Sample { kept, ..Sample::default() },
+                    ..activity::now(ActivityKind::Averages)
+                });
             }
             self.ticks += 1;
             self.taps.retain(|name, _| {
@@ -151,9 +154,12 @@ impl Sampler {
             at: Some(name.into()),
             at_ms: Some(at_ms.into()),
             from: Some(from.into()),
-            to: Some(to.into()),
+            sample: Sample {
+                to: Some(to.into()),
+                messages: Some(messages.iter().map(|note| note.kind.into()).collect()),
+                ..Sample::default()
+            },
             bytes: Some(Size::Total(packet.bytes as u64)),
-            messages: Some(messages.iter().map(|note| note.kind.into()).collect()),
             ..Activity::new(ActivityKind::Packet)
         });
     }
@@ -176,10 +182,13 @@ impl Sampler {
         let (sampled, skipped) = std::mem::take(&mut self.counts);
         if !first {
             self.broadcast(Activity {
-                packets: Some(packets),
+                sample: Sample {
+                    packets: Some(packets),
+                    sampled: Some(sampled),
+                    passed: Some(skipped),
+                    ..Sample::default()
+                },
                 bytes: Some(Size::Total(bytes)),
-                sampled: Some(sampled),
-                passed: Some(skipped),
                 ..activity::now(ActivityKind::Traffic)
             });
         }
@@ -201,10 +210,13 @@ impl Sampler {
             self.broadcast(Activity {
                 at: Some(watched.name.clone()),
                 at_ms: trace.at_ms.map(Into::into),
-                with: Some(trace.with),
-                syn: Some(trace.syn),
-                ack: Some(trace.ack),
-                ack2: Some(trace.ack2),
+                sample: Sample {
+                    with: Some(trace.with),
+                    syn: Some(trace.syn),
+                    ack: Some(trace.ack),
+                    ack2: Some(trace.ack2),
+                    ..Sample::default()
+                },
                 bytes: Some(Size::Exchange(trace.bytes)),
                 ..Activity::new(ActivityKind::Exchange)
             });
