@@ -49,7 +49,6 @@ use bruit_api::problem::{ProblemCode, ProblemDetails};
 use bruit_api::process::NewLogFilter;
 use bruit_api::service::Instances;
 use bruit_api::tags::TagPatch;
-use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::{listing, redact};
 use credentials::{Credentials, TOKEN_OPTIONS};
 use follow::Followed;
@@ -298,7 +297,7 @@ fn report_failure(Failure { code, text, .. }: Failure) -> ExitCode {
     let text = redact(&text);
     match code {
         // Each line of a configuration error already names its source.
-        BAD_CONFIG => eprintln!("{text}"),
+        exit::BAD_CONFIG => eprintln!("{text}"),
         _ => eprintln!("bruit: {text}"),
     }
     ExitCode::from(code)
@@ -496,7 +495,7 @@ fn error_response(reply: &Reply) -> Failure {
         409 | 412 => exit::CONFLICT,
         // The agent has already retried until its own timeout.
         429 if cause == ProblemCode::TooManyEvents => exit::TIMEOUT,
-        _ if cause == ProblemCode::BadConfig => BAD_CONFIG,
+        _ if cause == ProblemCode::BadConfig => exit::BAD_CONFIG,
         _ => exit::FAILED,
     };
     // The client only uses routes and parameters that an agent of the same version has.

@@ -1,8 +1,8 @@
 //! `bruit config`: validates or shows the settings that an agent would start with.
 
 use crate::cli::Format;
+use crate::exit;
 use anyhow::Result;
-use bruit_daemon::BAD_CONFIG;
 use bruit_daemon::settings::listing::{self, to_json, to_toml};
 use bruit_daemon::settings::{self, AgentOptions, Faults, Loaded};
 use serde_json::json;
@@ -52,7 +52,7 @@ fn report_errors(faults: &Faults, format: Format) -> ExitCode {
     format.print(&json!({ "valid": false, "faults": listing::faults(faults) }), || {
         eprintln!("{faults}")
     });
-    ExitCode::from(BAD_CONFIG)
+    ExitCode::from(exit::BAD_CONFIG)
 }
 
 pub(crate) fn show(options: &AgentOptions, origin: bool, format: Format) -> Result<ExitCode> {

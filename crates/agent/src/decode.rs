@@ -5,10 +5,10 @@ mod pcap;
 mod reader;
 
 use crate::cli::{DecodeOptions, Format};
+use crate::exit;
 use crate::files::UnusableFile;
 use crate::output;
 use anyhow::{Context, Result};
-use bruit_daemon::BAD_CONFIG;
 use pcap::{Skipped, Skips};
 use reader::{Decoded, Reader};
 use serde_json::json;
@@ -104,7 +104,7 @@ pub(crate) fn run(options: &DecodeOptions, format: Format) -> Result<ExitCode> {
     Ok(if errors.is_empty() && !is_unreadable {
         ExitCode::SUCCESS
     } else {
-        ExitCode::from(BAD_CONFIG)
+        ExitCode::from(exit::BAD_CONFIG)
     })
 }
 

@@ -16,7 +16,7 @@ mod tokens;
 mod without_lab;
 
 use bruit::KeyFileError;
-use bruit_daemon::BAD_CONFIG;
+use bruit_daemon::Exit;
 use bruit_daemon::settings::AgentOptions;
 use bruit_observe::cassandra::BindError;
 use bruit_terminal::{exit, files, output, signals, text};
@@ -89,14 +89,18 @@ pub fn run() -> ExitCode {
 
 fn run_agent(options: AgentOptions) -> anyhow::Result<ExitCode> {
     reaper::start_if_init()?;
-    bruit_daemon::run(options, output::colours(&std::io::stderr()))
+    Ok(match bruit_daemon::run(options, output::colours(&std::io::stderr()))? {
+        Exit::Stopped => ExitCode::SUCCESS,
+        Exit::Failed => ExitCode::FAILURE,
+        Exit::BadConfig => exit::BAD_CONFIG.into(),
+    })
 }
 
 /// Returns the exit code for a command that failed with `error`.
 fn exit_code(error: &anyhow::Error) -> ExitCode {
     let is_tls_file = matches!(error.downcast_ref(), Some(BindError::TlsFile { .. }));
     if error.is::<files::UnusableFile>() || error.is::<KeyFileError>() || is_tls_file {
-        BAD_CONFIG.into()
+        exit::BAD_CONFIG.into()
     } else {
         ExitCode::FAILURE
     }

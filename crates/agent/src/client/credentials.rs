@@ -2,7 +2,7 @@
 
 use super::Failure;
 use crate::cli::CredentialOptions;
-use bruit_daemon::BAD_CONFIG;
+use crate::exit;
 use bruit_daemon::settings::{TOKEN_PREFIX, read_pem, read_text};
 use hyper::header::HeaderValue;
 use rustls::pki_types::CertificateDer;
@@ -159,5 +159,5 @@ fn header(text: &str) -> Result<HeaderValue, String> {
 }
 
 fn unusable(source: &str, why: &str) -> Failure {
-    Failure::permanent(BAD_CONFIG, format!("bruit: cannot use {source}: {why}"))
+    Failure::permanent(exit::BAD_CONFIG, format!("bruit: cannot use {source}: {why}"))
 }

@@ -13,7 +13,6 @@ use bruit_api::encryption::{
     ExportedKey, KeyExport, NextRotationStep, Obstacle, RotationPhase as Phase, RotationStep,
 };
 use bruit_api::problem::ProblemCode;
-use bruit_daemon::BAD_CONFIG;
 use indicatif::ProgressBar;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -202,7 +201,7 @@ fn exists(path: &Path, why: &str) -> Failure {
 }
 
 fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::new(BAD_CONFIG, format!("bruit: cannot write {}: {error}", path.display()))
+    Failure::new(exit::BAD_CONFIG, format!("bruit: cannot write {}: {error}", path.display()))
 }
 
 fn print_outcome(outcome: &Outcome, options: &RotateOptions) {

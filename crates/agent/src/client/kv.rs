@@ -18,7 +18,6 @@ use bruit::kv::MAX_VALUE;
 use bruit_api::export::Line;
 use bruit_api::kv::{Change, Entry, MergePreview, Page, ReplicaStatus};
 use bruit_api::problem::ProblemCode;
-use bruit_daemon::BAD_CONFIG;
 use import::Imported;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -281,7 +280,7 @@ fn value_from(argument: &OsStr) -> Result<Vec<u8>, Failure> {
 }
 
 fn unreadable(name: &str, error: &io::Error, help: &str) -> Failure {
-    Failure::new(BAD_CONFIG, format!("bruit: cannot read {name}: {error}{help}"))
+    Failure::new(exit::BAD_CONFIG, format!("bruit: cannot read {name}: {error}{help}"))
 }
 
 /// Prints the entries under `prefix` in key order, page by page, because the store may be too large

@@ -7,7 +7,7 @@ use super::service::require_support;
 use super::{Failure, Request, exit};
 use crate::cli::ScriptOptions;
 use bruit_api::check::{CheckReport, CheckStatus, LocalChecks, MAX_OUTPUT_BYTES};
-use bruit_daemon::{BAD_CONFIG, Schedule, mask_arguments};
+use bruit_daemon::{Schedule, mask_arguments};
 use futures_util::FutureExt;
 use humantime::format_duration;
 use std::ffi::OsString;
@@ -40,7 +40,7 @@ pub(super) async fn run(
     agent: Option<&str>,
 ) -> Result<ExitCode, Failure> {
     program::check(&options.command)
-        .map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
+        .map_err(|why| Failure::new(exit::BAD_CONFIG, format!("bruit: {why}")))?;
     let stop = stop_signal()?.shared();
     // A `bruit` command in the script then talks to the same agent.
     let environment: Vec<(OsString, OsString)> =

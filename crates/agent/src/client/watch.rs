@@ -15,7 +15,6 @@ use super::process::{Invocation, Outcome, program, stop_signal};
 use super::{Failure, members};
 use crate::cli::{WatchCommand, WatchOptions};
 use crate::exit;
-use bruit_daemon::BAD_CONFIG;
 use futures_util::FutureExt;
 use scheduler::Scheduler;
 use serde::Serialize;
@@ -80,7 +79,7 @@ pub(super) async fn run(command: &WatchCommand, agent: Option<&str>) -> Result<E
     };
     let unusable = |why| {
         Failure::new(
-            BAD_CONFIG,
+            exit::BAD_CONFIG,
             format!("bruit: cannot run {}: {why}", options.command[0].display()),
         )
     };
@@ -167,7 +166,7 @@ async fn run_commands(
             // retried.
             Outcome::Error(error) if !has_started => {
                 return Err(Failure::new(
-                    BAD_CONFIG,
+                    exit::BAD_CONFIG,
                     format!("bruit: cannot run {program}: {error}"),
                 ));
             }

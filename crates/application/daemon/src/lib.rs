@@ -42,7 +42,6 @@ use sd_notify::NotifyState;
 use settings::{AgentOptions, Fault, Faults, Loaded, PORT};
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -52,8 +51,6 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 const LOG: &str = "bruit::agent";
-/// The exit code for invalid settings (`EX_CONFIG` in sysexits.h).
-pub const BAD_CONFIG: u8 = 78;
 /// The data directory errors that a restart cannot fix.
 const UNUSABLE_PATH: [ErrorKind; 6] = [
     ErrorKind::PermissionDenied,
@@ -68,17 +65,28 @@ const DISK_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of ports, starting at [`PORT`], that an agent tries if no port is configured.
 const PORT_ATTEMPTS: u16 = 32;
 
+/// Why an agent has ended.
+#[derive(Clone, Copy, Debug)]
+pub enum Exit {
+    /// It was asked to stop.
+    Stopped,
+    /// It has failed, and a restart may help.
+    Failed,
+    /// Its settings or files are unusable, which a restart cannot fix.
+    BadConfig,
+}
+
 /// Runs an agent until it exits. `colours` enables ANSI colours in the log.
 ///
 /// # Errors
 /// Fails if a thread or the runtime cannot be created. All other failures are logged and reported
-/// through the exit code.
-pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
+/// as an [`Exit`].
+pub fn run(options: AgentOptions, colours: bool) -> Result<Exit> {
     let loaded = match settings::load(&options, None) {
         Ok(loaded) => loaded,
         Err(faults) => {
             eprintln!("{faults}");
-            return Ok(ExitCode::from(BAD_CONFIG));
+            return Ok(Exit::BadConfig);
         }
     };
     let log = log::Log::start(&loaded.settings, colours).context("cannot start the logger")?;
@@ -86,7 +94,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
     reload::log_faults(&loaded.warnings);
     let launch = match restore(&loaded) {
         Ok(launch) => launch,
-        Err(message) => return Ok(log_guard.fatal(&anyhow!(message), BAD_CONFIG.into())),
+        Err(message) => return Ok(log_guard.fatal(&anyhow!(message), Exit::BadConfig)),
     };
     // A single thread is enough for a few gossip packets per second, and each extra thread costs a
     // stack and a heap arena.
@@ -102,7 +110,7 @@ pub fn run(options: AgentOptions, colours: bool) -> Result<ExitCode> {
             Some(StartError::Data { source, .. }) => UNUSABLE_PATH.contains(&source.kind()),
             _ => error.is::<Permanent>(),
         };
-        log_guard.fatal(&error, if is_permanent { BAD_CONFIG.into() } else { ExitCode::FAILURE })
+        log_guard.fatal(&error, if is_permanent { Exit::BadConfig } else { Exit::Failed })
     }))
 }
 
@@ -151,7 +159,7 @@ fn run_on(
     loaded: Loaded,
     log: log::Log,
     launch: Launch,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     // Install the handlers first, so that a signal that arrives during startup is handled
     // afterwards.
     let mut signals =
@@ -165,7 +173,7 @@ fn run_on(
         }
     });
     if !has_address {
-        return Ok(ExitCode::SUCCESS);
+        return Ok(Exit::Stopped);
     }
     let node = startup::load(runtime, node);
     runtime.block_on(async {
@@ -227,7 +235,7 @@ async fn serve(
     options: AgentOptions,
     loaded: Loaded,
     log: log::Log,
-) -> Result<ExitCode> {
+) -> Result<Exit> {
     let subscribe = |node: &Node| {
         for feature in FEATURES {
             feature.subscribe(&listening.launch, node);
@@ -266,7 +274,7 @@ async fn serve(
     tokio::spawn(supervisor::report_status(Arc::clone(&agent)));
     let left = run_until_exit(&agent).await;
     agent.phase.send_replace(Phase::Gone);
-    left.map(|()| ExitCode::SUCCESS)
+    left.map(|()| Exit::Stopped)
 }
 
 /// Waits until the agent must exit, then shuts the node down. Fails if the exit was not requested

@@ -2,10 +2,10 @@
 //! stderr does.
 
 use super::outbox::Outbox;
+use crate::Exit;
 use crate::settings::{LogFilter, Settings};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, ErrorKind, Write};
-use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tracing::warn;
@@ -100,10 +100,10 @@ fn targets(filter: &LogFilter) -> Targets {
 pub(super) struct FlushGuard(Outbox);
 
 impl FlushGuard {
-    /// Prints a fatal error in the format that all `bruit` commands use, and returns `code`.
-    pub(super) fn fatal(&self, why: &anyhow::Error, code: ExitCode) -> ExitCode {
+    /// Prints a fatal error in the format that all `bruit` commands use, and returns `exit`.
+    pub(super) fn fatal(&self, why: &anyhow::Error, exit: Exit) -> Exit {
         self.0.put(format!("bruit: {why:#}\n").as_bytes());
-        code
+        exit
     }
 }
 

@@ -10,3 +10,5 @@ pub const PARTIAL: u8 = 5;
 pub const NOT_FOUND: u8 = 6;
 pub const CONFLICT: u8 = 7;
 pub const TIMEOUT: u8 = 8;
+/// `EX_CONFIG` in sysexits.h.
+pub const BAD_CONFIG: u8 = 78;

@@ -3,7 +3,6 @@
 
 use crate::client::Failure;
 use crate::exit;
-use bruit_daemon::BAD_CONFIG;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Display;
@@ -215,5 +214,8 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 fn unusable(path: &Path, why: impl Display) -> Failure {
-    Failure::new(BAD_CONFIG, format!("bruit: cannot use the cursor {}: {why}", path.display()))
+    Failure::new(
+        exit::BAD_CONFIG,
+        format!("bruit: cannot use the cursor {}: {why}", path.display()),
+    )
 }

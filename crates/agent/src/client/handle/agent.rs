@@ -10,7 +10,6 @@ use bruit_api::membership::MembershipMode;
 use bruit_api::process::Info;
 use bruit_api::query::Claim;
 use bruit_api::tags::Tags;
-use bruit_daemon::BAD_CONFIG;
 use std::net::SocketAddr;
 use tokio::sync::watch;
 
@@ -91,7 +90,7 @@ impl Requirements {
                 "bruit: refusing to run handlers: {exposure}, or accept the risk with \
                  --allow-unauthenticated"
             );
-            return Err(Failure::new(BAD_CONFIG, sanitize(&text)));
+            return Err(Failure::new(exit::BAD_CONFIG, sanitize(&text)));
         }
         if self.full_membership && info.membership == MembershipMode::Partial {
             let text = "member events and queries need full membership, but the agent uses \

@@ -4,7 +4,7 @@ use crate::cli::{EventFilter, HandleOptions, MAX_QUEUE};
 use crate::client::Failure;
 use crate::client::print::sanitize;
 use crate::client::process::program;
-use bruit_daemon::BAD_CONFIG;
+use crate::exit;
 use bruit_daemon::settings::document::{self, Item};
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -65,7 +65,7 @@ pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure>
     let Some(path) = &options.file else {
         let filter = options.filter.clone().expect("required without --file");
         program::check(&options.command)
-            .map_err(|why| Failure::new(BAD_CONFIG, format!("bruit: {why}")))?;
+            .map_err(|why| Failure::new(exit::BAD_CONFIG, format!("bruit: {why}")))?;
         return Ok(vec![Handler::new(
             &filter.text.clone(),
             filter,
@@ -74,7 +74,7 @@ pub(super) fn handlers(options: &HandleOptions) -> Result<Vec<Handler>, Failure>
         )]);
     };
     let unusable = |path: &Path, why: String| {
-        Failure::new(BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()))
+        Failure::new(exit::BAD_CONFIG, format!("bruit: cannot use {}: {why}", path.display()))
     };
     let handlers =
         document::read(path, |file| from_file(file, options)).map_err(|why| unusable(path, why))?;

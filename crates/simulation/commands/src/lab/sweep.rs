@@ -6,12 +6,12 @@ mod shards;
 pub(crate) mod table;
 
 use crate::cli::{Format, ReplayOptions, SweepOptions};
+use crate::exit;
 use crate::lab::experiment::{Steps, print_outcome};
 use crate::lab::memory;
 use crate::lab::topology::{EdgeLists, Prepared, with_topology};
 use crate::output::{self, progress, threads};
 use anyhow::{Context, Result, ensure};
-use bruit_daemon::BAD_CONFIG;
 use bruit_lab::experiment::{Horizon, Runnable, Setup};
 use bruit_lab::sweep::{Cell, Row, Sweep};
 use file::SweepFile;
@@ -115,7 +115,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 /// Prints an error about a file, and returns exit code 78.
 pub(super) fn bad_file(error: &anyhow::Error) -> ExitCode {
     eprintln!("bruit: {error:#}");
-    ExitCode::from(BAD_CONFIG)
+    ExitCode::from(exit::BAD_CONFIG)
 }
 
 /// Executes the runs, and writes each row as it completes.

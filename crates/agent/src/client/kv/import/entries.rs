@@ -10,7 +10,6 @@ use bruit::stacks::{Stack, kv};
 use bruit::text;
 use bruit_api::duration;
 use bruit_api::kv::Change;
-use bruit_daemon::BAD_CONFIG;
 use std::io::{BufReader, Read};
 use std::time::SystemTime;
 
@@ -36,7 +35,7 @@ impl<R: Read> Entries<R> {
 
     /// Returns the next entry that is to be written.
     pub(super) fn next(&mut self) -> Result<Option<Entry>, Failure> {
-        let malformed = |why: String| Failure::new(BAD_CONFIG, why);
+        let malformed = |why: String| Failure::new(exit::BAD_CONFIG, why);
         while let Some((container, text)) = self.scanner.next().map_err(malformed)? {
             let line = self.converter.line(container, text).map_err(malformed)?;
             let change = line.change();

@@ -2,7 +2,6 @@
 
 use crate::client::Failure;
 use crate::exit;
-use bruit_daemon::BAD_CONFIG;
 
 /// A failure in dealing with an agent.
 #[derive(Debug)]
@@ -52,9 +51,10 @@ impl From<Failure> for Fault {
             // The token's file has another one by now.
             (Some(401 | 403), exit::DENIED) => Cause::Unavailable,
             (Some(413 | 422 | 507), _)
-            | (_, exit::USAGE | exit::DENIED | exit::NOT_FOUND | exit::CONFLICT | BAD_CONFIG) => {
-                Cause::Refused
-            }
+            | (
+                _,
+                exit::USAGE | exit::DENIED | exit::NOT_FOUND | exit::CONFLICT | exit::BAD_CONFIG,
+            ) => Cause::Refused,
             (None, exit::TIMEOUT) => Cause::Silent,
             _ => Cause::Broken,
         };
