@@ -3,6 +3,7 @@
 
 pub(crate) mod starting;
 
+use crate::features::kv_core::{check_manual_bootstrap, rewrite_log, separate_log};
 use crate::features::{Features, Plan, from_stack_event};
 use crate::node::Node;
 use crate::node::broadcast::Acceptances;
@@ -18,17 +19,15 @@ use crate::node::metrics::{StartTime, Transitions};
 use crate::node::progress::log_stalls;
 use crate::node::seeds::keep_joining;
 use crate::node::settings::Builder;
-use crate::runtime::disk::SeparateLog;
 use crate::runtime::driver::{Bound, Local};
 use crate::runtime::task::Hooks;
 use crate::runtime::watch;
 use crate::types::error::StartError;
-use bruit_disk_log::Options;
 use bruit_proto::PeerId;
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::parts::Parts;
 use bruit_stacks::swim::Status;
-use bruit_stacks::{CoreConfig, Membership, Stack, kv, lifecycle};
+use bruit_stacks::{CoreConfig, Membership, Stack, lifecycle};
 use starting::{Built, Contents, Starting};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -133,17 +132,7 @@ impl Builder {
         config.events.check()?;
         let is_manual = bootstrap == lifecycle::Bootstrap::Manual;
         if is_manual {
-            let requirements = [
-                (membership == Membership::Full, "full membership"),
-                (driver.has_data_dir(), "a data directory; call `Builder::data_dir`"),
-                (
-                    settings.get::<Arc<kv::Config>>().is_some(),
-                    "the key-value store; call `Builder::kv`",
-                ),
-            ];
-            if let Some((_, lacking)) = requirements.into_iter().find(|(is_met, _)| !is_met) {
-                return Err(StartError::ManualBootstrap(lacking));
-            }
+            check_manual_bootstrap(&settings, membership, driver.has_data_dir())?;
         }
         if bootstrap_expect > 1 && membership == Membership::Partial {
             return Err(StartError::Partial("`bootstrap_expect`"));
@@ -162,12 +151,8 @@ impl Builder {
             seeds: &seeds,
             has_disk,
         })?;
-        let kv_log = SeparateLog {
-            prefix: Stack::KV_KEY_PREFIX,
-            options: Options { damage_marker: Some(Stack::KV_DAMAGE_MARKER.into()), reserve: true },
-            generation_row: Some(&Stack::KV_GENERATION_ROW),
-        };
-        let mut bound = driver.separate_log_with(kv_log).seeds(seeds.clone()).open().await?;
+        let mut bound =
+            driver.separate_log_with(separate_log()).seeds(seeds.clone()).open().await?;
         features.open(&mut bound).await?;
         let read = bound.loader();
         let me = bound.record().id();
@@ -245,11 +230,6 @@ impl Builder {
         };
         Ok(Starting { bound, load: Box::new(load), finish: Box::new(finish) })
     }
-}
-
-/// Persists the database again from memory, after damaged records were dropped from its log.
-fn rewrite_log(stack: &mut Stack, cx: &mut bruit_proto::Context<'_, Stack>) {
-    stack.in_kv(cx, |kv, cx| kv.rewrite_log(cx));
 }
 
 fn has_left(stack: &Stack, peer: Option<PeerId>) -> bool {

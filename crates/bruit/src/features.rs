@@ -11,6 +11,7 @@ pub(crate) mod custom;
 pub mod inbox;
 #[cfg(feature = "kv")]
 pub mod kv;
+pub(crate) mod kv_core;
 mod metrics;
 pub mod query;
 #[cfg(feature = "ring")]
