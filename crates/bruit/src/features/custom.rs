@@ -53,8 +53,7 @@ impl Builder {
     ///
     /// Nodes announce `name` in their endpoint state, and the protocol's peers are the members that
     /// announce the same name. Without endpoint state its peers are all members, including those
-    /// that do not run it. A node has at most one custom protocol;
-    /// [`proto::compose!`](bruit_proto::compose) combines several into one.
+    /// that do not run it. A node has at most one custom protocol.
     ///
     /// Use message tags from 128 upwards.
     pub fn custom_protocol<P: driver::Stack<Event: Clone>>(

@@ -63,14 +63,6 @@ pub struct Local {
 
 /// Runs any protocol or composition of protocols over UDP and TCP. To run the default stack, use
 /// [`Node`](crate::Node).
-///
-/// ```no_run
-/// # async fn f<P: bruit::Stack>(mine: fn(&bruit::Local) -> P) -> Result<(), bruit::StartError>
-/// # where P::Event: Clone {
-/// let driver = bruit::Driver::bind("0.0.0.0:7946").key_file("cluster.key");
-/// let handle = driver.run(|local| mine(local)).await?;
-/// # Ok(()) }
-/// ```
 #[derive(Clone, Debug)]
 #[must_use = "the node does not run until `run` is called"]
 pub struct Driver {

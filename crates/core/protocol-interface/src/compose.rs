@@ -43,6 +43,7 @@ pub trait Part {
 ///
 /// For a generic composition, pass the generic parameters first and the full type of `PartEvent`
 /// last: `part!([F: Fast], InFast<F>, Backed<F>, F, Fast, 0, PartEvent<F::Event>)`.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! part {
     (

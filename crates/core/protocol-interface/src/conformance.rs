@@ -180,6 +180,7 @@ impl<P: Protocol> ConformanceTest<'_, P> {
     }
 }
 
+#[doc(hidden)]
 impl<P: Composition> ConformanceTest<'_, P> {
     /// Asserts that every callback drains the event queue, and that `on_start`, `on_peer` and
     /// `on_pause` reach every part.

@@ -240,6 +240,7 @@ impl<'a, P: Protocol> Context<'a, P> {
 
     /// Calls `f` with a context for part `X`, which has the given RNG and peers and forwards its
     /// effects to this context.
+    #[doc(hidden)]
     pub fn with_part<X: Part<Outer = P>, R>(
         &mut self,
         wiring: &mut Wiring<X::PartEvent>,

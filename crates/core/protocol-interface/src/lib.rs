@@ -24,9 +24,6 @@
 //! * A **turn** is one callback or command.
 //! * **Effects** are the methods of [`Context`]: sending messages, setting timers, persisting data
 //!   and emitting events.
-//! * A **composition** combines several protocols, its *parts*, and is itself a protocol.
-//!   [`compose!`] generates one from a table. [`custom::AnyProtocol`] is a part that wraps a
-//!   protocol of any type.
 //! * [`harness::Harness`] runs N instances of a protocol in virtual time, and [`conformance`] holds
 //!   the conformance tests.
 //!
@@ -46,6 +43,7 @@ pub mod boundary;
 mod compose;
 pub mod conformance;
 mod context;
+#[doc(hidden)]
 pub mod custom;
 pub mod harness;
 mod mix;
@@ -66,10 +64,13 @@ mod time;
 mod timers;
 mod wire;
 
+#[doc(hidden)]
 pub use compose::{Composition, Part, Wiring};
 pub use context::{Batch, Context, PersistError, Receipt, Sink};
 pub use mix::mix;
+#[doc(hidden)]
 pub use mutant::mutant;
+#[doc(hidden)]
 #[cfg(feature = "mutants")]
 pub use mutant::plant;
 pub use notation::Notation;
@@ -78,7 +79,9 @@ pub use protocol::Protocol;
 pub use record::{BadRecord, Record, Tags};
 pub use restored::Restored;
 pub use rng::Rng;
-pub use room::{FillSink, Offer, Room};
+#[doc(hidden)]
+pub use room::FillSink;
+pub use room::{Offer, Room};
 pub use sorted_rows::SortedRows;
 pub use std::time::Duration;
 pub use stream::{Class, CloseReason, Moved, Origin, Outlet, Path, StreamEvent, StreamId};

@@ -68,6 +68,7 @@ impl<X: Part> Offer<<X::Inner as Protocol>::Message> for Mapped<'_, X> {
 /// other effects.
 ///
 /// Sending from `fill` would create another packet, which would call `fill` again.
+#[doc(hidden)]
 pub struct FillSink<'a, P: Protocol>(pub &'a mut dyn Sink<P>);
 
 const FILL_MISUSE: &str = "`fill` may only offer messages, set timers and emit events";

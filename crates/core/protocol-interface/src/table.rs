@@ -51,6 +51,7 @@
 /// Routing events between parts is left to the composition. It must define
 /// `fn drain(&mut self, cx)`, which is called at the end of every callback, takes the parts' events
 /// from the wiring, and handles them in one exhaustive `match`.
+#[doc(hidden)]
 #[macro_export]
 macro_rules! compose {
     (

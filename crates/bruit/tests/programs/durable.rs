@@ -1,8 +1,7 @@
-//! A node with a data directory, which keeps its state when the process is killed and restarted.
+//! The process that `acknowledged_entries_survive_repeated_kills` kills.
 //!
-//! `cargo run -p bruit --example durable -- web-1 127.0.0.1:7946 DIR` takes a name, a bind address
-//! and a data directory. Each input line is appended to the history and printed once it is on disk.
-//! At startup the restored entries are printed.
+//! It takes a name, a bind address and a data directory, and prints the restored entries of the
+//! history. It then appends each input line, and prints it once it is on disk.
 
 use bruit::{Event, Node, Operation};
 use std::error::Error;
