@@ -1,18 +1,18 @@
 //! Three nodes with the full stack on an in-memory network whose traffic can be rewritten with
 //! valid checksums.
 
+use bruit_cluster::Process;
 use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{
-    CloseReason, Context, NoPeers, PeerId, Reader, Record, Restored, StreamId, Tags, Time, Wall,
+    CloseReason, Context, NoPeers, PeerId, Reader, Restored, StreamId, Time, Wall,
 };
 use bruit_stacks::stack::Mailbox;
 use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
-use bruit_stacks::{CoreConfig, Stack, Membership, Spread, history, lifecycle};
+use bruit_stacks::{Membership, Spread, Stack};
 use bruit_wire::{Envelope, Hello, MAX_FRAME};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -117,20 +117,15 @@ impl Cluster {
     fn start(&mut self, index: usize) -> Node<Stack> {
         self.sessions += 1;
         let seed = self.sessions;
-        let record = Arc::new(
-            Record::new(NAMES[index], seed, vec![address(index)], Tags::default())
-                .expect("a valid record"),
-        );
-        let restored = Restored::new(self.disks[index].clone());
-        let core = CoreConfig { spread: self.spread.clone(), ..CoreConfig::default() };
-        let mut lifecycle = lifecycle::Config::default();
-        lifecycle.has_seeds = index != 0;
-        let stack = Stack::new(seed, core, history::Config::default(), record, &restored)
-            .with_membership(self.membership, Arc::default())
-            .into_agent(lifecycle, &restored, |parts| {
-                parts.mailbox = Some(Box::new(AcceptAll));
-                parts.queries = Some(Box::new(AcceptAll));
-            });
+        let mut process = Process::new(index as u32, NAMES[index].into(), address(index), seed);
+        process.restored = Restored::new(self.disks[index].clone());
+        process.config.spread = self.spread.clone();
+        process.membership = self.membership;
+        process.lifecycle.has_seeds = index != 0;
+        let stack = process.agent(|parts| {
+            parts.mailbox = Some(Box::new(AcceptAll));
+            parts.queries = Some(Box::new(AcceptAll));
+        });
         let mut node = Node::new(Settings::new(id(index), seed), stack, Box::new(NoPeers));
         node.start(self.now());
         node

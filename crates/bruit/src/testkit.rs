@@ -209,23 +209,24 @@ impl Cluster<Stack> {
     /// Panics if the cluster is already running.
     #[must_use]
     pub fn with_custom_protocol<P>(
-        mut self,
+        self,
         name: &'static str,
         mut make: impl FnMut(&Local) -> P + 'static,
     ) -> Cluster<Stack>
     where
         P: driver::Stack,
     {
-        let mut stack = self.make.take().expect("set the protocol before the cluster runs");
         let events = Arc::clone(&self.custom_events);
-        self.make = Some(Box::new(move |local| {
+        let cluster = self.with_features(|_| {});
+        let assembly = cluster.assembly.as_ref().expect("the features are enabled");
+        assembly.borrow_mut().custom = Some(Box::new(move |local| {
             let events = Arc::clone(&events);
             let node = local.record.name().to_owned();
             let publish =
                 move |event: P::Event| lock(&events).push((node.clone(), Box::new(event)));
-            stack(local).with_custom(custom::AnyProtocol::new(name, make(local), publish))
+            custom::AnyProtocol::new(name, make(local), publish)
         }));
-        self
+        cluster
     }
 
     /// Returns the custom protocol of node `i`.

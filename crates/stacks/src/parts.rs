@@ -1,9 +1,7 @@
 //! The one place that assembles a node's stack, for the library, the simulator and the tests.
 //!
 //! The library starts from [`Parts::default`], and each enabled feature adds its part. A simulation
-//! calls `Stack::into_agent`, so that it runs what an agent runs unless it says otherwise.
-
-mod agent;
+//! starts from the parts of an agent, which `bruit-cluster` lists.
 
 use crate::stack::{Listener, Mailbox, Watcher};
 use crate::{Stack, aggregate, kv, lifecycle, query};
@@ -158,7 +156,7 @@ impl Stack {
             None => stack.without_ring(restored),
         };
         if let Some(services) = parts.services {
-            stack = stack.with_services_part(services, parts.node_checks);
+            stack = stack.with_services(services, parts.node_checks);
         }
         if let Some(aggregate) = parts.aggregate {
             stack = stack.with_aggregate(aggregate.protocol, aggregate.listener);

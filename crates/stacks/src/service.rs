@@ -135,28 +135,10 @@ impl Stack {
     /// Adds service discovery. Call this before the node starts and after
     /// [`with_state`](Stack::with_state).
     ///
-    /// `services` must pass [`check_capacity`]. They are published in the first turn, so peers
-    /// never see the state of a restarted node without them.
+    /// The instances must pass [`check_capacity`]. They and the node's `checks` are published in the
+    /// first turn, so peers never see the state of a restarted node without them.
     #[must_use]
-    pub fn with_services(
-        self,
-        services: Vec<Service>,
-        stale_for: Duration,
-        listener: CatalogListener,
-    ) -> Stack {
-        self.with_services_part(
-            ServicesPart { instances: services, stale_for, listener },
-            Vec::new(),
-        )
-    }
-
-    /// Like [`with_services`](Stack::with_services), but also publishes the checks of the node in
-    /// the first turn.
-    pub(crate) fn with_services_part(
-        mut self,
-        part: ServicesPart,
-        checks: Vec<NodeCheck>,
-    ) -> Stack {
+    pub(crate) fn with_services(mut self, part: ServicesPart, checks: Vec<NodeCheck>) -> Stack {
         self.features.services = Some(Box::new(ServiceFeature {
             publication: Publication::default(),
             tracker: Tracker::new(part.stale_for),

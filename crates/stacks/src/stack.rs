@@ -56,7 +56,7 @@ use std::ops::Deref;
 /// The protocols of a node, and the features that act on several of them.
 ///
 /// A driver reads the protocols through [`Deref`], and changes them with the stack's commands, each
-/// of which ends a turn. [`into_agent`](Stack::into_agent) lists the optional parts of an agent.
+/// of which ends a turn. [`Parts`](crate::parts::Parts) lists the optional parts.
 pub struct Stack {
     pub(crate) protocols: Protocols,
     pub(crate) features: Features,

@@ -246,7 +246,7 @@ pages! {
     access "docs/access.md" 25 ("needs curl and openssl")
     sites "docs/sites.md" 32 ("needs openssl")
     simulator "docs/reference/simulator.md" 8
-    invariants "crates/simulation/lab/INVARIANTS.md" 16
+    invariants "crates/simulation/checker/INVARIANTS.md" 16
     wire "docs/internals/wire.md" 18
     reproductions "docs/internals/reproductions.md" 9
 }

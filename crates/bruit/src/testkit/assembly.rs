@@ -5,6 +5,7 @@ use crate::features::{Features, Plan};
 use crate::node::extension::{Extensions, FeatureSettings};
 use crate::runtime::driver::Local;
 use bruit_proto::PeerId;
+use bruit_proto::custom::AnyProtocol;
 use bruit_stacks::Stack;
 use bruit_stacks::parts::Parts;
 use std::cell::RefCell;
@@ -19,9 +20,13 @@ pub(super) struct Assembly {
     /// The services with which each node starts.
     #[cfg(feature = "service")]
     pub(super) services: BTreeMap<PeerId, Vec<crate::features::service::Service>>,
+    /// Builds the custom protocol of a node.
+    pub(super) custom: Option<MakeCustom>,
     /// The latest process of each node.
     pub(super) processes: BTreeMap<PeerId, Rc<Process>>,
 }
+
+type MakeCustom = Box<dyn FnMut(&Local) -> AnyProtocol>;
 
 /// The state that a simulated process has outside its protocol stack.
 #[derive(Default)]
@@ -49,6 +54,7 @@ impl Assembly {
         features.restore(local.record.id(), &mut local.restored);
         let mut parts = Parts::default();
         parts.lifecycle.has_seeds = !self.seeds.is_empty();
+        parts.custom = self.custom.as_mut().map(|make| make(local));
         let mut process = Process::default();
         let stack = features.install(stack, parts, local, &mut process.extensions);
         self.processes.insert(local.record.id(), Rc::new(process));

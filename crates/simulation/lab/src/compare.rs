@@ -5,10 +5,11 @@
 //! and packet loss. A second cluster with the same seed but without endpoint state is used to
 //! attribute the traffic to each detector.
 
-use crate::cluster::{cluster, id, join, with_state};
+use crate::nodes::{hosts, node};
+use bruit_cluster::{Cluster, id};
 use bruit_proto::{Change, Peers, Rng};
-use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Event, Stack};
+use bruit_sim::Links;
+use bruit_stacks::Event;
 use bruit_state::{Config, Detector};
 use serde::Serialize;
 use std::sync::Arc;
@@ -103,7 +104,7 @@ impl Detections {
 
 /// A running comparison. The hosts with the highest numbers are the ones that crash.
 struct Comparison {
-    world: World<Stack>,
+    cluster: Cluster,
     options: Options,
     threshold: f64,
     crashed: bool,
@@ -118,9 +119,9 @@ impl Comparison {
 
     /// Runs for `span`, or until both detectors have reported every crash at every survivor.
     fn run_for(&mut self, span: Duration) {
-        let end = self.world.now() + span;
-        while self.world.now() < end && !(self.crashed && self.all_detected()) {
-            self.world.run(SAMPLE_INTERVAL);
+        let end = self.cluster.now() + span;
+        while self.cluster.now() < end && !(self.crashed && self.all_detected()) {
+            self.cluster.run(SAMPLE_INTERVAL);
             self.sample();
         }
     }
@@ -138,7 +139,7 @@ impl Comparison {
         let crashed = self.crashed;
         let survivors = self.survivors();
         let alive = |target: u32| !crashed || target < survivors;
-        for emitted in self.world.take_events() {
+        for emitted in self.cluster.take_events() {
             let Event::Member { peer, change } = emitted.event else { continue };
             let target = (0..n).find(|i| id(*i) == peer).expect("the peer is a simulated node");
             match change {
@@ -151,10 +152,10 @@ impl Comparison {
                 Change::Left | Change::Changed | Change::Suspected => {}
             }
         }
-        let at = self.world.now();
+        let at = self.cluster.now();
         for observer in (0..n).filter(|observer| alive(*observer)) {
             let threshold = self.threshold;
-            let suspected: Vec<bool> = self.world.entry(observer, |node, now| {
+            let suspected: Vec<bool> = self.cluster.entry(observer, |node, now| {
                 let phi = |target| {
                     node.protocol().state().and_then(|state| state.phi(id(target), now.mono))
                 };
@@ -168,27 +169,27 @@ impl Comparison {
 }
 
 /// Starts and joins all nodes, waits for membership to converge, and runs the warm-up.
-fn form(world: &mut World<Stack>, seed: u64) -> Option<()> {
-    let n = world.len();
+fn form(cluster: &mut Cluster, seed: u64) -> Option<()> {
+    let n = cluster.len();
     let mut rng = Rng::seeded(seed);
     for i in 0..n {
-        world.start(i);
-        world.run(rng.between(Duration::ZERO, Duration::from_secs(2) / n));
+        cluster.spawn(i, false);
+        cluster.run(rng.between(Duration::ZERO, Duration::from_secs(2) / n));
     }
     for i in 1..n {
-        join(world, i, &[0]);
+        cluster.join(i, &[0]);
     }
-    world.run_until(TIMEOUT, |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1))?;
-    world.run(WARM_UP);
-    world.take_events();
+    cluster.run_until(TIMEOUT, |w| (0..n).all(|i| w.protocol(i).swim().len() == n - 1))?;
+    cluster.run(WARM_UP);
+    cluster.take_events();
     Some(())
 }
 
 /// Returns the bytes sent per node per second in the idle phase. `before` is the byte count at its
 /// start.
-fn rate(world: &World<Stack>, before: u64) -> f64 {
-    (world.total_traffic().bytes() - before) as f64
-        / f64::from(world.len())
+fn rate(cluster: &Cluster, before: u64) -> f64 {
+    (cluster.total_traffic().bytes() - before) as f64
+        / f64::from(cluster.len())
         / IDLE_TIME.as_secs_f64()
 }
 
@@ -200,24 +201,26 @@ pub fn run(options: Options) -> Option<Compared> {
     let Options { nodes, crash, loss_ppm, seed } = options;
     assert!(crash + 2 <= nodes, "at least two nodes must survive");
     let links = Links { loss_ppm, ..Links::default() };
-    let mut baseline = cluster(nodes, seed, links.clone(), CoreConfig::default(), None);
+    let mut baseline = hosts(nodes, seed).links(links.clone()).build();
     form(&mut baseline, seed)?;
     let before = baseline.total_traffic().bytes();
     baseline.run(IDLE_TIME);
     let baseline = rate(&baseline, before);
     let config = Config { detector: Detector::Both, trace: false, ..Config::phi() };
     let threshold = config.threshold;
-    let mut world = with_state(nodes, seed, links, CoreConfig::default(), Arc::new(config));
-    form(&mut world, seed)?;
-    let before = world.total_traffic().bytes();
+    let config = Arc::new(config);
+    let with_phi = move |process| node(&process, Some(Arc::clone(&config)));
+    let mut cluster = hosts(nodes, seed).links(links).nodes(with_phi).build();
+    form(&mut cluster, seed)?;
+    let before = cluster.total_traffic().bytes();
     let swim = Detections::new(nodes);
     let phi = Detections::new(nodes);
-    let mut comparison = Comparison { world, options, threshold, crashed: false, swim, phi };
+    let mut comparison = Comparison { cluster, options, threshold, crashed: false, swim, phi };
     comparison.run_for(IDLE_TIME);
-    let both = rate(&comparison.world, before);
-    let crash = comparison.world.now();
+    let both = rate(&comparison.cluster, before);
+    let crash = comparison.cluster.now();
     for i in comparison.survivors()..nodes {
-        comparison.world.kill(i);
+        comparison.cluster.kill(i);
     }
     comparison.crashed = true;
     comparison.run_for(TIMEOUT);

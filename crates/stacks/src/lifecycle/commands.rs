@@ -13,7 +13,7 @@ use std::sync::Arc;
 impl Stack {
     /// Configures the lifecycle. Call this before the node starts.
     #[must_use]
-    pub fn with_lifecycle(mut self, mut config: Config, listener: Listener) -> Stack {
+    pub(crate) fn with_lifecycle(mut self, mut config: Config, listener: Listener) -> Stack {
         if config.bootstrap == Bootstrap::Manual {
             // One newcomer is a witness, and a node whose seeds are silent does not resume alone.
             config.bootstrap_expect = 2;

@@ -89,7 +89,7 @@ impl Stack {
     /// [`with_state`](Stack::with_state). `restored` is all of the node's stored rows.
     /// [`Control::new`] describes `configured`.
     #[must_use]
-    pub fn with_ring(
+    pub(crate) fn with_ring(
         mut self,
         config: Arc<Config>,
         configured: Option<RingStatus>,
@@ -106,7 +106,7 @@ impl Stack {
     /// Deletes any ring command that an earlier process stored. Call this before starting a node
     /// that is not a ring member.
     #[must_use]
-    pub fn without_ring(mut self, restored: &Restored) -> Stack {
+    pub(crate) fn without_ring(mut self, restored: &Restored) -> Stack {
         let restored = restored.part::<part::RingControl<Stack>>();
         self.protocols.ring_control.protocol =
             (!restored.is_empty()).then(|| Control::new(None, &restored));

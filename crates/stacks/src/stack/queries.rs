@@ -76,7 +76,7 @@ impl QueryFeature {
 impl Stack {
     /// Enables queries, which reserve port 2 of direct messages. Call this before the node starts.
     #[must_use]
-    pub fn with_queries(mut self, listener: Box<dyn Listener>) -> Stack {
+    pub(crate) fn with_queries(mut self, listener: Box<dyn Listener>) -> Stack {
         self.protocols.queries.protocol = Some(Queries::new(&self.swim.me().record));
         self.features.queries = Some(QueryFeature { listener, transfers: BTreeMap::new() });
         self.protocols.unicast.protocol.get_or_insert_with(Unicast::default);

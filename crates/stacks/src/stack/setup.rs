@@ -156,7 +156,7 @@ impl Stack {
     /// # Panics
     /// Panics if `config` fails [`state::Config::check`].
     #[must_use]
-    pub fn with_state(mut self, config: Arc<state::Config>, restored: &Restored) -> Stack {
+    pub(crate) fn with_state(mut self, config: Arc<state::Config>, restored: &Restored) -> Stack {
         let me = &self.swim.me().record;
         let state = State::new(me.id(), config)
             .with_session(me.session())
@@ -167,10 +167,10 @@ impl Stack {
         self
     }
 
-    /// Announces the wire revision even without an optional protocol, because peers of 0.7.0 send
-    /// their newer messages only then. Also finds the members that have no endpoint state.
+    /// Announces the wire revision even without an optional protocol, as peers of 0.8.0 expect. Also
+    /// finds the members that have no endpoint state.
     #[must_use]
-    pub fn announcing_revision(mut self) -> Stack {
+    pub(crate) fn announcing_revision(mut self) -> Stack {
         self.protocols.announces_revision = true;
         self.protocols.track_arrivals();
         self
@@ -188,7 +188,7 @@ impl Stack {
     /// The replica's peers are the members that announce the store in endpoint state, or all
     /// members if the stack has no endpoint state.
     #[must_use]
-    pub fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Stack {
+    pub(crate) fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Stack {
         if !self.swim.has_stored_members() {
             kv.set_no_stored_members();
         }
@@ -204,7 +204,7 @@ impl Stack {
     /// The protocol's peers are the members that announce it in endpoint state, or all members if
     /// the stack has no endpoint state.
     #[must_use]
-    pub fn with_custom(mut self, custom: AnyProtocol) -> Stack {
+    pub(crate) fn with_custom(mut self, custom: AnyProtocol) -> Stack {
         self.protocols.custom.peers = Participants::new((PROTOCOLS_KEY, custom.name().clone()));
         self.protocols.custom.protocol = Some(custom);
         self
@@ -217,7 +217,7 @@ impl Stack {
     /// the stack has no endpoint state. With partial membership they are forwarded from neighbour
     /// to neighbour.
     #[must_use]
-    pub fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Stack {
+    pub(crate) fn with_aggregate(mut self, aggregate: Aggregate, listener: Listener) -> Stack {
         let aggregate =
             if self.protocols.swim.is_partial() { aggregate.among_neighbours() } else { aggregate };
         self.protocols.aggregate.peers = Participants::new((AGGREGATE_KEY, "1".into()));
@@ -228,14 +228,14 @@ impl Stack {
     /// Sends aggregation queries also to members whose endpoint state has not arrived.
     /// Call this after [`with_aggregate`](Stack::with_aggregate).
     #[must_use]
-    pub fn aggregating_over_all_members(mut self) -> Stack {
+    pub(crate) fn aggregating_over_all_members(mut self) -> Stack {
         self.protocols.aggregate.peers.includes_all = true;
         self
     }
 
     /// Enables direct messages, which are delivered to `mailbox`.
     #[must_use]
-    pub fn with_mailbox(mut self, mut mailbox: Box<dyn Mailbox>) -> Stack {
+    pub(crate) fn with_mailbox(mut self, mut mailbox: Box<dyn Mailbox>) -> Stack {
         let sink = move |event| match event {
             unicast::Event::Received { from, message, .. } => mailbox.take(from, message),
             unicast::Event::Done { stream, outcome } => {

@@ -1,12 +1,9 @@
 //! A replica that has been cut off or frozen takes the path of a restart, and no other does.
 
-use crate::agent_world::{cluster, delete, finds, hosts, is_ready, kv, put};
-use crate::cluster::{MS, SECOND};
 use crate::effort;
-use crate::service_world::start;
+use crate::fixtures::agents;
+use bruit_cluster::{Cluster, MS, SECOND};
 use bruit_proto::{Duration, plant};
-use bruit_sim::World;
-use bruit_stacks::Stack;
 use bruit_stacks::kv::SyncState;
 use bruit_stacks::lifecycle::Phase;
 use std::ops::Range;
@@ -17,41 +14,41 @@ const DAY_MS: i64 = 86_400_000;
 const AWAY: u32 = 1;
 
 /// Runs for `span`, and returns whether `holds` was true every 10 ms.
-fn always(world: &mut World<Stack>, span: Duration, holds: impl Fn(&World<Stack>) -> bool) -> bool {
+fn always(cluster: &mut Cluster, span: Duration, holds: impl Fn(&Cluster) -> bool) -> bool {
     (0..span.as_millis() / 10).all(|_| {
-        world.run(10 * MS);
-        holds(world)
+        cluster.run(10 * MS);
+        holds(cluster)
     })
 }
 
-fn are_synced(world: &World<Stack>, mut nodes: impl Iterator<Item = u32>) -> bool {
-    nodes.all(|i| kv(world, i).state() == SyncState::Synced)
+fn are_synced(cluster: &Cluster, mut nodes: impl Iterator<Item = u32>) -> bool {
+    nodes.all(|i| cluster.kv(i).state() == SyncState::Synced)
 }
 
 /// Returns whether node `i` would answer a consistent read.
-fn claims_to_be_current(world: &World<Stack>, i: u32) -> bool {
-    world.protocol(i).lifecycle().status().phase == Phase::Member && are_synced(world, i..=i)
+fn claims_to_be_current(cluster: &Cluster, i: u32) -> bool {
+    cluster.phase(i) == Phase::Member && are_synced(cluster, i..=i)
 }
 
 /// Cuts the `cut` nodes off from everyone while node 0 writes. Returns whether node [`AWAY`] then
 /// has that write whenever it claims to be current. All must soon be current.
 fn returns_honestly(size: u32, cut: Range<u32>, seed: u64) -> bool {
-    let mut world = cluster(size, seed);
-    put(&mut world, 0, "old", None);
+    let mut cluster = agents(size, seed);
+    cluster.put(0, "old", "v").run(SECOND);
     for i in cut.clone() {
-        world.partition(&[i]);
+        cluster.partition(&[i]);
     }
-    world.run(90 * SECOND);
-    put(&mut world, 0, "new", None);
-    world.run(10 * SECOND);
-    world.heal();
-    let is_honest = always(&mut world, 30 * SECOND, |world| {
-        assert!((0..size).all(|i| finds(world, i, "old") && kv(world, i).is_ready()));
-        !claims_to_be_current(world, AWAY) || finds(world, AWAY, "new")
+    cluster.run(90 * SECOND);
+    cluster.put(0, "new", "v").run(SECOND);
+    cluster.run(10 * SECOND);
+    cluster.heal();
+    let is_honest = always(&mut cluster, 30 * SECOND, |cluster| {
+        assert!((0..size).all(|i| cluster.finds(i, "old") && cluster.kv(i).is_ready()));
+        !claims_to_be_current(cluster, AWAY) || cluster.finds(AWAY, "new")
     });
-    world.run(20 * SECOND);
+    cluster.run(20 * SECOND);
     assert!(
-        (0..size).all(|i| claims_to_be_current(&world, i) && finds(&world, i, "new")),
+        (0..size).all(|i| claims_to_be_current(&cluster, i) && cluster.finds(i, "new")),
         "{seed}"
     );
     is_honest
@@ -77,39 +74,38 @@ fn a_cut_of_all_nodes_ends_like_a_restart_of_all() {
 
 #[test]
 fn a_member_that_returns_leaves_the_others_synced() {
-    let mut world = cluster(4, 1);
+    let mut cluster = agents(4, 1);
     for _ in 0..3 {
-        world.partition(&[3]);
-        assert!(always(&mut world, MINUTE, |world| are_synced(world, 0..3)));
-        world.heal();
-        assert!(always(&mut world, 20 * SECOND, |world| are_synced(world, 0..3)));
+        cluster.partition(&[3]);
+        assert!(always(&mut cluster, MINUTE, |cluster| are_synced(cluster, 0..3)));
+        cluster.heal();
+        assert!(always(&mut cluster, 20 * SECOND, |cluster| are_synced(cluster, 0..3)));
     }
 }
 
 /// Freezes a node for long enough that the others collect the tombstone of a key that they revoke.
-fn frozen(size: u32, seed: u64) -> World<Stack> {
-    let mut world = hosts(size + 2, seed);
-    for i in 0..size {
-        start(&mut world, i);
-    }
-    world.run(15 * SECOND);
-    put(&mut world, 0, "revoked", Some(5 * MINUTE));
-    put(&mut world, 0, "lease", Some(HOUR));
-    world.run(5 * SECOND);
-    world.suspend(AWAY);
-    delete(&mut world, 0, "revoked");
-    world.run(20 * MINUTE);
-    world
+fn frozen(size: u32, seed: u64) -> Cluster {
+    let mut cluster = agents(size, seed);
+    cluster.put_with_ttl(0, "revoked", 5 * MINUTE).run(SECOND);
+    cluster.put_with_ttl(0, "lease", HOUR).run(SECOND);
+    cluster.run(5 * SECOND);
+    cluster.suspend(AWAY);
+    cluster.delete(0, "revoked").run(SECOND);
+    cluster.run(20 * MINUTE);
+    cluster
 }
 
 /// Returns whether the revoked key stays away from the `others`, and leaves the resumed node.
-fn stays_revoked(world: &mut World<Stack>, others: &[u32]) -> bool {
-    let is_absent = |world: &World<Stack>| others.iter().all(|i| !finds(world, *i, "revoked"));
-    let stays_revoked = always(world, 90 * SECOND, is_absent) && !finds(world, AWAY, "revoked");
+fn stays_revoked(cluster: &mut Cluster, others: &[u32]) -> bool {
+    let is_absent = |cluster: &Cluster| others.iter().all(|i| !cluster.finds(*i, "revoked"));
+    let stays_revoked = always(cluster, 90 * SECOND, is_absent) && !cluster.finds(AWAY, "revoked");
     for i in others.iter().copied().chain([AWAY]).filter(|_| stays_revoked) {
-        let table = kv(world, i).table();
+        let table = cluster.kv(i).table();
         let left = table.remaining_ttl(table.row("lease").unwrap()).unwrap();
-        assert!(left < 40 * 60_000 && is_ready(world, i) && are_synced(world, i..=i), "node {i}");
+        assert!(
+            left < 40 * 60_000 && cluster.is_ready(i) && are_synced(cluster, i..=i),
+            "node {i}"
+        );
     }
     stays_revoked
 }
@@ -118,17 +114,17 @@ fn stays_revoked(world: &mut World<Stack>, others: &[u32]) -> bool {
 fn a_frozen_machine_revives_no_key() {
     for seed in effort::sample(1..=6) {
         for (size, offline) in [(2, 0), (3, 0), (3, 60), (12, 0)] {
-            let mut world = frozen(size, seed);
-            world.partition(&[AWAY]);
-            world.thaw(AWAY);
+            let mut cluster = frozen(size, seed);
+            cluster.partition(&[AWAY]);
+            cluster.thaw(AWAY);
             // Its wall clock may not have been corrected either.
-            world.step(AWAY, if seed % 2 == 0 { -20 * 60_000 } else { 0 });
+            cluster.step(AWAY, if seed % 2 == 0 { -20 * 60_000 } else { 0 });
             if offline > 0 {
-                world.run(offline * SECOND);
+                cluster.run(offline * SECOND);
             }
-            world.heal();
+            cluster.heal();
             let others = Vec::from_iter((0..size).filter(|i| *i != AWAY));
-            assert!(stays_revoked(&mut world, &others), "seed {seed}, {size} nodes, {offline} s");
+            assert!(stays_revoked(&mut cluster, &others), "seed {seed}, {size} nodes, {offline} s");
         }
     }
 }
@@ -136,57 +132,57 @@ fn a_frozen_machine_revives_no_key() {
 #[test]
 fn mutant_that_ignores_a_freeze_revives_a_key() {
     plant("freeze is ignored");
-    let mut world = frozen(3, 1);
-    world.thaw(AWAY);
-    assert!(!stays_revoked(&mut world, &[0, 2]));
+    let mut cluster = frozen(3, 1);
+    cluster.thaw(AWAY);
+    assert!(!stays_revoked(&mut cluster, &[0, 2]));
 }
 
 #[test]
 fn a_freeze_is_noticed_after_all_peers_have_restarted_or_been_replaced() {
     for seed in effort::sample(1..=6) {
-        let mut world = frozen(3, seed);
+        let mut cluster = frozen(3, seed);
         for i in [0, 2] {
-            world.stop(i);
-            start(&mut world, i);
-            world.run(MINUTE);
+            cluster.stop(i);
+            cluster.start(i);
+            cluster.run(MINUTE);
         }
-        world.thaw(AWAY);
-        assert!(stays_revoked(&mut world, &[0, 2]), "seed {seed}");
+        cluster.thaw(AWAY);
+        assert!(stays_revoked(&mut cluster, &[0, 2]), "seed {seed}");
 
-        let mut world = frozen(3, seed);
-        start(&mut world, 3);
-        start(&mut world, 4);
-        world.run(MINUTE);
-        world.unplug(0);
-        world.unplug(2);
-        world.run(MINUTE);
-        world.thaw(AWAY);
-        assert!(stays_revoked(&mut world, &[3, 4]), "seed {seed}");
+        let mut cluster = frozen(3, seed);
+        cluster.start(3);
+        cluster.start(4);
+        cluster.run(MINUTE);
+        cluster.unplug(0);
+        cluster.unplug(2);
+        cluster.run(MINUTE);
+        cluster.thaw(AWAY);
+        assert!(stays_revoked(&mut cluster, &[3, 4]), "seed {seed}");
     }
 }
 
 /// Restarts the last node a day ahead. Returns whether the others stay synced, and keep their keys,
 /// including one that a node has written while it was cut off.
 fn survives_a_fast_clock(size: u32, seed: u64) -> bool {
-    let mut world = cluster(size, seed);
+    let mut cluster = agents(size, seed);
     let fast = size - 1;
-    put(&mut world, 0, "session", Some(HOUR));
-    world.run(MINUTE);
+    cluster.put_with_ttl(0, "session", HOUR).run(SECOND);
+    cluster.run(MINUTE);
     let apart = u32::from(size > 2);
-    world.partition(&Vec::from_iter(0..apart));
-    put(&mut world, 0, "unreplicated", Some(HOUR));
-    world.stop(fast);
-    world.run(MINUTE);
-    world.step(fast, DAY_MS);
-    start(&mut world, fast);
-    let is_calm = |world: &World<Stack>| {
-        are_synced(world, apart..fast) && (0..fast).all(|i| finds(world, i, "session"))
+    cluster.partition(&Vec::from_iter(0..apart));
+    cluster.put_with_ttl(0, "unreplicated", HOUR).run(SECOND);
+    cluster.stop(fast);
+    cluster.run(MINUTE);
+    cluster.step(fast, DAY_MS);
+    cluster.start(fast);
+    let is_calm = |cluster: &Cluster| {
+        are_synced(cluster, apart..fast) && (0..fast).all(|i| cluster.finds(i, "session"))
     };
-    let was_calm = always(&mut world, 2 * MINUTE, is_calm);
-    world.heal();
+    let was_calm = always(&mut cluster, 2 * MINUTE, is_calm);
+    cluster.heal();
     was_calm
-        && always(&mut world, MINUTE, is_calm)
-        && (0..size).all(|i| finds(&world, i, "session") && finds(&world, i, "unreplicated"))
+        && always(&mut cluster, MINUTE, is_calm)
+        && (0..size).all(|i| cluster.finds(i, "session") && cluster.finds(i, "unreplicated"))
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Tests of event dissemination by rumor mongering, direct mail and a spanning tree.
 
-use crate::cluster::{Cluster, Conformance, Process, SECOND, delivered_names, id, lossy};
 use crate::effort;
+use crate::harness::{Conformance, Network, bare, delivered_names, id, lossy, process};
+use bruit_cluster::{Process, SECOND};
 use bruit_data_structures::Invalid;
 use bruit_proto::{Duration, Wire};
 use bruit_stacks::events::{
@@ -21,20 +22,20 @@ fn protocols() -> [Spread; 3] {
 
 fn core(mut process: Process, spread: Spread) -> Stack {
     process.config.spread = spread;
-    process.full()
+    bare(process)
 }
 
 /// Returns a converged cluster of `N` nodes. `spread` selects each node's protocol, and `loss` is
 /// the packet loss in percent.
-fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Cluster {
-    Cluster::converged(N, lossy(loss), |process| {
-        let spread = spread(process.index);
+fn joined(loss: u32, spread: impl Fn(u32) -> Spread) -> Network {
+    Network::converged(N, lossy(loss), |process| {
+        let spread = spread(process.host);
         core(process, spread)
     })
 }
 
 /// Returns the dissemination state of the newest event at node `i`.
-fn newest(net: &Cluster, i: u32) -> Infection {
+fn newest(net: &Network, i: u32) -> Infection {
     let core = net.site(i);
     core.events()
         .infections(net.now(), core.swim().members().count() as u32)
@@ -126,7 +127,7 @@ fn joining_node_does_not_deliver_earlier_events() {
         net.run(20 * SECOND);
         net.broadcast(7, "old");
         net.run(SECOND);
-        net.restart(9, core(Process::at(9), spread.clone()));
+        net.restart(9, core(process(9, 9), spread.clone()));
         net.join(9, &[1]);
         net.run(5 * SECOND);
         assert_eq!(net.delivered(9), [""; 0], "{spread:?}");

@@ -1,6 +1,7 @@
 //! Tests of a custom protocol that runs next to the full stack.
 
-use crate::cluster::{Cluster, Conformance, Process, SECOND, id};
+use crate::harness::{Conformance, Network, id, process, stateful};
+use bruit_cluster::{Process, SECOND};
 use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Change, Context, Malformed, Origin, PeerId, Protocol, Reader, Wire};
 use bruit_stacks::Message;
@@ -77,16 +78,19 @@ const N: u32 = 5;
 
 fn node(process: &Process, listener: impl FnMut(u8) + Send + 'static) -> Stack {
     let oldest =
-        Oldest { version: 10 + process.index as u8, seconds: 0, peers: Vec::new(), stored: 0 };
-    process.stateful().with_custom(AnyProtocol::new("oldest", oldest, listener))
+        Oldest { version: 10 + process.host as u8, seconds: 0, peers: Vec::new(), stored: 0 };
+    process.library(|parts| {
+        parts.state = Some(Default::default());
+        parts.custom = Some(AnyProtocol::new("oldest", oldest, listener));
+    })
 }
 
 /// Returns a cluster in which all nodes except the first run the custom protocol.
-fn cluster(sender: &Sender<u8>) -> Cluster {
-    Cluster::joined(N, 20 * SECOND, |process| {
+fn cluster(sender: &Sender<u8>) -> Network {
+    Network::joined(N, 20 * SECOND, |process| {
         let sender = sender.clone();
-        if process.index == 1 {
-            process.stateful()
+        if process.host == 1 {
+            stateful(process)
         } else {
             node(&process, move |version| _ = sender.send(version))
         }
@@ -122,7 +126,7 @@ fn custom_protocol_has_messages_timers_storage_and_events() {
 fn custom_protocol_sees_only_peers_that_run_it() {
     let mut net = cluster(&channel().0);
     let without = id(1);
-    let changes = |net: &Cluster, i: u32| {
+    let changes = |net: &Network, i: u32| {
         net.site(i).custom::<Oldest>().expect("the node runs the protocol").peers.clone()
     };
     for i in 2..=N {
@@ -132,7 +136,7 @@ fn custom_protocol_sees_only_peers_that_run_it() {
     }
     // Node 5 restarts with an older version that lacks the protocol.
     net.kill(5);
-    net.restart(5, Process::at(5).stateful());
+    net.restart(5, stateful(process(5, 5)));
     net.join(5, &[1]);
     net.run(30 * SECOND);
     let gone = id(5);

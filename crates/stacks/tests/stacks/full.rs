@@ -1,6 +1,7 @@
 //! Tests of `Stack`: membership, events and history share one disk and survive a restart.
 
-use crate::cluster::{Cluster, Conformance, SECOND, live_members};
+use crate::harness::{Conformance, Network, bare, live_members};
+use bruit_cluster::SECOND;
 use bruit_proto::Protocol;
 use bruit_proto::conformance::round_trips;
 use bruit_stacks::events::Filter;
@@ -10,11 +11,11 @@ use bruit_stacks::{Stack, swim};
 
 const N: u32 = 5;
 
-fn joined() -> Cluster {
-    Cluster::joined(N, 8 * SECOND, |process| process.full())
+fn joined() -> Network {
+    Network::joined(N, 8 * SECOND, bare)
 }
 
-fn entries(net: &Cluster, i: u32) -> Vec<String> {
+fn entries(net: &Network, i: u32) -> Vec<String> {
     net.site(i).history().log().iter().map(|entry| format!("{entry:?}")).collect()
 }
 
@@ -31,7 +32,7 @@ fn cluster_recovers_from_full_restart_without_seeds() {
     net.discard_events();
     net.kill_all();
     for i in 1..=N {
-        net.restore(i, 100 + u64::from(i), |process| process.full());
+        net.restore(i, 100 + u64::from(i), bare);
     }
     net.run(20 * SECOND);
     for i in 1..=N {
@@ -85,7 +86,7 @@ fn passes_conformance_tests() {
             .expect("a node without peers accepts entries");
     };
     test.other_size = |stack| stack.history().log().len();
-    test.check(|process| process.full(), &samples());
+    test.check(bare, &samples());
 }
 
 /// When histories are equal, comparing them only adds nine bytes to some of the failure detector's

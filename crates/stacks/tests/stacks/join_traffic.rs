@@ -1,14 +1,14 @@
 //! The traffic that endpoint state and the history cause when nodes join, measured on encrypted
 //! nodes in the simulator.
 
-use crate::cluster::Process;
-use crate::cluster::world::{self, Hosts, lossy_udp};
-use crate::{effort, service_world};
+use crate::effort;
+use bruit_cluster::{Cluster, Process, id, lossy_udp};
 use bruit_proto::{Duration, Peers, Tags};
-use bruit_sim::{Links, World, id, name};
+use bruit_sim::Links;
 use bruit_stacks::Event;
+use bruit_stacks::Stack;
 use bruit_stacks::history::{self, Operation};
-use bruit_stacks::{Stack, lifecycle};
+use bruit_stacks::parts::AggregatePart;
 use std::sync::Arc;
 
 const STEP: Duration = Duration::from_millis(10);
@@ -23,22 +23,19 @@ enum Level {
     State,
     /// The node records its join.
     History,
-    /// An agent, which finds its cluster through a seed and records that.
+    /// An agent.
     Agent,
 }
 
-fn node(process: &Process, level: Level) -> Stack {
+fn node(mut process: Process, level: Level) -> Stack {
+    process.lifecycle.records_join &= level >= Level::History;
     match level {
-        Level::Membership => process.full(),
-        Level::Agent => {
-            let mut config = lifecycle::Config::default();
-            config.has_seeds = process.index != 0;
-            config.records_join = config.has_seeds;
-            process.agent(config, |_| {})
-        }
-        Level::State | Level::History => {
-            process.stateful().with_aggregate(process.aggregate(Arc::default()), Box::new(drop))
-        }
+        Level::Membership => process.library(|_| {}),
+        Level::State | Level::History => process.library(|parts| {
+            parts.state = Some(Arc::default());
+            parts.aggregate = Some(AggregatePart::new(&process.record(), Arc::default()));
+        }),
+        Level::Agent => process.agent(|_| {}),
     }
 }
 
@@ -54,49 +51,41 @@ struct Cost {
     recorded: Duration,
 }
 
-struct Cluster {
-    world: World<Stack>,
+/// A cluster whose hosts run these levels.
+struct Joins {
+    cluster: Cluster,
     levels: Vec<Level>,
-    /// The nodes that record their join.
-    recording: Vec<u32>,
 }
 
-impl Cluster {
-    fn new(levels: Vec<Level>, seed: u64, links: Links) -> Cluster {
+impl Joins {
+    fn new(levels: Vec<Level>, seed: u64, links: Links) -> Joins {
         let of = levels.clone();
-        let hosts = Hosts::encrypted(levels.len() as u32, seed).links(links);
-        let world = hosts.build(move |process| node(&process, of[process.index as usize]));
-        Cluster { world, levels, recording: Vec::new() }
+        let hosts = Cluster::builder(levels.len() as u32).seed(seed).links(links);
+        let cluster = hosts.nodes(move |process| {
+            let level = of[process.host as usize];
+            node(process, level)
+        });
+        Joins { cluster: cluster.build(), levels }
     }
 
     fn running(&self, least: Level) -> impl Iterator<Item = u32> {
-        (0..self.world.len())
-            .filter(move |i| self.world.is_up(*i) && self.levels[*i as usize] >= least)
-    }
-
-    fn start(&mut self, i: u32) {
-        if self.levels[i as usize] == Level::Agent {
-            service_world::start(&mut self.world, i);
-            self.recording.extend((i != 0).then_some(i));
-        } else if world::start(&mut self.world, i) && self.levels[i as usize] >= Level::History {
-            self.world.command(i, |stack, cx| stack.record_join(cx, name(i).into()));
-            self.recording.push(i);
-        }
+        (0..self.cluster.len())
+            .filter(move |i| self.cluster.is_up(*i) && self.levels[*i as usize] >= least)
     }
 
     fn step(&mut self) {
-        self.world.run(STEP);
-        self.world.take_events();
+        self.cluster.run(STEP);
+        self.cluster.take_events();
     }
 
     fn has_members(&self) -> bool {
         let n = self.running(Level::Membership).count() as u32;
-        self.running(Level::Membership).all(|i| self.world.protocol(i).swim().len() == n - 1)
+        self.running(Level::Membership).all(|i| self.cluster.protocol(i).swim().len() == n - 1)
     }
 
     fn has_announcements(&self) -> bool {
         let endpoint = |i, of| {
-            self.world
+            self.cluster
                 .protocol(i)
                 .state()
                 .and_then(|state| state.endpoint(id(of)))
@@ -107,21 +96,20 @@ impl Cluster {
     }
 
     fn has_history(&self) -> bool {
-        let digest = |i| self.world.protocol(i).history().log().digest();
-        let is_stored = |i| self.world.protocol(i).history().is_quiet();
-        let has_all_joins = self.world.protocol(0).history().log().len() >= self.recording.len();
+        let digest = |i| self.cluster.protocol(i).history().log().digest();
+        let is_stored = |i| self.cluster.protocol(i).history().is_quiet();
+        let recording = self.running(Level::History).filter(|i| *i != 0);
+        let has_all_joins = self.cluster.protocol(0).history().log().len() >= recording.count();
         has_all_joins
             && self.running(Level::Membership).all(|i| is_stored(i) && digest(i) == digest(0))
     }
 
     /// Starts the given nodes at once, and runs until the cluster is idle.
     fn join(&mut self, nodes: std::ops::Range<u32>) -> Cost {
-        let before = self.world.total_traffic();
-        for i in nodes {
-            self.start(i);
-        }
-        let (start, mut times) = (self.world.now(), [None; 3]);
-        while self.world.now() < start + WINDOW {
+        let before = self.cluster.total_traffic();
+        self.cluster.start_all(nodes, 0);
+        let (start, mut times) = (self.cluster.now(), [None; 3]);
+        while self.cluster.now() < start + WINDOW {
             self.step();
             for (time, is_done) in times.iter_mut().zip([
                 Self::has_members,
@@ -129,12 +117,12 @@ impl Cluster {
                 Self::has_history,
             ]) {
                 if time.is_none() && is_done(self) {
-                    *time = Some(self.world.now() - start);
+                    *time = Some(self.cluster.now() - start);
                 }
             }
         }
-        let busy = self.world.total_traffic();
-        let idle = world::traffic(&mut self.world, WINDOW).bytes();
+        let busy = self.cluster.total_traffic();
+        let idle = self.cluster.traffic_in(WINDOW).bytes();
         assert!(
             self.has_members() && self.has_announcements() && self.has_history(),
             "the cluster converges"
@@ -147,8 +135,8 @@ impl Cluster {
 
 /// Returns the cost of starting `n` nodes at once, and that of one more joiner.
 fn measure(level: Level, n: u32, seed: u64, links: Links) -> [Cost; 2] {
-    let mut cluster = Cluster::new(vec![level; n as usize + 1], seed, links);
-    [cluster.join(0..n), cluster.join(n..n + 1)]
+    let mut joins = Joins::new(vec![level; n as usize + 1], seed, links);
+    [joins.join(0..n), joins.join(n..n + 1)]
 }
 
 /// Returns how many more bytes each change takes with the protocols of `level` than with those of
@@ -188,27 +176,25 @@ fn joins_cost_about_one_copy_per_node() {
 fn burst_of_joins_is_batched_in_a_large_cluster() {
     let members = 275;
     let joiners = 25;
-    let mut cluster =
-        Cluster::new(vec![Level::Agent; (members + joiners) as usize], 1, Links::default());
-    for i in 0..members {
-        cluster.start(i);
-    }
-    cluster.world.run(2 * WINDOW);
-    let before = cluster.world.total_traffic();
+    let mut joins =
+        Joins::new(vec![Level::Agent; (members + joiners) as usize], 1, Links::default());
+    joins.cluster.start_all(0..members, 0);
+    joins.cluster.run(2 * WINDOW);
+    let before = joins.cluster.total_traffic();
     for i in members..members + joiners {
-        cluster.start(i);
-        cluster.world.run(6 * STEP);
+        joins.cluster.start(i);
+        joins.cluster.run(6 * STEP);
     }
     // A changed record travels like a refutation, which must not wait for the joins.
     let tags = Tags::from_iter([("role", "web")]);
-    cluster.world.command(7, |stack, cx| stack.set_tags(cx, tags)).unwrap();
-    cluster.world.run(20 * STEP);
+    joins.cluster.command(7, |stack, cx| stack.set_tags(cx, tags)).unwrap();
+    joins.cluster.run(20 * STEP);
     for i in 0..members {
-        assert_eq!(cluster.world.protocol(i).swim().member(id(7)).unwrap().incarnation, 1, "{i}");
+        assert_eq!(joins.cluster.protocol(i).swim().member(id(7)).unwrap().incarnation, 1, "{i}");
     }
-    cluster.world.run(Duration::from_secs(3));
-    assert!(cluster.has_members() && cluster.has_announcements() && cluster.has_history());
-    let packets = (cluster.world.total_traffic().packets - before.packets) / u64::from(members);
+    joins.cluster.run(Duration::from_secs(3));
+    assert!(joins.has_members() && joins.has_announcements() && joins.has_history());
+    let packets = (joins.cluster.total_traffic().packets - before.packets) / u64::from(members);
     assert!(packets < 100, "{packets} packets for each member");
 }
 
@@ -218,18 +204,14 @@ fn burst_of_joins_is_batched_in_a_large_cluster() {
 #[ignore = "a long campaign"]
 fn simultaneous_joiners_of_a_large_cluster_wait_for_the_tree() {
     let members = 600;
-    let mut cluster = Cluster::new(vec![Level::Agent; members as usize + 50], 1, Links::default());
-    for i in 0..members {
-        cluster.start(i);
-    }
-    cluster.world.run(WINDOW);
-    let before = cluster.world.total_traffic();
-    for i in members..cluster.world.len() {
-        cluster.start(i);
-    }
-    cluster.world.run(Duration::from_secs(5));
-    assert!(cluster.has_members() && cluster.has_announcements());
-    let packets = (cluster.world.total_traffic().packets - before.packets) / u64::from(members);
+    let mut joins = Joins::new(vec![Level::Agent; members as usize + 50], 1, Links::default());
+    joins.cluster.start_all(0..members, 0);
+    joins.cluster.run(WINDOW);
+    let before = joins.cluster.total_traffic();
+    joins.cluster.start_all(members..members + 50, 0);
+    joins.cluster.run(Duration::from_secs(5));
+    assert!(joins.has_members() && joins.has_announcements());
+    let packets = (joins.cluster.total_traffic().packets - before.packets) / u64::from(members);
     assert!(packets < 95, "{packets} packets for each member");
 }
 
@@ -251,9 +233,9 @@ fn announcements_and_history_bypass_members_without_state() {
         let mut levels: Vec<Level> =
             (0..n).map(|i| if i % 3 == 0 { Level::Membership } else { Level::History }).collect();
         levels.push(Level::History);
-        let mut cluster = Cluster::new(levels, n.into(), Links::default());
-        cluster.join(0..n);
-        let cost = cluster.join(n..n + 1);
+        let mut joins = Joins::new(levels, n.into(), Links::default());
+        joins.join(0..n);
+        let cost = joins.join(n..n + 1);
         assert!(
             cost.announced < Duration::from_millis(600) && cost.recorded < Duration::from_secs(1),
             "{n} nodes: {cost:?}"
@@ -265,25 +247,25 @@ fn announcements_and_history_bypass_members_without_state() {
 /// nodes.
 #[test]
 fn tree_survives_restarts_and_failures() {
-    let mut cluster = Cluster::new(vec![Level::State; 40], 1, Links::default());
-    cluster.join(0..30);
+    let mut joins = Joins::new(vec![Level::State; 40], 1, Links::default());
+    joins.join(0..30);
     for i in 0..30 {
-        cluster.world.kill(i);
-        cluster.start(i);
+        joins.cluster.kill(i);
+        joins.cluster.start_with(i, [u32::from(i == 0)]);
         let took = (1..=500).find(|_| {
-            cluster.step();
-            cluster.has_members() && cluster.has_announcements()
+            joins.step();
+            joins.has_members() && joins.has_announcements()
         });
         assert!(
             took.is_some_and(|steps| STEP * steps < Duration::from_secs(1)),
             "node {i}: {took:?} steps"
         );
-        cluster.world.run(Duration::from_millis(600));
+        joins.cluster.run(Duration::from_millis(600));
     }
-    (1..=10).for_each(|i| cluster.world.kill(i));
-    cluster.world.run(WINDOW);
+    (1..=10).for_each(|i| joins.cluster.kill(i));
+    joins.cluster.run(WINDOW);
     for i in 30..40 {
-        let cost = cluster.join(i..i + 1);
+        let cost = joins.join(i..i + 1);
         assert!(cost.announced < cost.members + Duration::from_millis(100), "node {i}: {cost:?}");
     }
 }
@@ -292,49 +274,44 @@ fn tree_survives_restarts_and_failures() {
 /// entry from the push.
 #[test]
 fn pushed_entry_is_confirmed_as_replicated() {
-    let mut cluster = Cluster::new(vec![Level::History; 3], 1, Links::default());
-    cluster.join(0..3);
+    let mut joins = Joins::new(vec![Level::History; 3], 1, Links::default());
+    joins.join(0..3);
     for (i, operation) in
         (0..3).cycle().zip([Operation::Leave; 12].into_iter().chain([Operation::Join; 3]))
     {
-        let entry = cluster
-            .world
+        let entry = joins
+            .cluster
             .command(i, |stack, cx| stack.append(cx, operation, "node", "ops"))
             .unwrap();
-        cluster.world.run(Duration::from_millis(if operation == Operation::Join {
+        joins.cluster.run(Duration::from_millis(if operation == Operation::Join {
             450
         } else {
             150
         }));
-        let events = cluster.world.take_events();
+        let events = joins.cluster.take_events();
         assert!(
             events.iter().any(|it| it.event == Event::History(history::Event::Shared(entry))),
             "{operation} on node {i}"
         );
-        cluster.world.run(Duration::from_secs(1));
-        assert!(cluster.has_history());
+        joins.cluster.run(Duration::from_secs(1));
+        assert!(joins.has_history());
     }
 }
 
 #[test]
 fn joiner_receives_states_that_exceed_a_packet() {
-    let mut cluster = Cluster::new(vec![Level::State; 25], 1, Links::default());
-    cluster.join(0..24);
+    let mut joins = Joins::new(vec![Level::State; 25], 1, Links::default());
+    joins.join(0..24);
     for (i, k) in (0..3).flat_map(|i| (0..20).map(move |k| (i, k))) {
         let value = "x".repeat(500);
-        cluster.world.command(i, |stack, cx| {
-            stack.in_state(cx, |state, cx| state.set(cx, &format!("key-{k}"), &value).unwrap())
-        });
-        cluster.step();
+        joins.cluster.set_state(i, &format!("key-{k}"), &value);
+        joins.step();
     }
-    cluster.world.run(WINDOW);
-    let cost = cluster.join(24..25);
+    joins.cluster.run(WINDOW);
+    let cost = joins.join(24..25);
     assert!(
         cost.announced < Duration::from_millis(300) && cost.bytes < 2 * (3 * 20 * 500),
         "{cost:?}"
     );
-    assert_eq!(
-        cluster.world.protocol(24).state().unwrap().endpoint(id(0)),
-        cluster.world.protocol(0).state().unwrap().endpoint(id(0))
-    );
+    assert_eq!(joins.cluster.state(24).endpoint(id(0)), joins.cluster.state(0).endpoint(id(0)));
 }

@@ -1,19 +1,22 @@
 //! Integration tests of `bruit-stacks`.
 
 mod absence;
-mod agent_world;
 mod arrival;
 mod blocked_udp;
 mod broken_contact;
 mod carrier;
-mod cluster;
 mod cold_start;
 mod custom_protocol;
 #[path = "../../../bruit/tests/bruit/effort.rs"]
 mod effort;
+mod encryption;
 mod event_load;
 mod event_phases;
+mod fixtures;
 mod full;
+mod group;
+mod harness;
+mod identity;
 mod join_traffic;
 mod known_failures;
 mod kv_batching;
@@ -23,6 +26,7 @@ mod kv_traffic;
 mod mass_failure;
 mod missed_events;
 mod node_checks;
+mod overload;
 mod own_keys;
 mod partial_aggregation;
 mod partial_membership;
@@ -32,13 +36,12 @@ mod publication;
 mod purges;
 mod queries;
 mod removal;
-mod service_world;
+mod ring;
 mod shared_keys;
 mod slow_links;
 mod state;
 mod state_churn;
 mod state_cost;
-mod state_world;
 mod suspend;
 mod user_events;
 mod wide_area;

@@ -1,20 +1,18 @@
 //! The work of a node when many members of a large cluster fail at once.
 
-use crate::cluster::MS;
-use crate::service_world::{hosts, settled, web};
+use crate::fixtures::{servers, web};
+use bruit_cluster::{Cluster, MS, id};
 use bruit_proto::{Origin, Path, PeerId, Protocol};
-use bruit_sim::{World, id};
 use bruit_stacks::Message;
-use bruit_stacks::Stack;
 use bruit_stacks::swim::{self, Update};
 use std::ops::Range;
 
 const LOST: Range<u32> = 70..100;
 
 /// Passes node 0 an update about each lost member, as in one packet of node 1.
-fn receive(world: &mut World<Stack>, update: fn(PeerId) -> Update) {
+fn receive(cluster: &mut Cluster, update: fn(PeerId) -> Update) {
     let from = Origin { peer: Some(id(1)), path: Path::new(0, None) };
-    world.command(0, |stack, cx| {
+    cluster.command(0, |stack, cx| {
         for i in LOST {
             stack.on_message(cx, from, Message::Swim(swim::Message::Update(update(id(i)))));
         }
@@ -24,17 +22,17 @@ fn receive(world: &mut World<Stack>, update: fn(PeerId) -> Update) {
 /// Each new catalog copies the lists of the services that have changed.
 #[test]
 fn deaths_of_one_packet_make_one_new_catalog() {
-    let mut world = settled(hosts(LOST.end, 1, |_| Some(vec![web()])));
+    let mut cluster = servers(LOST.end, 1, |_| Some(vec![web()]));
     for i in LOST {
-        world.unplug(i);
+        cluster.unplug(i);
     }
-    receive(&mut world, |peer| Update::Suspect { peer, incarnation: 0, accusers: vec![id(1)] });
-    world.run(400 * MS);
-    let before = world.protocol(0).catalog().unwrap().version();
-    receive(&mut world, |peer| Update::Dead { peer, incarnation: 0, by: id(1) });
-    world.run(MS);
+    receive(&mut cluster, |peer| Update::Suspect { peer, incarnation: 0, accusers: vec![id(1)] });
+    cluster.run(400 * MS);
+    let before = cluster.protocol(0).catalog().unwrap().version();
+    receive(&mut cluster, |peer| Update::Dead { peer, incarnation: 0, by: id(1) });
+    cluster.run(MS);
 
-    let catalog = world.protocol(0).catalog().unwrap();
+    let catalog = cluster.protocol(0).catalog().unwrap();
     assert_eq!(catalog.iter().filter(|instance| !instance.is_healthy()).count(), LOST.len());
     assert_eq!(catalog.version(), before + 1);
 }

@@ -1,11 +1,13 @@
 //! Tests of aggregation in clusters with partial membership.
 
-use crate::cluster::{Cluster, Process, SECOND, id, lossy};
 use crate::effort;
+use crate::harness::{Network, id, lossy, web_every};
+use bruit_cluster::SECOND;
 use bruit_proto::harness::Links;
 use bruit_proto::{Duration, Time};
 use bruit_stacks::aggregate::{Aggregate, Answer, Config, Event, Query, Totals};
 use bruit_stacks::events::Filter;
+use bruit_stacks::parts::AggregatePart;
 use bruit_stacks::swim::Profile;
 use bruit_stacks::{CoreConfig, Membership};
 use std::collections::BTreeMap;
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 
 struct Aggregation {
-    net: Cluster,
+    net: Network,
     receiver: Receiver<(u32, Event)>,
     events: BTreeMap<u32, Vec<Event>>,
 }
@@ -28,17 +30,15 @@ impl Aggregation {
     fn with(n: u32, seed: u64, links: Links, config: Config, profile: Profile) -> Aggregation {
         let (sender, receiver) = channel();
         let config = Arc::new(config);
-        let mut net = Cluster::new(n, seed, links, |process| {
-            let process =
-                Process { session: 1, config: CoreConfig::of(profile), ..process }.web_every(3);
-            let mut aggregate = process.aggregate(config.clone());
-            aggregate.set(Time::ZERO, "load", process.index.into()).unwrap();
-            let sender = sender.clone();
-            let listener = Box::new(move |event| sender.send((process.index, event)).unwrap());
-            process
-                .full()
-                .with_membership(Membership::Partial, Arc::default())
-                .with_aggregate(aggregate, listener)
+        let mut net = Network::new(n, seed, links, |process| {
+            let mut process = web_every(3, process);
+            process.config = CoreConfig::of(profile);
+            process.membership = Membership::Partial;
+            let mut aggregate = AggregatePart::new(&process.record(), config.clone());
+            aggregate.protocol.set(Time::ZERO, "load", process.host.into()).unwrap();
+            let (site, sender) = (process.host, sender.clone());
+            aggregate.listener = Box::new(move |event| sender.send((site, event)).unwrap());
+            process.library(|parts| parts.aggregate = Some(aggregate))
         });
         net.join_in_turn(|_| vec![1, 2]);
         Aggregation { net, receiver, events: BTreeMap::new() }

@@ -1,19 +1,20 @@
 //! Tests of partial membership, and of migrating between it and full membership.
 
-use crate::cluster::{Cluster, Process, SECOND, live_members, lossy};
+use crate::harness::{Network, bare, live_members, lossy, web_every};
+use bruit_cluster::{Process, SECOND};
 use bruit_proto::{Duration, Peers};
 use bruit_stacks::events::Filter;
 use bruit_stacks::{Event, Membership, Stack};
-use std::sync::Arc;
 
 fn core(process: Process, membership: Membership) -> Stack {
-    let process = process.web_every(3);
-    process.full().with_membership(membership, Arc::default())
+    let mut process = web_every(3, process);
+    process.membership = membership;
+    bare(process)
 }
 
 /// Returns a settled cluster. `loss` is the packet loss in percent.
-fn joined(n: u32, seed: u64, loss: u32, membership: Membership) -> Cluster {
-    let mut net = Cluster::new(n, seed, lossy(loss), |process| core(process, membership));
+fn joined(n: u32, seed: u64, loss: u32, membership: Membership) -> Network {
+    let mut net = Network::new(n, seed, lossy(loss), |process| core(process, membership));
     net.join_in_turn(seeds);
     net.discard_events();
     net

@@ -3,8 +3,9 @@
 
 mod purge;
 
-use crate::cluster::{Cluster, Process, SECOND, id};
 use crate::effort;
+use crate::harness::{Network, id, process, stateful};
+use bruit_cluster::{Process, SECOND};
 use bruit_data_structures::Schema;
 use bruit_proto::{Duration, Rng};
 use bruit_stacks::state::{self, Key, NotRemoved, Refused};
@@ -14,25 +15,23 @@ use std::sync::Arc;
 
 const N: u32 = 4;
 
-/// Returns a node with endpoint state and no key-value store, as a library node can be.
-fn legacy_node(process: Process) -> Stack {
-    process.stateful()
-}
-
 fn kv_node(process: Process) -> Stack {
-    add_kv(process.stateful(), &process)
+    replica(&process, Some(state::Config::default()))
 }
 
-fn add_kv(stack: Stack, process: &Process) -> Stack {
-    stack.with_kv(process.kv(kv::Config::default()), Box::new(drop))
+fn replica(process: &Process, state: Option<state::Config>) -> Stack {
+    process.library(|parts| {
+        parts.state = state.map(Arc::new);
+        parts.kv = Some(process.replica());
+    })
 }
 
 /// Returns a cluster that has run long enough to detect which members have the store.
-fn joined(make: impl Fn(Process) -> Stack) -> Cluster {
-    Cluster::joined(N, 15 * SECOND, make)
+fn joined(make: impl Fn(Process) -> Stack) -> Network {
+    Network::joined(N, 15 * SECOND, make)
 }
 
-impl Cluster {
+impl Network {
     fn set(&mut self, i: u32, key: &str, value: &str) -> Result<u64, Refused> {
         self.turn(i, |stack, cx| {
             stack.in_state(cx, |state, cx| state.set_in(cx, "bucket", key, value))
@@ -89,9 +88,7 @@ fn shared_keys_are_held_only_in_the_store_and_outlive_their_writer() {
     // A node is dropped after a minute of silence.
     let minute = Duration::from_secs(60);
     let config = state::Config { expire: minute, quarantine: minute, ..state::Config::default() };
-    let mut cluster = joined(|process| {
-        add_kv(process.full().with_state(Arc::new(config.clone()), &process.restored), &process)
-    });
+    let mut cluster = joined(|process| replica(&process, Some(config.clone())));
     cluster.set(2, "n_val", "3").unwrap();
     cluster.run(SECOND);
     cluster.events(1);
@@ -152,12 +149,12 @@ fn any_node_can_remove_a_key_permanently() {
 #[test]
 fn member_without_the_store_reads_and_writes_shared_keys() {
     let mut cluster =
-        joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
+        joined(|process| if process.host == 4 { stateful(process) } else { kv_node(process) });
     cluster.set(1, "n_val", "3").unwrap();
     cluster.set(4, "owner", "ops").unwrap();
     cluster.run(5 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
-    let row = |cluster: &Cluster, i| {
+    let row = |cluster: &Network, i| {
         cluster.site(i).kv().unwrap().get("state/bucket/owner").unwrap().is_some()
     };
     assert!((1..4).all(|i| row(&cluster, i)), "the old member's write is in the store");
@@ -188,7 +185,7 @@ fn late_legacy_member_receives_keys_of_dead_writers() {
     cluster.run(SECOND);
     cluster.kill(2);
     cluster.run(20 * SECOND);
-    cluster.restart(4, legacy_node(Process::at(4).session(9)));
+    cluster.restart(4, stateful(process(4, 9)));
     cluster.join(4, &[1]);
     cluster.run(10 * SECOND);
     assert_eq!((cluster.values("n_val"), cluster.values("owner")), (one("3"), one("ops")));
@@ -201,7 +198,7 @@ fn late_legacy_member_receives_keys_of_dead_writers() {
 
 #[test]
 fn persisted_shared_keys_migrate_to_the_store() {
-    let mut cluster = joined(legacy_node);
+    let mut cluster = joined(stateful);
     cluster.set(2, "n_val", "3").unwrap();
     cluster.run(5 * SECOND);
     cluster.kill_all();
@@ -225,7 +222,7 @@ fn nodes_with_a_schema_hide_values_that_violate_it() {
         Key::shared("bucket", "n_val"),
         Schema::Int { min: 1, max: 9, max_change_per_s: None },
     )]);
-    let set = |cluster: &mut Cluster, i| {
+    let set = |cluster: &mut Network, i| {
         let schemas = schemas.clone();
         cluster.turn(i, |stack, cx| stack.in_state(cx, |state, _| state.set_schemas(schemas)));
     };
@@ -280,7 +277,7 @@ fn independently_created_databases_agree_on_shared_keys() {
     cluster.kill(4);
     (1..4).for_each(|i| cluster.cut(4, i));
     cluster.put(1, "a", "x").unwrap();
-    cluster.restart(4, kv_node(Process::at(4).session(77)));
+    cluster.restart(4, kv_node(process(4, 77)));
     cluster.run(5 * SECOND);
     cluster.put(4, "a", "y").unwrap();
     cluster.set(4, "n_val", "9").unwrap();
@@ -301,7 +298,7 @@ fn run_random_scenario(seed: u64) {
     let mut rng = Rng::seeded(seed);
     let mut has_kv = [true; N as usize].map(|_| rng.below(3) > 0);
     let mut cluster = joined(|process| {
-        if has_kv[process.index as usize - 1] { kv_node(process) } else { legacy_node(process) }
+        if has_kv[process.host as usize - 1] { kv_node(process) } else { stateful(process) }
     });
     let keys = ["a", "b", "c"];
     let mut last: BTreeMap<&str, Option<String>> = BTreeMap::new();
@@ -311,7 +308,7 @@ fn run_random_scenario(seed: u64) {
             0 if cluster.is_up(i) => cluster.kill(i),
             0 | 1 if !cluster.is_up(i) => {
                 has_kv[i as usize - 1] |= rng.below(2) == 0;
-                cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
+                cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { stateful });
             }
             2 => cluster.cut(i, 1 + rng.below(N)),
             3 => cluster.heal(),
@@ -341,7 +338,7 @@ fn run_random_scenario(seed: u64) {
     cluster.heal();
     for i in 1..=N {
         if !cluster.is_up(i) {
-            cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { legacy_node });
+            cluster.rejoin(i, if has_kv[i as usize - 1] { kv_node } else { stateful });
         } else if i > 1 {
             cluster.join(i, &[1]);
         }
@@ -365,10 +362,12 @@ fn last_write_wins_in_random_scenarios() {
 /// A stack can run the store without endpoint state, and so cannot announce it.
 #[test]
 fn a_replica_without_endpoint_state_shares_the_database() {
-    let mut cluster = joined(|process| {
-        let process = process.session(1);
-        if process.index == N { add_kv(process.full(), &process) } else { kv_node(process) }
-    });
+    let mut cluster =
+        joined(
+            |process| {
+                if process.host == N { replica(&process, None) } else { kv_node(process) }
+            },
+        );
     cluster.put(1, "a", "1").unwrap();
     cluster.put(N, "b", "1").unwrap();
     cluster.run(SECOND);

@@ -6,16 +6,15 @@ mod detection;
 mod restarts;
 mod wrong_clocks;
 
-use crate::cluster::world::{Hosts, until};
-use crate::cluster::{MS, Process, SECOND};
 use crate::effort;
-use crate::service_world::{lists, services, start};
-use bruit_proto::{Change, Duration, Tags};
-use bruit_sim::{Bandwidth, World};
+use crate::fixtures::services;
+use bruit_cluster::{Cluster, MS, Process, SECOND};
+use bruit_proto::{Duration, Tags};
+use bruit_sim::Bandwidth;
 use bruit_stacks::events::Filter;
-use bruit_stacks::kv::{Awaiting, Kv, Mutation};
+use bruit_stacks::kv::{Awaiting, Mutation};
 use bruit_stacks::parts::ServicesPart;
-use bruit_stacks::{Event, Membership, Stack, lifecycle};
+use bruit_stacks::{Membership, Stack};
 use std::ops::Range;
 
 const SEEDS: Range<u64> = 1..4;
@@ -45,7 +44,7 @@ const DEVICE: Setup = Setup {
 const TWO_SITES: Setup = Setup { near: 10, far: 10, ..DEVICE };
 
 struct Sites {
-    world: World<Stack>,
+    cluster: Cluster,
     far: Vec<u32>,
     /// The deaths that [`finish`](Sites::finish) accepts, counted in each view.
     tolerated_deaths: usize,
@@ -62,33 +61,28 @@ impl Setup {
     /// Starts all hosts but the last `absent` ones, on a fast network.
     fn start(self, seed: u64, absent: u32) -> Sites {
         let n = self.near + self.far;
-        let mut world = Hosts::encrypted(n, seed).build(move |process| {
-            let is_near = process.index < self.near;
+        let agent = move |mut process: Process| {
+            let is_near = process.host < self.near;
             let zone = if is_near { "near" } else { "far" };
-            let tags = Tags::from_iter(self.has_zones.then_some(("zone", zone)));
-            let mut config = lifecycle::Config::default();
-            config.has_seeds = process.index != 0;
-            let process = Process { tags, ..process };
-            let stack = process.full().with_membership(self.membership, Default::default());
-            stack.into_agent(config, &process.restored, |parts| {
+            process.tags = Tags::from_iter(self.has_zones.then_some(("zone", zone)));
+            process.membership = self.membership;
+            process.agent(|parts| {
                 parts.pause_tolerance = Some(self.pause_tolerance);
                 if is_near && self.instances > 0 {
                     parts.services = Some(ServicesPart::new(services(self.instances)));
                 }
             })
-        });
-        for i in 0..n - absent {
-            start(&mut world, i);
-        }
-        world.run(15 * SECOND);
-        Sites { world, far: (self.near..n).collect(), tolerated_deaths: 0 }
+        };
+        let mut cluster = Cluster::builder(n).seed(seed).nodes(agent).build();
+        cluster.settle(0..n - absent);
+        Sites { cluster, far: (self.near..n).collect(), tolerated_deaths: 0 }
     }
 }
 
 impl Sites {
     fn limit(&mut self, kbit: u32, queue: Duration) {
         let queue = kbit * queue.as_millis() as u32 / 8;
-        self.world.set_site_link(&self.far, Some(Bandwidth { kbit, queue }));
+        self.cluster.set_site_link(&self.far, Some(Bandwidth { kbit, queue }));
     }
 
     fn write(&mut self, count: usize, size: usize) {
@@ -99,7 +93,7 @@ impl Sites {
         let put =
             |i| Mutation { key: format!("k{i}"), value: Some(vec![7; size]), ttl, only_if: None };
         let batch: Vec<_> = (0..count).map(put).collect();
-        self.world.command(0, |stack, cx| stack.write(cx, &batch, None)).unwrap().unwrap();
+        self.cluster.write(0, &batch, None);
     }
 
     /// Writes `count` keys that begin with `prefix` on a host.
@@ -112,28 +106,23 @@ impl Sites {
             only_if: None,
         };
         let batch: Vec<_> = (0..count).map(put).collect();
-        self.world.command(host, |stack, cx| stack.write(cx, &batch, None)).unwrap().unwrap();
-    }
-
-    fn deaths(&mut self) -> usize {
-        let events = self.world.take_events().into_iter().map(|emitted| emitted.event);
-        events.filter(|it| matches!(it, Event::Member { change: Change::Down, .. })).count()
+        self.cluster.write(host, &batch, None);
     }
 
     /// Runs until `is_done` holds for all hosts. No member may die or report a stall meanwhile.
-    fn finish(&mut self, is_done: impl Fn(&World<Stack>, u32) -> bool) -> Cost {
-        let before = self.world.site_link_bytes();
-        self.deaths();
-        let time = until(&mut self.world, SECOND, 600 * SECOND, |world| {
-            for i in 0..world.len() {
-                assert_eq!(world.protocol(i).stalled_repairs(world.monotonic(i)), []);
+    fn finish(&mut self, is_done: impl Fn(&Cluster, u32) -> bool) -> Cost {
+        let before = self.cluster.site_link_bytes();
+        self.cluster.take_deaths();
+        let time = self.cluster.poll(SECOND, 600 * SECOND, |cluster| {
+            for i in 0..cluster.len() {
+                assert_eq!(cluster.protocol(i).stalled_repairs(cluster.monotonic(i)), []);
             }
-            (0..world.len()).all(|i| is_done(world, i))
+            (0..cluster.len()).all(|i| is_done(cluster, i))
         });
-        self.world.run(10 * SECOND);
-        let kilobytes = (self.world.site_link_bytes() - before) / 1_000;
+        self.cluster.run(10 * SECOND);
+        let kilobytes = (self.cluster.site_link_bytes() - before) / 1_000;
         let cost = Cost { seconds: time.expect("it finishes").as_secs(), kilobytes };
-        let deaths = self.deaths();
+        let deaths = self.cluster.take_deaths();
         assert!(deaths <= self.tolerated_deaths, "{deaths} deaths, {cost:?}");
         cost
     }
@@ -146,18 +135,14 @@ impl Cost {
     }
 }
 
-fn kv(world: &World<Stack>, i: u32) -> &Kv {
-    world.protocol(i).kv().unwrap()
-}
-
-fn has_all_keys(world: &World<Stack>, i: u32) -> bool {
-    kv(world, i).is_ready() && kv(world, i).table().checksum() == kv(world, 0).table().checksum()
+fn has_all_keys(cluster: &Cluster, i: u32) -> bool {
+    cluster.kv(i).is_ready() && cluster.kv(i).table().checksum() == cluster.kv(0).table().checksum()
 }
 
 /// Allows for the tolerance of an audit, and for the time since each store's last turn.
-fn has_same_deadlines(world: &World<Stack>, i: u32) -> bool {
+fn has_same_deadlines(cluster: &Cluster, i: u32) -> bool {
     let ttls = |i| {
-        let table = kv(world, i).table();
+        let table = cluster.kv(i).table();
         table.scan("k", None).filter_map(|row| table.remaining_ttl(row))
     };
     ttls(i).count() == ttls(0).count() && ttls(i).zip(ttls(0)).all(|(a, b)| a.abs_diff(b) <= 3_000)
@@ -185,8 +170,8 @@ fn large_value_with_a_ttl_crosses_once() {
             sites.limit(2_000, 300 * MS);
             sites.write_with_ttl(1, 1 << 20, Some(HOUR));
             if joiners > 0 {
-                sites.world.run(2 * SECOND);
-                start(&mut sites.world, 3);
+                sites.cluster.run(2 * SECOND);
+                sites.cluster.start(3);
             }
             sites.finish(has_all_keys).assert_within(seconds, 1_500);
         }
@@ -208,9 +193,9 @@ fn joiner_gets_the_deadlines_of_its_donor() {
     for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write_with_ttl(400, 500, Some(HOUR));
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.limit(64, 3 * SECOND);
-        start(&mut sites.world, 3);
+        sites.cluster.start(3);
         sites.finish(has_same_deadlines).assert_within(60, 360);
     }
 }
@@ -222,13 +207,13 @@ fn deadlines_agree_after_a_download_has_filled_the_queue() {
         sites.limit(128, 10 * SECOND);
         for step in 0..800 {
             // The queue grows to about six seconds, and stays there.
-            sites.world.load_site_link(if step < 400 { 1_840 } else { 1_550 });
-            sites.world.run(100 * MS);
+            sites.cluster.load_site_link(if step < 400 { 1_840 } else { 1_550 });
+            sites.cluster.run(100 * MS);
             if step == 400 {
                 sites.write_with_ttl(40, 10, Some(HOUR));
             }
         }
-        assert!(has_all_keys(&sites.world, 3) && !has_same_deadlines(&sites.world, 3));
+        assert!(has_all_keys(&sites.cluster, 3) && !has_same_deadlines(&sites.cluster, 3));
         sites.finish(has_same_deadlines).assert_within(60, 250);
     }
 }
@@ -250,9 +235,9 @@ fn joiner_copies_the_store_once() {
     for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write(400, 500);
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.limit(64, 3 * SECOND);
-        start(&mut sites.world, 3);
+        sites.cluster.start(3);
         sites.finish(has_all_keys).assert_within(60, 320);
     }
 }
@@ -262,9 +247,9 @@ fn joiner_copies_the_store_from_its_own_zone() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { far: 2, has_zones: true, ..TWO_SITES }.start(seed, 1);
         sites.write(1, 1 << 20);
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.limit(100_000, SECOND);
-        start(&mut sites.world, 11);
+        sites.cluster.start(11);
         sites.finish(has_all_keys).assert_within(5, 100);
     }
 }
@@ -273,11 +258,11 @@ fn joiner_copies_the_store_from_its_own_zone() {
 fn joining_site(seed: u64, interval: Duration) -> Sites {
     let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 10);
     sites.write(1_000, 1_000);
-    sites.world.run(2 * SECOND);
+    sites.cluster.run(2 * SECOND);
     sites.limit(256, SECOND);
     for i in 10..20 {
-        start(&mut sites.world, i);
-        sites.world.run(interval);
+        sites.cluster.start(i);
+        sites.cluster.run(interval);
     }
     sites
 }
@@ -294,24 +279,24 @@ fn site_that_joins_together_copies_the_store_once() {
 /// Starts the far site, and returns while one of its agents is fetching the store.
 fn site_in_mid_copy(seed: u64) -> Sites {
     let mut sites = joining_site(seed, Duration::ZERO);
-    sites.world.run(20 * SECOND);
+    sites.cluster.run(20 * SECOND);
     sites
 }
 
 /// Returns whether the operator would be advised to accept the incomplete copy.
-fn misses_donor(world: &World<Stack>, i: u32) -> bool {
-    kv(world, i).sync_status(world.monotonic(i)).awaiting == Some(Awaiting::Donor)
+fn misses_donor(cluster: &Cluster, i: u32) -> bool {
+    cluster.kv(i).sync_status(cluster.monotonic(i)).awaiting == Some(Awaiting::Donor)
 }
 
 #[test]
 fn site_that_loses_its_fetcher_misses_no_donor() {
     for seed in effort::sample(SEEDS) {
-        let Sites { mut world, mut far, .. } = site_in_mid_copy(seed);
-        far.sort_by_key(|i| kv(&world, *i).sync_status(world.monotonic(*i)).progress);
-        world.kill(far.pop().unwrap());
-        let elapsed = until(&mut world, 100 * MS, 120 * SECOND, |world| {
-            assert!(!far.iter().any(|i| misses_donor(world, *i)), "seed {seed}");
-            far.iter().all(|i| has_all_keys(world, *i))
+        let Sites { mut cluster, mut far, .. } = site_in_mid_copy(seed);
+        far.sort_by_key(|i| cluster.kv(*i).sync_status(cluster.monotonic(*i)).progress);
+        cluster.kill(far.pop().unwrap());
+        let elapsed = cluster.poll(100 * MS, 120 * SECOND, |cluster| {
+            assert!(!far.iter().any(|i| misses_donor(cluster, *i)), "seed {seed}");
+            far.iter().all(|i| has_all_keys(cluster, *i))
         });
         assert!(elapsed.is_some(), "seed {seed}");
     }
@@ -320,14 +305,14 @@ fn site_that_loses_its_fetcher_misses_no_donor() {
 #[test]
 fn site_that_loses_all_donors_reports_that() {
     for seed in effort::sample(SEEDS) {
-        let Sites { mut world, far, .. } = site_in_mid_copy(seed);
+        let Sites { mut cluster, far, .. } = site_in_mid_copy(seed);
         for i in 0..10 {
-            world.unplug(i);
+            cluster.unplug(i);
         }
-        world.run(40 * SECOND);
+        cluster.run(40 * SECOND);
         for _ in 0..60 {
-            assert!(far.iter().all(|i| misses_donor(&world, *i)), "seed {seed}");
-            world.run(SECOND);
+            assert!(far.iter().all(|i| misses_donor(&cluster, *i)), "seed {seed}");
+            cluster.run(SECOND);
         }
     }
 }
@@ -338,13 +323,13 @@ fn site_that_returns_fetches_missed_writes_once() {
         for (count, size) in [(1_000, 1_000), (4, 250_000)] {
             let mut sites = Setup { has_zones: true, ..TWO_SITES }.start(seed, 0);
             sites.write(1_000, 1);
-            sites.world.run(2 * SECOND);
-            sites.world.partition(&sites.far);
-            sites.world.run(60 * SECOND);
+            sites.cluster.run(2 * SECOND);
+            sites.cluster.partition(&sites.far);
+            sites.cluster.run(60 * SECOND);
             sites.write(count, size);
-            sites.world.run(5 * SECOND);
+            sites.cluster.run(5 * SECOND);
             sites.limit(512, SECOND);
-            sites.world.heal();
+            sites.cluster.heal();
             sites.finish(has_all_keys).assert_within(40, 2_200);
         }
     }
@@ -355,13 +340,13 @@ fn copy_resumes_after_an_outage() {
     for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 1);
         sites.write(1_000, 1_000);
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.limit(256, SECOND);
-        start(&mut sites.world, 3);
-        sites.world.run(30 * SECOND);
-        sites.world.partition(&[3]);
-        sites.world.run(90 * SECOND);
-        sites.world.heal();
+        sites.cluster.start(3);
+        sites.cluster.run(30 * SECOND);
+        sites.cluster.partition(&[3]);
+        sites.cluster.run(90 * SECOND);
+        sites.cluster.heal();
         sites.finish(has_all_keys).assert_within(40, 550);
     }
 }
@@ -373,12 +358,12 @@ fn missed_writes_are_repaired_by_one_peer() {
         for (count, size) in [(400, 500), (2, 100_000)] {
             let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 0);
             sites.write(1_000, 1);
-            sites.world.run(2 * SECOND);
-            sites.world.partition(&[6]);
-            sites.world.run(60 * SECOND);
+            sites.cluster.run(2 * SECOND);
+            sites.cluster.partition(&[6]);
+            sites.cluster.run(60 * SECOND);
             sites.write(count, size);
             sites.limit(64, 2 * SECOND);
-            sites.world.heal();
+            sites.cluster.heal();
             sites.finish(has_all_keys).assert_within(75, 550);
         }
     }
@@ -390,14 +375,14 @@ fn three_givers_with_a_large_sketch_send_one_transfer_at_a_time() {
         let mut sites = DEVICE.start(seed, 0);
         sites.write(1_000, 1);
         sites.write_on(0, "old", 1_000, 1);
-        sites.world.run(2 * SECOND);
-        sites.world.partition(&[3]);
-        sites.world.run(60 * SECOND);
+        sites.cluster.run(2 * SECOND);
+        sites.cluster.partition(&[3]);
+        sites.cluster.run(60 * SECOND);
         // The sketch has about 22 kB, and the entries 320 kB.
         sites.write_on(0, "new", 800, 370);
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.limit(64, 2 * SECOND);
-        sites.world.heal();
+        sites.cluster.heal();
         sites.finish(has_all_keys).assert_within(70, 600);
     }
 }
@@ -408,9 +393,9 @@ fn joiner_fetches_the_catalog_once() {
         for (near, kilobytes) in [(3, 270), (18, 380)] {
             let mut sites = Setup { near, instances: 450 / near as usize, ..DEVICE }.start(seed, 1);
             sites.limit(128, 2 * SECOND);
-            start(&mut sites.world, near);
+            sites.cluster.start(near);
             sites
-                .finish(|world, i| i < near || (0..near).all(|of| lists(world, i, of)))
+                .finish(|cluster, i| i < near || (0..near).all(|of| cluster.lists(i, "web", of)))
                 .assert_within(30, kilobytes);
         }
     }
@@ -420,19 +405,19 @@ fn joiner_fetches_the_catalog_once() {
 fn backlog_of_events_is_repaired_by_one_peer() {
     for seed in effort::sample(SEEDS) {
         let mut sites = DEVICE.start(seed, 0);
-        sites.world.partition(&[3]);
-        sites.world.run(30 * SECOND);
+        sites.cluster.partition(&[3]);
+        sites.cluster.run(30 * SECOND);
         for _ in 0..400 {
             sites
-                .world
+                .cluster
                 .command(0, |stack, cx| stack.event(cx, "e", &[7; 500], Filter::all()))
                 .unwrap();
-            sites.world.run(20 * MS);
+            sites.cluster.run(20 * MS);
         }
         sites.limit(64, 2 * SECOND);
-        sites.world.heal();
-        let digest = |world: &World<Stack>, i| world.protocol(i).events().store().digest();
-        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(50, 420);
+        sites.cluster.heal();
+        let digest = |cluster: &Cluster, i| cluster.protocol(i).events().store().digest();
+        sites.finish(|cluster, i| digest(cluster, i) == digest(cluster, 0)).assert_within(50, 420);
     }
 }
 
@@ -441,22 +426,22 @@ fn backlog_of_events_crosses_once_per_agent() {
     // Sessions cross (11), a survey suspects a member (24), and refusals follow a timeout (97).
     for seed in effort::sample(SEEDS).chain([11, 24, 97]) {
         let mut sites = Setup { far: 3, ..DEVICE }.start(seed, 0);
-        sites.world.partition(&[3, 4, 5]);
-        sites.world.run(20 * SECOND);
+        sites.cluster.partition(&[3, 4, 5]);
+        sites.cluster.run(20 * SECOND);
         for _ in 0..300 {
             let send = |stack: &mut Stack, cx: &mut bruit_proto::Context<'_, Stack>| {
                 stack.event(cx, "e", &[7; 400], Filter::all())
             };
-            sites.world.command(0, send).unwrap();
-            sites.world.run(2 * MS);
+            sites.cluster.command(0, send).unwrap();
+            sites.cluster.run(2 * MS);
         }
-        sites.world.run(4 * SECOND);
+        sites.cluster.run(4 * SECOND);
         sites.limit(64, 3 * SECOND);
-        sites.world.heal();
+        sites.cluster.heal();
         // The link is saturated before every agent has measured it again.
         sites.tolerated_deaths = 1;
-        let digest = |world: &World<Stack>, i| world.protocol(i).events().store().digest();
-        sites.finish(|world, i| digest(world, i) == digest(world, 0)).assert_within(80, 750);
+        let digest = |cluster: &Cluster, i| cluster.protocol(i).events().store().digest();
+        sites.finish(|cluster, i| digest(cluster, i) == digest(cluster, 0)).assert_within(80, 750);
     }
 }
 
@@ -475,28 +460,42 @@ fn sites_start_together_with_a_catalog() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { far: 3, instances: 100, ..DEVICE }.start(seed, 6);
         sites.limit(256, 2 * SECOND);
-        for i in 0..6 {
-            start(&mut sites.world, i);
-        }
+        sites.cluster.start_all(0..6, 0);
         sites
-            .finish(|world, i| i < 3 || (0..3).all(|of| lists(world, i, of)))
+            .finish(|cluster, i| i < 3 || (0..3).all(|of| cluster.lists(i, "web", of)))
             .assert_within(25, 865);
     }
 }
 
+/// The agents record no join, and the first does not listen for an existing cluster.
 #[test]
 fn cold_start_settles_within_a_minute() {
     for seed in effort::sample(SEEDS).chain([5, 6]) {
         let mut sites = TWO_SITES.start(seed, 20);
+        sites.cluster.set_nodes(|mut process| {
+            process.lifecycle.records_join = false;
+            process.lifecycle.may_be_seed = false;
+            process.agent(|_| {})
+        });
         sites.limit(64, SECOND);
-        for i in 0..20 {
-            start(&mut sites.world, i);
-        }
+        sites.cluster.start_all(0..20, 0);
         // The link drops most refutations, so a few of the 380 views may briefly have a death.
-        sites.world.run(60 * SECOND);
-        let deaths = sites.deaths();
+        sites.cluster.run(60 * SECOND);
+        let deaths = sites.cluster.take_deaths();
         assert!(deaths < 20, "seed {seed}: {deaths}");
         sites.finish(has_all_keys).assert_within(0, 40);
+    }
+}
+
+#[test]
+fn first_start_settles_once_the_joins_have_crossed_the_link() {
+    for seed in effort::sample(SEEDS) {
+        let mut sites = TWO_SITES.start(seed, 20);
+        sites.limit(64, SECOND);
+        sites.cluster.start_all(0..20, 0);
+        sites.cluster.run(90 * SECOND);
+        let has_joins = |cluster: &Cluster, i| cluster.protocol(i).history().log().len() == 19;
+        sites.finish(has_joins).assert_within(0, 40);
     }
 }
 
@@ -504,13 +503,13 @@ fn cold_start_settles_within_a_minute() {
 fn agent_that_no_peer_can_connect_to_notices_it() {
     let mut sites = DEVICE.start(1, 1);
     for i in 0..3 {
-        sites.world.reject(i, 3);
+        sites.cluster.reject(i, 3);
     }
-    start(&mut sites.world, 3);
+    sites.cluster.start(3);
     for expected in [vec![3], vec![]] {
-        sites.world.run(90 * SECOND);
-        let has_noticed = |i: &u32| sites.world.protocol(*i).swim().failed_visitor().is_some();
+        sites.cluster.run(90 * SECOND);
+        let has_noticed = |i: &u32| sites.cluster.protocol(*i).swim().failed_visitor().is_some();
         assert_eq!(Vec::from_iter((0..4).filter(has_noticed)), expected);
-        sites.world.heal();
+        sites.cluster.heal();
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of endpoint state as part of the full stack.
 
-use crate::cluster::{Cluster, Conformance, Process, SECOND, id, live_members};
+use crate::harness::{Conformance, Network, bare, id, live_members, process, stateful};
+use bruit_cluster::SECOND;
 use bruit_proto::conformance::round_trips;
 use bruit_proto::{Context, PeerId, Protocol, Restored};
 use bruit_stacks::state::{self, RangeChecksums, Syn};
@@ -11,15 +12,15 @@ use std::sync::Arc;
 
 const N: u32 = 5;
 
-fn joined() -> Cluster {
-    Cluster::joined(N, 8 * SECOND, |process| process.stateful())
+fn joined() -> Network {
+    Network::joined(N, 8 * SECOND, stateful)
 }
 
 /// Returns a joined cluster whose endpoint state uses `detector`.
-fn with_detector(detector: state::Detector) -> Cluster {
+fn with_detector(detector: state::Detector) -> Network {
     let config = Arc::new(state::Config { detector, ..state::Config::default() });
-    Cluster::joined(N, 8 * SECOND, |process| {
-        process.full().with_state(Arc::clone(&config), &process.restored)
+    Network::joined(N, 8 * SECOND, |process| {
+        process.library(|parts| parts.state = Some(Arc::clone(&config)))
     })
 }
 
@@ -37,7 +38,7 @@ fn share(stack: &mut Stack, cx: &mut Context<'_, Stack>, value: &str) -> Option<
 
 /// Returns the values that node `i` has for the key `load` of node `of`, and for the shared key
 /// `bucket/n_val`.
-fn values(net: &Cluster, i: u32, of: u32) -> (Option<String>, Option<String>) {
+fn values(net: &Network, i: u32, of: u32) -> (Option<String>, Option<String>) {
     let state = net.site(i).state().expect("state is enabled");
     let own = state.get(id(of), "load").map(|value| value.value.to_string());
     (own, state.get_in("bucket", "n_val").map(|shared| shared.value.value.to_string()))
@@ -63,7 +64,7 @@ fn values_replicate_and_shared_keys_survive_restart() {
     );
     net.kill_all();
     for i in 1..=N {
-        net.restore(i, 100 + u64::from(i), |process| process.stateful());
+        net.restore(i, 100 + u64::from(i), stateful);
     }
     net.run(20 * SECOND);
     for i in 1..=N {
@@ -84,10 +85,10 @@ fn enabling_state_does_not_move_other_stored_rows() {
         (1, 2),
         "history: one entry; state: the generation and one shared key"
     );
-    let process =
-        Process { restored: Restored::new(net.disk(1).clone()), ..Process::at(1).session(9) };
+    let mut process = process(1, 9);
+    process.restored = Restored::new(net.disk(1).clone());
     assert_eq!(
-        process.full().history().log().len(),
+        bare(process).history().log().len(),
         1,
         "a process without state still reads the history"
     );
@@ -95,8 +96,8 @@ fn enabling_state_does_not_move_other_stored_rows() {
 
 #[test]
 fn a_node_without_state_is_a_member_like_any_other() {
-    let mut net = Cluster::joined(N, 8 * SECOND, |process| {
-        if process.index == 3 { process.full() } else { process.stateful() }
+    let mut net = Network::joined(N, 8 * SECOND, |process| {
+        if process.host == 3 { bare(process) } else { stateful(process) }
     });
     net.turn(2, |stack, cx| set(stack, cx, "load", "0.7")).expect("state is enabled");
     assert_eq!(
@@ -158,7 +159,7 @@ fn passes_conformance_tests() {
     test.other_size = |stack| {
         stack.history().log().len() + stack.state().map_or(0, state::State::tracked_entries)
     };
-    test.check(|process| process.stateful(), &samples());
+    test.check(stateful, &samples());
 }
 
 /// Membership handles joins and addresses, while phi determines which nodes are alive.
@@ -166,7 +167,7 @@ fn passes_conformance_tests() {
 fn phi_detector_decides_liveness() {
     let mut net = with_detector(state::Detector::Phi);
     net.run(60 * SECOND);
-    let alive = |net: &Cluster, i: u32, of: u32| {
+    let alive = |net: &Network, i: u32, of: u32| {
         net.site(i).state().expect("state is enabled").is_alive(id(of))
     };
     for i in 1..=N {
@@ -174,7 +175,7 @@ fn phi_detector_decides_liveness() {
     }
     net.kill(3);
     net.run(10 * SECOND);
-    let dead = |net: &Cluster| net.site(1).swim().member(id(3)).is_some_and(|m| !m.is_live());
+    let dead = |net: &Network| net.site(1).swim().member(id(3)).is_some_and(|m| !m.is_live());
     assert!(
         dead(&net) && alive(&net, 1, 3),
         "membership detects the failure first, but does not decide"
@@ -205,17 +206,17 @@ fn with_both_detectors_membership_decides_and_disagreement_is_recorded() {
     assert!(last.node == of && !last.alive, "{last:?}");
 }
 
-fn publish(net: &mut Cluster, site: u32, key: &str, value: &str) {
+fn publish(net: &mut Network, site: u32, key: &str, value: &str) {
     net.turn(site, |stack, cx| stack.in_state(cx, |state, cx| state.set(cx, key, value)))
         .unwrap()
         .unwrap();
 }
 
-fn copy_of(net: &Cluster, site: u32, owner: u32) -> Option<state::Endpoint> {
+fn copy_of(net: &Network, site: u32, owner: u32) -> Option<state::Endpoint> {
     net.site(site).state().unwrap().snapshot_of(id(owner))
 }
 
-fn has_converged(net: &Cluster, owner: u32) -> bool {
+fn has_converged(net: &Network, owner: u32) -> bool {
     (1..=N).all(|site| copy_of(net, site, owner) == copy_of(net, owner, owner))
 }
 
@@ -229,10 +230,9 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
         let mut disk = disk.clone();
         let generation = disk.iter_mut().find(|(key, _)| key.ends_with(b"generation")).unwrap().1;
         *generation = (if session == 73 { 1u64 << 30 } else { 1 << 20 }).to_be_bytes().to_vec();
-        net.restart(
-            2,
-            Process { restored: Restored::new(disk), ..Process::at(2).session(session) }.stateful(),
-        );
+        let mut process = process(2, session);
+        process.restored = Restored::new(disk);
+        net.restart(2, stateful(process));
         publish(&mut net, 2, key, "1");
         net.join(2, &[1]);
         net.run(30 * SECOND);
@@ -243,7 +243,7 @@ fn a_restart_replaces_the_old_state_even_in_the_same_generation() {
 #[test]
 fn a_rejected_value_is_fetched_after_the_schema_is_widened() {
     let mut net = joined();
-    let limit = |net: &mut Cluster, max| {
+    let limit = |net: &mut Network, max| {
         let schemas = BTreeMap::from([(
             state::Key::own("workers"),
             state::Schema::Int { min: 0, max, max_change_per_s: None },
@@ -275,7 +275,7 @@ fn the_state_of_a_pruned_member_is_removed_until_it_returns() {
         assert_eq!(copy_of(&net, site, 2), None);
         assert!(net.site(site).state().unwrap().get_in("app", "size").is_some());
     }
-    net.restart(2, Process::at(2).session(70).stateful());
+    net.restart(2, stateful(process(2, 70)));
     net.join(2, &[1]);
     net.run(30 * SECOND);
     assert!(has_converged(&net, 2));

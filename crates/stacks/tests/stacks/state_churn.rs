@@ -1,13 +1,12 @@
 //! However fast the keys of a node come and go, peers report only real removals, and converge.
 
-use crate::cluster::SECOND;
-use crate::cluster::world;
 use crate::effort;
-use crate::state_world::{generation, hosts, remove, set, start, state};
+use crate::fixtures::state_hosts;
+use bruit_cluster::{Cluster, SECOND, id};
 use bruit_proto::{Duration, PeerId, Rng};
-use bruit_sim::{Links, World, id};
+use bruit_sim::Links;
+use bruit_stacks::Event as StackEvent;
 use bruit_stacks::state::{Endpoint, Event};
-use bruit_stacks::{Event as StackEvent, Stack};
 use std::collections::{BTreeMap, BTreeSet};
 
 const NODES: u32 = 6;
@@ -25,7 +24,7 @@ enum Collisions {
 }
 
 struct Scenario {
-    world: World<Stack>,
+    cluster: Cluster,
     rng: Rng,
     /// The current keys of the owner.
     keys: Vec<String>,
@@ -40,7 +39,7 @@ impl Scenario {
     fn write(&mut self, key: &str) {
         self.writes += 1;
         let width = 200 + self.rng.below(40) as usize;
-        set(&mut self.world, OWNER, key, &format!("{:width$}", self.writes));
+        self.cluster.set_state(OWNER, key, &format!("{:width$}", self.writes));
     }
 
     fn key(&self, number: u32) -> String {
@@ -65,14 +64,14 @@ impl Scenario {
             return self.write(&self.keys[i].clone());
         }
         let key = self.keys.swap_remove(i);
-        remove(&mut self.world, OWNER, &key);
+        self.cluster.remove_state(OWNER, &key);
         self.removed.insert(key);
         self.add();
     }
 
     fn run(&mut self, span: Duration) -> Result<(), String> {
-        self.world.run(span);
-        for emitted in self.world.take_events() {
+        self.cluster.run(span);
+        for emitted in self.cluster.take_events() {
             let at = emitted.node;
             match emitted.event {
                 StackEvent::State(Event::Restarted(node)) if node == id(OWNER) => {
@@ -95,9 +94,9 @@ impl Scenario {
 
     fn step(&mut self) -> Result<(), String> {
         match self.rng.below(10) {
-            0 => self.world.partition(&[1 + self.rng.below(LAST)]),
-            1 => self.world.cut(OWNER, 1 + self.rng.below(LAST)),
-            2..=4 => self.world.heal(),
+            0 => self.cluster.partition(&[1 + self.rng.below(LAST)]),
+            1 => self.cluster.cut(OWNER, 1 + self.rng.below(LAST)),
+            2..=4 => self.cluster.heal(),
             _ => {}
         }
         for _ in 0..[1, 1, 3, 10, 300][self.rng.below(5) as usize] {
@@ -109,9 +108,9 @@ impl Scenario {
     }
 
     fn check_copies(&self) -> Result<(), String> {
-        let original: &Endpoint = state(&self.world, OWNER).endpoint(id(OWNER)).unwrap();
+        let original: &Endpoint = self.cluster.state(OWNER).endpoint(id(OWNER)).unwrap();
         for i in 1..NODES {
-            if state(&self.world, i).endpoint(id(OWNER)) != Some(original) {
+            if self.cluster.state(i).endpoint(id(OWNER)) != Some(original) {
                 return Err(format!("node {i} has a different copy"));
             }
             let watched = self.watched.iter().filter(|((at, _), _)| *at == i);
@@ -124,12 +123,16 @@ impl Scenario {
     }
 }
 
+fn generation(cluster: &Cluster, i: u32) -> u64 {
+    cluster.state(i).endpoint(id(i)).unwrap().heart_beat.generation
+}
+
 fn run(seed: u64, collisions: Collisions) -> Result<(), String> {
-    let mut world = hosts(NODES, seed);
-    start(&mut world, 0..LAST);
-    let first_generation = generation(&world, OWNER);
+    let mut cluster = state_hosts(NODES, seed);
+    cluster.settle(0..LAST);
+    let first_generation = generation(&cluster, OWNER);
     let mut scenario = Scenario {
-        world,
+        cluster,
         rng: Rng::seeded(seed),
         keys: Vec::new(),
         removed: BTreeSet::new(),
@@ -143,7 +146,7 @@ fn run(seed: u64, collisions: Collisions) -> Result<(), String> {
         scenario.add();
     }
     scenario.run(5 * SECOND)?;
-    scenario.world.set_links(Links {
+    scenario.cluster.set_links(Links {
         udp_loss_ppm: scenario.rng.below(200_000),
         duplicate_ppm: 20_000,
         reorder_ppm: 50_000,
@@ -153,16 +156,16 @@ fn run(seed: u64, collisions: Collisions) -> Result<(), String> {
     for step in 0..STEPS {
         if step == STEPS / 2 {
             scenario.has_collisions = collisions != Collisions::Never;
-            scenario.world.heal();
-            world::start(&mut scenario.world, LAST);
+            scenario.cluster.heal();
+            scenario.cluster.start(LAST);
             scenario.run(3 * SECOND)?;
         }
         scenario.step()?;
     }
-    scenario.world.heal();
-    scenario.world.set_links(Links::default());
+    scenario.cluster.heal();
+    scenario.cluster.set_links(Links::default());
     scenario.run(60 * SECOND)?;
-    let is_same_generation = generation(&scenario.world, OWNER) == first_generation;
+    let is_same_generation = generation(&scenario.cluster, OWNER) == first_generation;
     if is_same_generation != (collisions == Collisions::Never) {
         return Err("the owner must start a generation exactly if a key list overflows".into());
     }

@@ -1,20 +1,21 @@
 //! Tests that events are sent to the members that SWIM reports, and are piggybacked on its
 //! packets.
 
-use crate::cluster::{Cluster, Conformance, Process, SECOND, id, lossy};
+use crate::harness::{Conformance, Network, bare, id, lossy, process, web_every};
+use bruit_cluster::{Process, SECOND};
 use bruit_proto::conformance::round_trips;
 use bruit_proto::{Change, Reader, Tags, Wire};
 use bruit_stacks::events::{self, Filter};
 use bruit_stacks::{Event, Message, Stack, swim};
 
 fn core(process: Process) -> Stack {
-    Process { seed: u64::from(process.index) ^ process.session, ..process }.web_every(2).full()
+    bare(web_every(2, process))
 }
 
 #[test]
 fn an_event_reaches_every_member_once() {
     for loss in [0, 10] {
-        let mut cluster = Cluster::converged(24, lossy(loss), core);
+        let mut cluster = Network::converged(24, lossy(loss), core);
         cluster.broadcast(7, "deploy");
         cluster.run(5 * SECOND);
         (1..=24).for_each(|i| assert_eq!(cluster.delivered(i), ["deploy"], "node {i}"));
@@ -23,7 +24,7 @@ fn an_event_reaches_every_member_once() {
 
 #[test]
 fn filter_matches_current_tags() {
-    let mut cluster = Cluster::converged(6, lossy(0), core);
+    let mut cluster = Network::converged(6, lossy(0), core);
     let tags: Tags = [("role", "web"), ("zone", "eu")].into_iter().collect();
     cluster.turn(3, |core, cx| core.set_tags(cx, tags)).unwrap();
     cluster
@@ -36,11 +37,11 @@ fn filter_matches_current_tags() {
 
 #[test]
 fn joining_node_delivers_only_new_events() {
-    let mut cluster = Cluster::converged(6, lossy(0), core);
+    let mut cluster = Network::converged(6, lossy(0), core);
     cluster.broadcast(1, "old");
     cluster.run(5 * SECOND);
     (1..=6).for_each(|i| assert_eq!(cluster.delivered(i), ["old"], "node {i}"));
-    cluster.restart(6, core(Process::at(6).session(99)));
+    cluster.restart(6, core(process(6, 99)));
     cluster.join(6, &[1]);
     cluster.run(5 * SECOND);
     assert_eq!(
@@ -55,7 +56,7 @@ fn joining_node_delivers_only_new_events() {
 
 #[test]
 fn membership_events_are_forwarded() {
-    let mut cluster = Cluster::converged(5, lossy(0), core);
+    let mut cluster = Network::converged(5, lossy(0), core);
     cluster.kill(4);
     cluster.run(20 * SECOND);
     let events = cluster.events(1);

@@ -1,4 +1,4 @@
-//! Guards the wire format with a sample of each message, as 0.7.0 encodes it.
+//! Guards the wire format with a sample of each message.
 //!
 //! Each line of `wire_samples.txt` has the bytes of a message, and then its kind and its note. The
 //! bytes must never change. To add a sample, add a line with its bytes, and copy the rest from the

@@ -1,11 +1,9 @@
 //! Simulated nodes with the lifecycle of an agent.
 
 use bruit::lifecycle::{Phase, Wait};
-use bruit::stacks::Stack;
-use bruit::stacks::lifecycle::{Config, Seed};
+use bruit::stacks::lifecycle::Seed;
 use bruit::testkit::Cluster;
 use bruit::{CoreConfig, Local, Profile};
-use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const STEP: Duration = Duration::from_millis(5);
@@ -33,19 +31,15 @@ impl Agents {
     ) -> Agents {
         let has_seeds: Vec<bool> = seeds.iter().map(|seeds| !seeds.is_empty()).collect();
         let make = move |local: &Local| {
-            let mut config = Config::default();
-            config.has_seeds =
-                has_seeds[local.record.name()["node-".len()..].parse::<usize>().unwrap()];
-            config.may_be_seed = true;
-            config.bootstrap_expect = bootstrap_expect;
-            Stack::new(
-                local.seed,
-                CoreConfig::of(profile),
-                Default::default(),
-                Arc::clone(&local.record),
-                &local.restored,
-            )
-            .into_agent(config, &local.restored, |_| {})
+            let (name, address) = (local.record.name(), local.record.addresses()[0]);
+            let host = name["node-".len()..].parse().unwrap();
+            let mut process = bruit_cluster::Process::new(host, name.into(), address, local.seed);
+            process.config = CoreConfig::of(profile);
+            process.lifecycle.has_seeds = has_seeds[host as usize];
+            process.lifecycle.may_be_seed = true;
+            process.lifecycle.bootstrap_expect = bootstrap_expect;
+            process.restored = local.restored.clone();
+            process.agent(|_| {})
         };
         let mut agents = Agents {
             cluster: Cluster::with_protocol(seeds.len() as u32, make, |_, _, _| {}).seed(seed),

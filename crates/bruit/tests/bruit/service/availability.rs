@@ -6,7 +6,8 @@ use super::simulated::{
 use super::web;
 use crate::effort;
 use bruit::stacks::Stack;
-use bruit::stacks::lifecycle::{self, Seed};
+use bruit::stacks::lifecycle::Seed;
+use bruit::stacks::parts::{Parts, ServicesPart};
 use bruit::testkit::{Cluster, converged};
 use bruit::{CoreConfig, Local};
 use std::sync::Arc;
@@ -84,23 +85,23 @@ fn bare_stack(local: &Local) -> Stack {
     )
 }
 
-fn with_web(stack: Stack, local: &Local) -> Stack {
-    stack.with_state(Arc::default(), &local.restored).with_services(
-        vec![web()],
-        STALE_FOR,
-        Box::new(|_| {}),
-    )
+fn with_web(local: &Local, has_seeds: bool) -> Stack {
+    let mut parts = Parts::default();
+    parts.lifecycle.has_seeds = has_seeds;
+    parts.state = Some(Arc::default());
+    parts.services = Some(ServicesPart { stale_for: STALE_FOR, ..ServicesPart::new(vec![web()]) });
+    bare_stack(local).with_parts(parts, &local.restored)
 }
 
 /// Returns nodes that have no seeds and have not joined each other. Those in `stateless` lack
 /// endpoint state.
 fn separate_nodes(n: u32, stateless: &'static [&str]) -> Cluster {
     let make = move |local: &Local| {
-        let stack = bare_stack(local);
         if stateless.contains(&local.record.name()) {
-            return stack;
+            bare_stack(local)
+        } else {
+            with_web(local, false)
         }
-        with_web(stack, local)
     };
     Cluster::with_protocol(n, make, |_, _, _| {})
 }
@@ -299,14 +300,7 @@ fn leaving_node_is_unavailable_at_once() {
 
 /// Returns nodes that expect seeds, but have not been given any yet. [`be_first`] gives one none.
 fn nodes_awaiting_seeds(n: u32) -> Cluster {
-    let make = |local: &Local| {
-        let stack = bare_stack(local);
-        let mut config = lifecycle::Config::default();
-        config.has_seeds = true;
-        let stack = stack.with_lifecycle(config, Box::new(drop));
-        with_web(stack, local)
-    };
-    Cluster::with_protocol(n, make, |_, _, _| {})
+    Cluster::with_protocol(n, |local: &Local| with_web(local, true), |_, _, _| {})
 }
 
 fn be_first(cluster: &mut Cluster, i: u32) {

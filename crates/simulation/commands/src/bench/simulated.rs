@@ -6,7 +6,7 @@ use crate::output::{self, progress};
 use crate::text::{Align, Table};
 use bruit::service::MAX_INSTANCES;
 use bruit_daemon::process;
-use bruit_lab::bench::scale::{Cluster, Phase};
+use bruit_lab::bench::scale::{Phase, Scenario};
 use bruit_lab::bench::{Spread, stack, turnover};
 use bruit_lab::{Bandwidth, Links};
 use serde::Serialize;
@@ -132,8 +132,8 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
     });
     let nodes = f64::from(options.nodes);
     let baseline = process::resident().ok();
-    let mut cluster = Cluster::new(options.nodes, options.seed, links(&options.network), on_tick);
-    let mut measure = |phase, run: &dyn Fn(&mut Cluster) -> Phase| {
+    let mut cluster = Scenario::new(options.nodes, options.seed, links(&options.network), on_tick);
+    let mut measure = |phase, run: &dyn Fn(&mut Scenario) -> Phase| {
         let start = process::cpu_of_thread();
         let result = run(&mut cluster);
         let cpu_ms_per_node = (process::cpu_of_thread() - start).as_secs_f64() * 1e3 / nodes;
@@ -150,10 +150,10 @@ pub(crate) fn scale(options: &ScaleOptions, format: Format) -> ExitCode {
         measured
     };
     let phases = [
-        measure("cold start", &Cluster::cold_start),
+        measure("cold start", &Scenario::cold_start),
         measure("rolling restart", &|cluster| cluster.rolling_restart(options.batches)),
-        measure("loss of a third", &Cluster::lose_third),
-        measure("loss of nine tenths", &Cluster::lose_most),
+        measure("loss of a third", &Scenario::lose_third),
+        measure("loss of nine tenths", &Scenario::lose_most),
     ];
     bar.finish_and_clear();
     if format == Format::Json {
@@ -189,7 +189,7 @@ fn turnover(options: &ScaleOptions, count: u32, format: Format) -> ExitCode {
         ));
     }
     let bar = progress(u64::from(count) + 1, "steps");
-    let mut cluster = turnover::Cluster::new(&size);
+    let mut cluster = turnover::Scenario::new(&size);
     let mut rows = Vec::new();
     for departed in 0..=count {
         if departed > 0 {

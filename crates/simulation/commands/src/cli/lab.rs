@@ -8,11 +8,11 @@ mod protocol;
 mod sweep;
 
 use super::seed;
+use bruit_checker::lifecycle::{Selection, fleet};
 use bruit_lab::article::CLAIMS;
 use bruit_lab::experiment::{
     Churn, Crash, Experiment, Horizon, Latency, Partition, Setup, Share, hint,
 };
-use bruit_lab::lifecycle::{Selection, fleet};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use std::path::PathBuf;

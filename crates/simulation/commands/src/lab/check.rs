@@ -9,10 +9,10 @@ use crate::files::UnusableFile;
 use crate::lab::sweep::{self, table};
 use crate::output::{self, progress};
 use anyhow::{Context, Result};
-use bruit_lab::case::Case;
-use bruit_lab::check::{self, Failure, Report, Verdict};
-use bruit_lab::lifecycle::fleet::Plan;
-use bruit_lab::replay;
+use bruit_checker::case::Case;
+use bruit_checker::check::{self, Failure, Report, Verdict};
+use bruit_checker::lifecycle::fleet::Plan;
+use bruit_checker::replay;
 use findings::{Tally, classified};
 use serde_json::json;
 use std::io::{ErrorKind, Write, stdout};
@@ -118,8 +118,8 @@ fn write(case: &Case, file: &str) -> Result<String> {
 
 #[cfg(feature = "mutants")]
 fn mutants(options: &CheckOptions, format: Format) -> Result<ExitCode> {
-    use bruit_lab::check::Options;
-    use bruit_lab::mutants::{ALL, Outcome, run};
+    use bruit_checker::check::Options;
+    use bruit_checker::mutants::{ALL, Outcome, run};
 
     /// Each mutant must be caught within this many cases.
     const MAX_CASES: u64 = 500;

@@ -1,12 +1,11 @@
 use super::Claim;
 use super::swim::formed;
-use crate::cluster::cluster;
+use crate::nodes::hosts;
 use crate::paper::Verdict;
+use bruit_cluster::Cluster;
 use bruit_data_structures::transmit_limit;
 use bruit_events::Filter;
-use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Event, Stack};
-use std::collections::BTreeSet;
+use bruit_sim::Links;
 use std::time::Duration;
 
 /// The time after the join before a cluster is idle.
@@ -18,20 +17,16 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// nodes that did not deliver it in time, which is all of them if the cluster does not form.
 fn missed_under_loss(n: u32, seed: u64) -> u32 {
     let links = Links { loss_ppm: 200_000, ..Links::default() };
-    let Some(mut world) = formed(cluster(n, seed, links, CoreConfig::default(), None)) else {
+    let Some(mut cluster) = formed(hosts(n, seed).links(links).build()) else {
         return n;
     };
-    world.run(SETTLE_TIME);
-    world
+    cluster.run(SETTLE_TIME);
+    cluster
         .command(n - 1, |stack, cx| stack.event(cx, "article", &[0; 64], Filter::all()))
         .expect("event is within the size limit");
-    world.run(DELIVERY_TIMEOUT);
-    let reached: BTreeSet<u32> = world
-        .take_events()
-        .into_iter()
-        .filter(|emitted| matches!(emitted.event, Event::Delivered(_)))
-        .map(|emitted| emitted.node)
-        .collect();
+    cluster.run(DELIVERY_TIMEOUT);
+    let mut reached = cluster.take_receivers("article");
+    reached.dedup();
     n - reached.len() as u32
 }
 
@@ -57,20 +52,20 @@ pub(super) const ALL: Claim = Claim {
 /// following second.
 fn multicast_event(n: u32, seed: u64) -> (u64, u64, u64) {
     let links = Links { spread_us: 0, ..Links::default() };
-    let mut world = cluster(n, seed, links, CoreConfig::default(), None);
-    world.set_segments(1);
-    let mut world = formed(world).expect("cluster forms");
-    world.run(Duration::from_secs(5));
-    let counters = |i: u32, world: &World<Stack>| world.protocol(i).events().counters();
-    world
+    let mut cluster = hosts(n, seed).links(links).build();
+    cluster.set_segments(1);
+    let mut cluster = formed(cluster).expect("cluster forms");
+    cluster.run(Duration::from_secs(5));
+    let counters = |i: u32, cluster: &Cluster| cluster.protocol(i).events().counters();
+    cluster
         .command(0, |stack, cx| stack.event(cx, "article", b"", Filter::all()))
         .expect("event is within the size limit");
-    world.run(Duration::from_millis(1));
-    let reached = (0..n).filter(|i| counters(*i, &world).news > 0).count() as u64;
-    world.run(Duration::from_secs(1));
+    cluster.run(Duration::from_millis(1));
+    let reached = (0..n).filter(|i| counters(*i, &cluster).news > 0).count() as u64;
+    cluster.run(Duration::from_secs(1));
     let copies =
-        (0..n).map(|i| counters(i, &world)).map(|c| c.relayed + c.piggybacked + c.pushed).sum();
-    let datagrams = (0..n).filter_map(|i| world.node(i).group()).map(|group| group.sent).sum();
+        (0..n).map(|i| counters(i, &cluster)).map(|c| c.relayed + c.piggybacked + c.pushed).sum();
+    let datagrams = (0..n).filter_map(|i| cluster.node(i).group()).map(|group| group.sent).sum();
     (datagrams, reached, copies)
 }
 

@@ -1,10 +1,10 @@
 use super::Claim;
 use super::rumor::E_OVER_E_MINUS_1;
 use super::swim::joined;
-use crate::cluster::id;
 use crate::paper::{Mean, Verdict};
-use bruit_sim::{Links, World};
-use bruit_stacks::{Event, Stack};
+use bruit_cluster::{Cluster, id};
+use bruit_sim::Links;
+use bruit_stacks::Event;
 use std::time::Duration;
 
 /// The packet loss rate of every link.
@@ -28,32 +28,31 @@ struct Measured {
 /// Measures load and mistakes for `quiet` without failures, then times `crashes` consecutive
 /// crashes.
 fn measure(n: u32, quiet: Duration, crashes: u32, seed: u64) -> Option<Measured> {
-    let mut world = joined(n, seed)?;
-    world.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
-    world.run(Duration::from_secs(10));
-    let failed = |w: &World<Stack>| {
-        (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>()
-    };
-    let before = (world.total_traffic().packets, failed(&world));
-    world.run(quiet);
+    let mut cluster = joined(n, seed)?;
+    cluster.set_links(Links { loss_ppm: LOSS_PPM, ..Links::default() });
+    cluster.run(Duration::from_secs(10));
+    let failed =
+        |w: &Cluster| (0..n).map(|i| w.protocol(i).swim().counters().probes_failed).sum::<u64>();
+    let before = (cluster.total_traffic().packets, failed(&cluster));
+    cluster.run(quiet);
     let per_member_second = |count: u64| count as f64 / f64::from(n) / quiet.as_secs_f64();
-    let load = per_member_second(world.total_traffic().packets - before.0);
-    let mistakes = per_member_second(failed(&world) - before.1);
+    let load = per_member_second(cluster.total_traffic().packets - before.0);
+    let mistakes = per_member_second(failed(&cluster) - before.1);
     let mut detection = Mean::default();
     for victim in n - crashes..n {
-        world.take_events();
-        world.kill(victim);
+        cluster.take_events();
+        cluster.kill(victim);
         let suspects = |event: &Event| {
             matches!(
                 event,
                 Event::Suspected { peer, .. } if *peer == id(victim)
             )
         };
-        let took = world.run_until(DETECTION_TIMEOUT, |w| {
+        let took = cluster.run_until(DETECTION_TIMEOUT, |w| {
             w.take_events().iter().any(|entry| suspects(&entry.event))
         })?;
         detection.add(took.as_secs_f64());
-        world.run(Duration::from_secs(10));
+        cluster.run(Duration::from_secs(10));
     }
     Some(Measured { load, mistakes, detection: detection.mean() })
 }

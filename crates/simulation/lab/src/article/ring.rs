@@ -1,11 +1,11 @@
 use super::Claim;
-use crate::cluster::{cluster, form, id, join};
+use crate::nodes::hosts;
 use crate::paper::Verdict;
 use crate::paper::ring::MAX_MOVED;
+use bruit_cluster::id;
 use bruit_proto::{Change, PeerId};
 use bruit_ring::{Ring, SLOTS};
-use bruit_sim::Links;
-use bruit_stacks::{CoreConfig, Event};
+use bruit_stacks::Event;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -19,17 +19,17 @@ type Changes = Vec<(PeerId, bool)>;
 /// Applies the changes to a cluster of `n` members and returns the order in which each remaining
 /// member observed them. Returns `None` if a member has not observed all of them within a minute.
 fn observe_changes(n: u32, seed: u64) -> Option<Vec<Changes>> {
-    let mut world = cluster(n + CHANGES, seed, Links::default(), CoreConfig::default(), None);
-    form(&mut world, n, TIMEOUT)?;
-    world.take_events();
+    let mut cluster = hosts(n + CHANGES, seed).build();
+    cluster.form(n, TIMEOUT)?;
+    cluster.take_events();
     for i in 0..CHANGES {
-        world.kill(i);
-        world.start(n + i);
-        join(&mut world, n + i, &[CHANGES + i]);
+        cluster.kill(i);
+        cluster.spawn(n + i, false);
+        cluster.join(n + i, &[CHANGES + i]);
     }
     let mut changes = vec![Changes::new(); (n + CHANGES) as usize];
-    world.run_until(TIMEOUT, |world| {
-        for entry in world.take_events() {
+    cluster.run_until(TIMEOUT, |cluster| {
+        for entry in cluster.take_events() {
             if let Event::Member { peer, change: change @ (Change::Up | Change::Down) } =
                 entry.event
             {

@@ -1,10 +1,10 @@
 use super::Claim;
-use crate::cluster::{cluster, form};
 use crate::members::solo;
+use crate::nodes::hosts;
 use crate::paper::{Mean, Verdict};
+use bruit_cluster::Cluster;
 use bruit_proto::{PeerId, Protocol, Rng};
-use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Stack, stack};
+use bruit_stacks::{Stack, stack};
 use bruit_swim::{Config, Message, Profile};
 use bruit_wire::{Captured, messages};
 use std::cell::RefCell;
@@ -21,16 +21,16 @@ const MAX_WAIT_PERIODS: usize = 16;
 
 /// Returns a converged cluster of `n` nodes that run the full stack, or `None` if it does not
 /// converge within a minute.
-pub(super) fn joined(n: u32, seed: u64) -> Option<World<Stack>> {
-    formed(cluster(n, seed, Links::default(), CoreConfig::default(), None))
+pub(super) fn joined(n: u32, seed: u64) -> Option<Cluster> {
+    formed(hosts(n, seed).build())
 }
 
 /// Starts and joins all nodes of `world`. Returns `None` if the membership does not converge within
 /// a minute.
-pub(super) fn formed(mut world: World<Stack>) -> Option<World<Stack>> {
-    let n = world.len();
-    form(&mut world, n, Duration::from_secs(60))?;
-    Some(world)
+pub(super) fn formed(mut cluster: Cluster) -> Option<Cluster> {
+    let n = cluster.len();
+    cluster.form(n, Duration::from_secs(60))?;
+    Some(cluster)
 }
 
 /// Returns the number of pings in a datagram.
@@ -49,25 +49,25 @@ fn pings(packet: &[u8]) -> usize {
 /// targets independently.
 fn first_ping(n: u32, periods: usize, skewed: bool, seed: u64) -> Mean {
     let mut all = Mean::default();
-    let Some(mut world) = joined(n, seed) else { return all };
+    let Some(mut cluster) = joined(n, seed) else { return all };
     if skewed {
         let mut rng = Rng::named(seed, PeerId::NONE, "clocks");
         // Offsets of up to eleven days.
         for i in 0..n {
-            world.step(i, i64::from(rng.below(1_000_000_000)));
+            cluster.step(i, i64::from(rng.below(1_000_000_000)));
         }
     }
-    world.run(WARMUP);
+    cluster.run(WARMUP);
     let pinged = Rc::new(RefCell::new(vec![Vec::new(); n as usize]));
     let recorded = pinged.clone();
-    let start = world.now();
-    world.tap(move |at, _, to, packet| {
+    let start = cluster.now();
+    cluster.tap(move |at, _, to, packet| {
         let period = at.saturating_sub(start).as_secs() / PERIOD.as_secs();
         for _ in 0..pings(packet) {
             recorded.borrow_mut()[to as usize].push(period as usize);
         }
     });
-    world.run(PERIOD * (periods + MAX_WAIT_PERIODS) as u32);
+    cluster.run(PERIOD * (periods + MAX_WAIT_PERIODS) as u32);
     for pings in pinged.borrow().iter() {
         let waits = (0..periods).map(|from| {
             pings.iter().find(|at| **at >= from).map_or(MAX_WAIT_PERIODS, |at| at - from + 1)

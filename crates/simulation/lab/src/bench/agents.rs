@@ -1,14 +1,12 @@
-//! A simulated cluster of default agents: encrypted and persistent, with history, endpoint state,
-//! services, aggregates and the key-value store.
+//! Measures a [`Cluster`] of default agents: the time until they agree, and their traffic.
 
-use crate::cluster::{gauge, id, nodes, report_seeds};
-use bruit_kv::{Kv, SyncState};
-use bruit_node::Mode;
+use bruit_cluster::{Cluster, Leave, Process, id};
+use bruit_kv::SyncState;
 use bruit_proto::{Change, PeerId, Peers};
 use bruit_sim::{Links, Traffic, World};
 use bruit_stacks::history;
-use bruit_stacks::lifecycle::{self, DEFAULT_HANDOVER_TIMEOUT, Departure, Phase};
-use bruit_stacks::{CoreConfig, Event, Stack};
+use bruit_stacks::lifecycle::Phase;
+use bruit_stacks::{Event, Stack};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -87,7 +85,7 @@ impl Convergence {
 
 /// What the benchmark has observed of the current process on a host.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Process {
+pub(super) struct Observed {
     /// Whether its join is not in the history yet.
     is_unrecorded: bool,
     /// The number of user events that it has delivered.
@@ -95,8 +93,8 @@ pub(super) struct Process {
 }
 
 pub(super) struct Agents {
-    pub(super) world: World<Stack>,
-    pub(super) processes: Vec<Process>,
+    pub(super) cluster: Cluster,
+    pub(super) processes: Vec<Observed>,
     /// The hosts that run a process.
     pub(super) running: BTreeSet<u32>,
     /// The members that the benchmark has stopped. Declaring them dead is correct.
@@ -110,19 +108,12 @@ pub(super) struct Agents {
 impl Agents {
     /// Creates `hosts` hosts, none of them started.
     pub(super) fn new(hosts: u32, seed: u64, links: Links) -> Agents {
-        let make = nodes(CoreConfig::default(), Some(Mode::Require), |stack, start| {
-            let restored = start.disk.restored();
-            let mut lifecycle = lifecycle::Config::default();
-            // Only the first process of the cluster has no seed.
-            lifecycle.has_seeds = (start.node, start.life) != (0, 0);
-            lifecycle.may_be_seed = true;
-            lifecycle.records_join = lifecycle.has_seeds && restored.is_empty();
-            let load = gauge(&stack, "load1", 1.0);
-            stack.into_agent(lifecycle, &restored, |parts| parts.aggregate = Some(load))
-        });
+        let agent = |process: Process| {
+            process.agent(|parts| parts.aggregate = Some(process.gauge("load1", 1.0)))
+        };
         Agents {
-            world: World::new(hosts, seed, links, make),
-            processes: vec![Process::default(); hosts as usize],
+            cluster: Cluster::builder(hosts).seed(seed).links(links).nodes(agent).build(),
+            processes: vec![Observed::default(); hosts as usize],
             running: BTreeSet::new(),
             stopped: BTreeSet::new(),
             false_deaths: 0,
@@ -132,13 +123,13 @@ impl Agents {
 
     /// Adds a host, and returns its number.
     pub(super) fn add_host(&mut self) -> u32 {
-        self.processes.push(Process::default());
-        self.world.add()
+        self.processes.push(Observed::default());
+        self.cluster.add()
     }
 
     /// Starts the first `nodes` agents at the same moment, with the first as their seed.
     pub(super) fn start_all(&mut self, nodes: u32) {
-        self.world.start(0);
+        self.cluster.start(0);
         self.running.insert(0);
         for node in 1..nodes {
             self.start(node, 0);
@@ -148,45 +139,37 @@ impl Agents {
     /// Starts an agent that joins through `seed`.
     pub(super) fn start(&mut self, node: u32, seed: u32) {
         self.processes[node as usize] =
-            Process { is_unrecorded: self.world.start_count(node) == 0, ..Process::default() };
-        self.world.start(node);
+            Observed { is_unrecorded: self.cluster.start_count(node) == 0, ..Observed::default() };
+        self.cluster.start_with(node, [seed]);
         self.running.insert(node);
-        report_seeds(&mut self.world, node, &[seed]);
     }
 
     /// Ends a process with [`World::kill`] or [`World::unplug`].
     pub(super) fn stop(&mut self, node: u32, end: fn(&mut World<Stack>, u32)) {
-        end(&mut self.world, node);
+        end(&mut self.cluster, node);
         self.running.remove(&node);
         self.stopped.insert(id(node));
     }
 
     /// Stops agents gracefully, as a signal does.
     pub(super) fn leave(&mut self, nodes: &Range<u32>) {
-        let request = Departure {
-            handover: Some(DEFAULT_HANDOVER_TIMEOUT),
-            stays_on_failure: false,
-            requester: "a signal".into(),
-        };
         for node in nodes.clone() {
             self.stopped.insert(id(node));
-            self.world.command(node, |stack, cx| stack.depart(cx, request.clone()));
+            self.cluster.begin_leave(node, Leave::Signal);
         }
-        self.until_all_of(nodes, TIMEOUT, |agents, node| {
-            agents.world.protocol(node).lifecycle().status().phase == Phase::Left
-        });
+        self.until_all_of(nodes, TIMEOUT, |agents, node| agents.cluster.phase(node) == Phase::Left);
         for node in nodes.clone() {
-            self.stop(node, |world, node| _ = world.stop(node));
+            self.stop(node, |cluster, node| _ = cluster.stop(node));
         }
     }
 
     /// Advances virtual time by one [`TICK`].
     pub(super) fn tick(&mut self) {
-        self.world.run(TICK);
-        for emitted in self.world.take_events() {
+        self.cluster.run(TICK);
+        for emitted in self.cluster.take_events() {
             self.observe(emitted.node, &emitted.event);
         }
-        (self.on_tick)(self.world.now());
+        (self.on_tick)(self.cluster.now());
     }
 
     fn observe(&mut self, node: u32, event: &Event) {
@@ -211,11 +194,11 @@ impl Agents {
         timeout: Duration,
         conditions: &[Condition<'_>],
     ) -> Vec<Option<Duration>> {
-        let start = self.world.now();
+        let start = self.cluster.now();
         let mut took = vec![None; conditions.len()];
         let mut cursors = vec![0; conditions.len()];
         loop {
-            let elapsed = self.world.now() - start;
+            let elapsed = self.cluster.now() - start;
             for ((holds, took), cursor) in
                 conditions.iter().zip(&mut took).zip(&mut cursors).filter(|x| x.0.1.is_none())
             {
@@ -274,13 +257,13 @@ impl Agents {
     /// Returns whether `node` has the same `digest` as the first running node.
     fn agrees(&self, node: u32, digest: fn(&Stack) -> Option<u64>) -> bool {
         self.running.first().is_some_and(|first| {
-            digest(self.world.protocol(*first)) == digest(self.world.protocol(node))
+            digest(self.cluster.protocol(*first)) == digest(self.cluster.protocol(node))
         })
     }
 
     /// Returns whether `node` counts as many live members as are running.
     pub(super) fn counts_members(&self, node: u32) -> bool {
-        self.world.protocol(node).swim().len() as usize + 1 == self.running.len()
+        self.cluster.protocol(node).swim().len() as usize + 1 == self.running.len()
     }
 
     fn has_members(&self, node: u32) -> bool {
@@ -292,7 +275,7 @@ impl Agents {
     }
 
     fn has_database(&self, node: u32) -> bool {
-        self.kv(node).state() == SyncState::Synced
+        self.cluster.kv(node).state() == SyncState::Synced
             && self.agrees(node, |stack| Some(stack.kv()?.table().checksum()))
     }
 
@@ -301,26 +284,22 @@ impl Agents {
             && self.agrees(node, |stack| Some(stack.history().log().digest()))
     }
 
-    pub(super) fn kv(&self, node: u32) -> &Kv {
-        self.world.protocol(node).kv().expect("every agent has a replica")
-    }
-
     /// Returns the traffic since time zero.
     pub(super) fn mark(&self) -> Usage {
-        Usage { span: self.world.now(), traffic: self.world.total_traffic() }
+        Usage { span: self.cluster.now(), traffic: self.cluster.total_traffic() }
     }
 
     pub(super) fn since(&self, mark: Usage) -> Usage {
         Usage {
-            span: self.world.now() - mark.span,
-            traffic: self.world.total_traffic() - mark.traffic,
+            span: self.cluster.now() - mark.span,
+            traffic: self.cluster.total_traffic() - mark.traffic,
         }
     }
 
     /// Runs for `span`, and returns the traffic of all nodes per second.
     fn rate(&mut self, span: Duration) -> Cost {
         let mark = self.mark();
-        while self.world.now() < mark.span + span {
+        while self.cluster.now() < mark.span + span {
             self.tick();
         }
         self.since(mark).rate()
@@ -329,18 +308,18 @@ impl Agents {
     /// Runs until traffic has stopped falling, and on to a whole number of idle periods since
     /// `mark`. Returns the traffic since `mark`.
     pub(super) fn settle(&mut self, mark: Usage) -> Usage {
-        let end = self.world.now() + TIMEOUT;
+        let end = self.cluster.now() + TIMEOUT;
         let mut previous = f64::INFINITY;
         loop {
             let bytes = self.rate(SETTLE_WINDOW).bytes;
             if std::mem::replace(&mut previous, bytes) <= bytes * TOLERANCE
-                || self.world.now() >= end
+                || self.cluster.now() >= end
             {
                 break;
             }
         }
         let periods = self.since(mark).span.as_millis().div_ceil(IDLE_PERIOD.as_millis()) as u32;
-        while self.world.now() < mark.span + IDLE_PERIOD * periods {
+        while self.cluster.now() < mark.span + IDLE_PERIOD * periods {
             self.tick();
         }
         self.since(mark)
@@ -354,8 +333,8 @@ impl Agents {
     /// Runs until traffic has returned to the rate `idle`. Returns the traffic above that rate
     /// since `mark`.
     pub(super) fn drain(&mut self, mark: Usage, idle: Cost) -> Cost {
-        let end = self.world.now() + TIMEOUT;
-        while self.rate(DRAIN_WINDOW).bytes > idle.bytes * TOLERANCE && self.world.now() < end {}
+        let end = self.cluster.now() + TIMEOUT;
+        while self.rate(DRAIN_WINDOW).bytes > idle.bytes * TOLERANCE && self.cluster.now() < end {}
         self.since(mark).above(idle)
     }
 }

@@ -1,9 +1,7 @@
 //! Attributes the bytes of encrypted datagrams to the protocols that sent them.
 
-use crate::cluster::encryption_config;
-use bruit_node::Mode;
+use bruit_cluster::{Cluster, keys};
 use bruit_proto::{Protocol, Reader};
-use bruit_sim::World;
 use bruit_stacks::Message;
 use bruit_stacks::Stack;
 use std::cell::RefCell;
@@ -16,14 +14,14 @@ pub(super) struct Breakdown(Rc<RefCell<[u64; PROTOCOLS.len()]>>);
 
 impl Breakdown {
     /// Starts counting the datagrams for the processes that are running now.
-    pub(super) fn start(world: &mut World<Stack>) -> Breakdown {
+    pub(super) fn start(cluster: &mut Cluster) -> Breakdown {
         let session =
-            |node| world.is_up(node).then(|| world.protocol(node).swim().me().record.session());
-        let sessions: Vec<Option<u64>> = (0..world.len()).map(session).collect();
-        let keys = encryption_config(0, Mode::Require).keys;
+            |node| cluster.is_up(node).then(|| cluster.protocol(node).swim().me().record.session());
+        let sessions: Vec<Option<u64>> = (0..cluster.len()).map(session).collect();
+        let keys = keys();
         let counts = Rc::default();
         let breakdown = Breakdown(Rc::clone(&counts));
-        world.tap(move |_, _, to, packet| {
+        cluster.tap(move |_, _, to, packet| {
             if let Some(session) = sessions[to as usize]
                 && let Ok(Some(datagram)) = bruit_wire::unseal(&keys, "", session, packet)
             {
@@ -36,9 +34,9 @@ impl Breakdown {
     /// Stops counting, and returns the bytes of each protocol.
     pub(super) fn finish(
         self,
-        world: &mut World<Stack>,
+        cluster: &mut Cluster,
     ) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-        world.tap(|_, _, _, _| {});
+        cluster.tap(|_, _, _, _| {});
         PROTOCOLS.into_iter().zip(self.0.take())
     }
 }

@@ -1,10 +1,9 @@
 //! The time until all members of a cluster of encrypted agents have answered a query.
 
-use crate::cluster::{self, form};
-use bruit_node::Mode;
-use bruit_sim::{Links, World};
+use bruit_cluster::{Cluster, Process};
+use bruit_proto::Peers;
+use bruit_sim::Links;
 use bruit_stacks::query::{Answer, Listener, Outcome, Query, QueryId, Reply, Request};
-use bruit_stacks::{CoreConfig, Stack};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ impl Listener for Echo {
 
 /// A simulated cluster in which every node answers queries at once.
 pub struct Responders {
-    world: World<Stack>,
+    cluster: Cluster,
     replies: Receiver<Reply>,
 }
 
@@ -39,17 +38,16 @@ impl Responders {
     /// Forms a cluster of `nodes` on lossless links. Returns `None` if it does not form.
     pub fn new(nodes: u32, seed: u64) -> Option<Responders> {
         let (sender, replies) = channel();
-        let make =
-            cluster::nodes(CoreConfig::default(), Some(Mode::Require), move |stack, start| {
-                stack.into_agent(
-                    cluster::seeded_by_first(start.node),
-                    &start.disk.restored(),
-                    |parts| parts.queries = Some(Box::new(Echo(sender.clone()))),
-                )
-            });
-        let mut world = World::new(nodes, seed, Links::default(), make);
-        form(&mut world, nodes, JOIN_TIMEOUT)?;
-        Some(Responders { world, replies })
+        let agent = move |process: Process| {
+            process.agent(|parts| parts.queries = Some(Box::new(Echo(sender.clone()))))
+        };
+        let mut cluster = Cluster::builder(nodes).seed(seed).nodes(agent).build();
+        cluster.settle(0..nodes);
+        let has_formed = |cluster: &mut Cluster| {
+            (0..nodes).all(|i| cluster.is_ready(i) && cluster.protocol(i).swim().len() == nodes - 1)
+        };
+        cluster.poll(STEP, JOIN_TIMEOUT, has_formed)?;
+        Some(Responders { cluster, replies })
     }
 
     /// Asks all nodes, with a payload and answers of `bytes`, while the links lose `loss_ppm` of
@@ -59,18 +57,20 @@ impl Responders {
     /// # Panics
     /// Panics if `bytes` exceeds the limit of a payload.
     pub fn ask(&mut self, bytes: usize, loss_ppm: u32) -> Option<Duration> {
-        self.world.set_links(Links { loss_ppm, ..Links::default() });
+        self.cluster.set_links(Links { loss_ppm, ..Links::default() });
         let query = Query::new("echo").payload(vec![0; bytes]).timeout(TIMEOUT);
-        let started =
-            self.world.command(0, |stack, cx| stack.query(cx, query))?.expect("the query is valid");
+        let started = self
+            .cluster
+            .command(0, |stack, cx| stack.query(cx, query))?
+            .expect("the query is valid");
         let mut replies = Vec::new();
         while replies.len() < started.addressed.len() {
-            self.world.run(STEP);
-            self.world.take_events();
+            self.cluster.run(STEP);
+            self.cluster.take_events();
             replies.extend(self.replies.try_iter());
         }
         let answered = replies.iter().filter(|reply| reply.outcome.is_ok()).count();
-        if answered != self.world.len() as usize {
+        if answered != self.cluster.len() as usize {
             return None;
         }
         replies.iter().map(|reply| reply.elapsed).max()

@@ -30,18 +30,23 @@ pub struct Phase {
 }
 
 /// A simulated cluster. Run its phases in the order of their definition.
-pub struct Cluster {
+pub struct Scenario {
     agents: Agents,
     nodes: u32,
 }
 
-impl Cluster {
+impl Scenario {
     /// Creates `nodes` hosts, at least 3. `progress` is called with the virtual time as it
     /// advances.
-    pub fn new(nodes: u32, seed: u64, links: Links, progress: Box<dyn FnMut(Duration)>) -> Cluster {
+    pub fn new(
+        nodes: u32,
+        seed: u64,
+        links: Links,
+        progress: Box<dyn FnMut(Duration)>,
+    ) -> Scenario {
         let mut agents = Agents::new(nodes, seed, links);
         agents.on_tick = progress;
-        Cluster { agents, nodes }
+        Scenario { agents, nodes }
     }
 
     /// Starts all agents at the same moment, with one seed.
@@ -104,7 +109,7 @@ impl Cluster {
     fn phase(&mut self, change: &dyn Fn(&mut Agents) -> bool) -> Phase {
         let agents = &mut self.agents;
         let sent = |agents: &Agents| {
-            (0..self.nodes).map(|node| agents.world.traffic(node).bytes()).collect::<Vec<_>>()
+            (0..self.nodes).map(|node| agents.cluster.traffic(node).bytes()).collect::<Vec<_>>()
         };
         let mark = agents.mark();
         let sent_before = sent(agents);
@@ -139,7 +144,7 @@ fn restart(agents: &mut Agents, batch: Range<u32>, seed: u32) -> bool {
         agents.start(node, seed);
     }
     let is_ready = agents.until_all_of(&batch, TIMEOUT, |agents, node| {
-        agents.counts_members(node) && agents.kv(node).is_ready()
+        agents.counts_members(node) && agents.cluster.kv(node).is_ready()
     });
     agents.stopped.clear();
     is_ready

@@ -71,16 +71,16 @@ fn trial(options: &Options, seed: u64, progress: &dyn Fn(&'static str)) -> Sampl
     }
     progress("values");
     let site: Vec<u32> = (options.nodes / 2..options.nodes).collect();
-    trial.agents.world.set_site_link(&site, options.site_link);
+    trial.agents.cluster.set_site_link(&site, options.site_link);
     for size in &options.values {
-        let before = trial.agents.world.site_link_bytes();
+        let before = trial.agents.cluster.site_link_bytes();
         trial.repeat(&format!("value_{size}"), &|trial| trial.value(*size, idle));
         if options.site_link.is_some() {
-            let crossed = (trial.agents.world.site_link_bytes() - before) / REPETITIONS as u64;
+            let crossed = (trial.agents.cluster.site_link_bytes() - before) / REPETITIONS as u64;
             trial.sample.record(&format!("value_{size}_link_bytes"), crossed as f64);
         }
     }
-    trial.agents.world.set_site_link(&[], None);
+    trial.agents.cluster.set_site_link(&[], None);
     trial.repeat("service_health", &|trial| trial.service_health(idle));
     progress("failures");
     trial.fail("killed_process_ms", World::kill);
@@ -100,10 +100,10 @@ impl Trial {
     fn cold_start(&mut self, nodes: u32) {
         let mark = self.agents.mark();
         self.agents.start_all(nodes);
-        let breakdown = Breakdown::start(&mut self.agents.world);
+        let breakdown = Breakdown::start(&mut self.agents.cluster);
         let took = self.agents.converge();
         let usage = self.agents.settle(mark);
-        let protocols = breakdown.finish(&mut self.agents.world);
+        let protocols = breakdown.finish(&mut self.agents.cluster);
         let idle = self.agents.idle();
         self.record_join("start", took, usage.above(idle));
         let mut rest = usage.traffic.packet_bytes;
@@ -207,7 +207,7 @@ impl Trial {
             let payload = self.random_bytes(PAYLOAD_SIZE);
             sent += u32::from(
                 self.agents
-                    .world
+                    .cluster
                     .command(from, |stack, cx| stack.event(cx, "bench", &payload, Filter::all()))
                     .is_ok(),
             );
@@ -225,8 +225,8 @@ impl Trial {
             ttl: None,
             only_if: None,
         }];
-        let outcome = self.agents.world.command(from, |stack, cx| stack.write(cx, &put, None));
-        let has_value = |agents: &Agents, node| agents.kv(node).table().row(&key).is_some();
+        let outcome = self.agents.cluster.command(from, |stack, cx| stack.write(cx, &put, None));
+        let has_value = |agents: &Agents, node| agents.cluster.has(node, &key);
         let took =
             outcome.and_then(Result::ok).and_then(|_| self.agents.until(TIMEOUT, &has_value));
         (took, self.agents.drain(mark, idle))
@@ -242,9 +242,9 @@ impl Trial {
             let service =
                 Service::new(&name, 80).expect("the service is valid").with_status(status);
             let outcome =
-                self.agents.world.command(node, |stack, cx| stack.register_service(cx, &service));
+                self.agents.cluster.command(node, |stack, cx| stack.register_service(cx, &service));
             let has_status = |agents: &Agents, node| {
-                let catalog = agents.world.protocol(node).catalog();
+                let catalog = agents.cluster.protocol(node).catalog();
                 catalog.is_ok_and(|catalog| {
                     catalog.instances(&name).iter().any(|instance| instance.status() == status)
                 })
@@ -260,7 +260,7 @@ impl Trial {
     fn pause(&mut self) {
         let victim = self.random_node();
         let before = self.agents.false_deaths;
-        self.agents.world.pause(victim, TIMEOUT);
+        self.agents.cluster.pause(victim, TIMEOUT);
         let took = self.agents.until(TIMEOUT, &|agents, _| agents.false_deaths > before);
         self.sample.record("survived_pause_ms", milliseconds(took));
     }
@@ -273,7 +273,7 @@ impl Trial {
         let victim = bruit_sim::id(victim);
         let has_detected = |agents: &Agents, node| {
             !agents
-                .world
+                .cluster
                 .protocol(node)
                 .swim()
                 .member(victim)

@@ -70,52 +70,53 @@ pub struct ChangeCost {
 }
 
 /// A simulated cluster, in which the first agent stays and is the seed of all others.
-pub struct Cluster {
+pub struct Scenario {
     agents: Agents,
     instances: u32,
     departed: u32,
 }
 
-impl Cluster {
+impl Scenario {
     /// Starts the first agents. The [peak](Options::peak_instances) must be within the limit of a
     /// cluster.
-    pub fn new(options: &Options) -> Cluster {
+    pub fn new(options: &Options) -> Scenario {
         let mut agents = Agents::new(options.nodes, options.seed, options.links.clone());
         agents.start_all(options.nodes);
-        let mut cluster = Cluster { agents, instances: options.instances, departed: 0 };
+        let mut scenario = Scenario { agents, instances: options.instances, departed: 0 };
         for node in 0..options.nodes {
-            cluster.register_all(node);
+            scenario.register_all(node);
         }
-        cluster.agents.converge();
-        cluster
+        scenario.agents.converge();
+        scenario
     }
 
     fn register_all(&mut self, node: u32) {
         for i in 0..self.instances {
-            register(&mut self.agents.world, node, &instance(node, i));
+            register(&mut self.agents.cluster, node, &instance(node, i));
         }
     }
 
     /// Replaces the oldest agent but the seed by one with a new name and new instances, and
     /// replaces one instance on the seed.
     pub fn replace_one(&mut self) {
-        let end = self.agents.world.now() + INTERVAL;
+        let end = self.agents.cluster.now() + INTERVAL;
         let oldest = *self.agents.running.iter().nth(1).expect("at least three agents run");
         let new = self.agents.add_host();
         self.agents.start(new, 0);
         self.register_all(new);
         let passing = instance(new, self.instances);
-        register(&mut self.agents.world, 0, &passing);
-        self.agents.world.run(INTERVAL / 4);
-        deregister(&mut self.agents.world, 0, &passing);
+        register(&mut self.agents.cluster, 0, &passing);
+        self.agents.cluster.run(INTERVAL / 4);
+        deregister(&mut self.agents.cluster, 0, &passing);
         self.departed += 1;
         if self.departed.is_multiple_of(CRASH_ONE_IN) {
             self.agents.stop(oldest, World::unplug);
         } else {
             self.agents.leave(&(oldest..oldest + 1));
         }
-        self.agents.world.wipe(oldest);
-        self.agents.world.run(end.saturating_sub(self.agents.world.now()));
+        self.agents.cluster.wipe(oldest);
+        let rest = end.saturating_sub(self.agents.cluster.now());
+        self.agents.cluster.run(rest);
         self.agents.tick();
     }
 
@@ -134,14 +135,17 @@ impl Cluster {
         let has_converged = agents.converge().all().is_some();
         let larger = Cost { bytes: idle.bytes * (running + 1) as f64 / running as f64, ..idle };
         let join_bytes = agents.drain(mark, larger).bytes;
-        let expected = healthy(agents.world.protocol(0));
+        let expected = healthy(agents.cluster.protocol(0));
         let views_agree = has_converged
             && expected.len() == running * self.instances as usize
-            && agents.running.iter().all(|node| healthy(agents.world.protocol(*node)) == expected);
+            && agents
+                .running
+                .iter()
+                .all(|node| healthy(agents.cluster.protocol(*node)) == expected);
         agents.leave(&(joiner..joiner + 1));
-        agents.world.wipe(joiner);
+        agents.cluster.wipe(joiner);
 
-        let seed = agents.world.protocol(0);
+        let seed = agents.cluster.protocol(0);
         let state = seed.state().expect("every agent has endpoint state");
         let live = state.nodes().filter(|(node, _)| state.is_alive(*node));
         let values = live.flat_map(|(_, endpoint)| endpoint.values());
@@ -167,13 +171,13 @@ impl Cluster {
         let mark = agents.mark();
         let mut took = Duration::ZERO;
         for i in 0..CHANGES {
-            change(&mut agents.world, 0, &instance(0, self.instances + i));
+            change(&mut agents.cluster, 0, &instance(0, self.instances + i));
             let has_change = |agents: &Agents, node| {
-                let copy = |node| agents.world.protocol(node).state()?.endpoint(id(0));
+                let copy = |node| agents.cluster.protocol(node).state()?.endpoint(id(0));
                 copy(node) == copy(0)
             };
             took += agents.until(TIMEOUT, &has_change).unwrap_or(TIMEOUT);
-            agents.world.run(Duration::from_secs(1));
+            agents.cluster.run(Duration::from_secs(1));
         }
         ChangeCost {
             bytes: agents.since(mark).above(idle).bytes / f64::from(CHANGES),
@@ -189,14 +193,14 @@ fn instance(node: u32, i: u32) -> Service {
         .expect("the instance is valid")
 }
 
-fn register(world: &mut World<Stack>, node: u32, service: &Service) {
-    world
+fn register(cluster: &mut World<Stack>, node: u32, service: &Service) {
+    cluster
         .command(node, |stack, cx| stack.register_service(cx, service))
         .expect("the agent has room");
 }
 
-fn deregister(world: &mut World<Stack>, node: u32, service: &Service) {
-    let removed = world.command(node, |stack, cx| stack.deregister_service(cx, service.id()));
+fn deregister(cluster: &mut World<Stack>, node: u32, service: &Service) {
+    let removed = cluster.command(node, |stack, cx| stack.deregister_service(cx, service.id()));
     removed.expect("the agent runs");
 }
 

@@ -7,11 +7,12 @@ use super::population::Population;
 use super::recorder::Recorder;
 use super::timed::{CycleTrace, Packet};
 use super::{Experiment, OriginCrash, Outcome, Round, Setup};
-use crate::cluster;
+use crate::nodes::{hosts, node};
+use bruit_cluster::{Cluster, Process, id};
 use bruit_node::Output;
 use bruit_proto::{PeerId, Protocol};
 use bruit_sim::cycles::CYCLE;
-use bruit_sim::{Links, Traffic, World};
+use bruit_sim::{Links, Traffic};
 use bruit_stacks::{CoreConfig, Membership, Spread, Stack, state};
 use bruit_swim as swim;
 use bruit_wire::{Captured, messages};
@@ -122,35 +123,34 @@ impl FullStack {
 
     /// Returns a converged cluster whose links have no loss yet. It is formed with data centre
     /// latency, because some of the accepted latencies are too high for a cluster to form.
-    fn formed(&self, experiment: &Experiment) -> World<Stack> {
+    fn formed(&self, experiment: &Experiment) -> Cluster {
         let n = experiment.slots();
         let seed = experiment.seed;
-        let lan = Links::default();
+        let core = self.core.clone();
         let membership = self.membership;
-        let mut world = match &self.state {
-            None => {
-                let make = cluster::nodes(self.core.clone(), None, move |stack, _| {
-                    stack.with_membership(membership, Arc::default())
-                });
-                World::new(n, seed, lan, make)
-            }
-            Some(state) => cluster::with_state(n, seed, lan, self.core.clone(), state.clone()),
+        let state = self.state.clone();
+        let make = move |mut process: Process| {
+            process.config = core.clone();
+            process.membership = membership;
+            node(&process, state.clone())
         };
-        cluster::form(&mut world, experiment.nodes, JOIN_TIMEOUT)
+        let mut cluster = hosts(n, seed).nodes(make).build();
+        cluster
+            .form(experiment.nodes, JOIN_TIMEOUT)
             .expect("nodes in one data centre form a cluster");
-        world.set_links(Links { loss_ppm: 0, ..links(experiment) });
-        world.run(SETTLE_TIME);
+        cluster.set_links(Links { loss_ppm: 0, ..links(experiment) });
+        cluster.run(SETTLE_TIME);
         if self.membership == Membership::Partial {
             // Plumtree builds its tree from earlier broadcasts, so send some.
             for node in
                 (0..experiment.nodes).step_by((experiment.nodes / WARM_UP_EVENTS).max(1) as usize)
             {
-                Item::Event.inject(&mut world, node);
-                world.run(CYCLE);
+                Item::Event.inject(&mut cluster, node);
+                cluster.run(CYCLE);
             }
-            world.run(SETTLE_TIME);
+            cluster.run(SETTLE_TIME);
         }
-        world
+        cluster
     }
 }
 
@@ -176,8 +176,9 @@ fn spread(name: Option<&str>, every: Duration) -> Result<Spread, String> {
 }
 
 /// Partitions the lower half of the nodes from the upper half.
-fn partition_halves(world: &mut World<Stack>) {
-    world.partition(&(0..world.len() / 2).collect::<Vec<_>>());
+fn partition_halves(cluster: &mut Cluster) {
+    let half = Vec::from_iter(0..cluster.len() / 2);
+    cluster.partition(&half);
 }
 
 /// The observations that the network taps and the polling loop share.
@@ -218,18 +219,13 @@ struct CrashingOrigin {
 }
 
 impl CrashingOrigin {
-    fn arm(
-        world: &mut World<Stack>,
-        origin: u32,
-        item: Item,
-        crash: OriginCrash,
-    ) -> CrashingOrigin {
+    fn arm(cluster: &mut Cluster, origin: u32, item: Item, crash: OriginCrash) -> CrashingOrigin {
         let sent = Rc::new(Cell::new(0));
         let counter = Rc::clone(&sent);
-        world.filter_outputs(origin, move |output| {
+        cluster.filter_outputs(origin, move |output| {
             let is_running = counter.get() < crash.after;
             if is_running && let Output::Packet { bytes, .. } = output {
-                counter.set(counter.get() + Contents::of(bytes, item, cluster::id(origin)).copies);
+                counter.set(counter.get() + Contents::of(bytes, item, id(origin)).copies);
             }
             is_running
         });
@@ -246,7 +242,7 @@ impl CrashingOrigin {
 struct Run<'a> {
     experiment: &'a Experiment,
     endless: bool,
-    world: World<Stack>,
+    cluster: Cluster,
     population: Population,
     injected: Injected,
     /// The time of the injection.
@@ -263,13 +259,13 @@ impl<'a> Run<'a> {
         experiment: &'a Experiment,
         crash: Option<OriginCrash>,
     ) -> Run<'a> {
-        let mut world = full_stack.formed(experiment);
+        let mut cluster = full_stack.formed(experiment);
         let origin = experiment.origin();
-        let start = world.now();
+        let start = cluster.now();
         let slots = experiment.slots();
-        world.set_links(links(experiment));
+        cluster.set_links(links(experiment));
         if experiment.is_cut(1) {
-            partition_halves(&mut world);
+            partition_halves(&mut cluster);
         }
         let observed = Observed {
             record: Recorder::new(slots),
@@ -280,26 +276,26 @@ impl<'a> Run<'a> {
         let observed = Rc::new(RefCell::new(observed));
         let flights = observed.clone();
         let zero = start.as_micros() as u64;
-        world.tap_sends(move |left, arrives, from, to| {
+        cluster.tap_sends(move |left, arrives, from, to| {
             let packet =
                 Packet { sent_us: left - zero, arrives_us: arrives.map(|at| at - zero), from, to };
             flights.borrow_mut().record.packet(packet);
         });
-        let earlier_traffic = world.total_traffic();
+        let earlier_traffic = cluster.total_traffic();
         let item = full_stack.item;
-        let origin_id = cluster::id(origin);
+        let origin_id = id(origin);
         let crashing_origin =
-            crash.map(|crash| CrashingOrigin::arm(&mut world, origin, item, crash));
-        let injected = item.inject(&mut world, origin);
+            crash.map(|crash| CrashingOrigin::arm(&mut cluster, origin, item, crash));
+        let injected = item.inject(&mut cluster, origin);
         let tap = observed.clone();
-        world.tap(move |_, from, to, packet| {
+        cluster.tap(move |_, from, to, packet| {
             tap.borrow_mut().record_packet(from, to, Contents::of(packet, item, origin_id))
         });
         let population = Population::new(experiment);
         Run {
             experiment,
             endless: full_stack.state.is_some(),
-            world,
+            cluster,
             population,
             injected,
             start,
@@ -318,7 +314,7 @@ impl<'a> Run<'a> {
                 self.run_cycle(cycle);
             }
             for node in self.population.crashed(cycle) {
-                self.world.kill(node);
+                self.cluster.kill(node);
             }
             self.apply_churn(cycle);
             self.poll();
@@ -340,7 +336,7 @@ impl<'a> Run<'a> {
         let per_node = |count: u64| count as f64 / f64::from(self.experiment.nodes);
         outcome.traffic = per_node(observed.copies);
         outcome.messages = per_node(observed.messages);
-        let traffic = self.world.total_traffic() - self.earlier_traffic;
+        let traffic = self.cluster.total_traffic() - self.earlier_traffic;
         outcome.wasted = per_node(traffic.unheard);
         outcome.bytes = Some(per_node(traffic.bytes()));
         outcome.origin_copies =
@@ -355,48 +351,48 @@ impl<'a> Run<'a> {
             return round.cycle >= self.experiment.horizon;
         }
         let quiet_at = Duration::from_micros(self.observed.borrow().record.changed_us)
-            + self.world.links().longest();
-        let lost = round.informed() == 0 && self.world.now() > self.start + quiet_at;
+            + self.cluster.links().longest();
+        let lost = round.informed() == 0 && self.cluster.now() > self.start + quiet_at;
         lost || round.susceptible == 0 && (self.endless || round.infective == 0)
     }
 
     /// Runs until the end of `cycle`.
     fn run_cycle(&mut self, cycle: u64) {
         let end = self.start + CYCLE * cycle as u32;
-        while self.world.now() < end {
+        while self.cluster.now() < end {
             let mut polled = false;
-            let span = POLL_INTERVAL.min(end - self.world.now());
-            self.world.run_until(span, |_| std::mem::replace(&mut polled, true));
+            let span = POLL_INTERVAL.min(end - self.cluster.now());
+            self.cluster.run_until(span, |_| std::mem::replace(&mut polled, true));
             self.poll();
         }
     }
 
     /// Records the current state of every node, and kills the origin if it has sent its last copy.
     fn poll(&mut self) {
-        let at_us = (self.world.now() - self.start).as_micros() as u64;
+        let at_us = (self.cluster.now() - self.start).as_micros() as u64;
         let observed = &mut *self.observed.borrow_mut();
         for (node, from) in (0..).zip(&mut observed.from) {
-            match self.world.is_up(node) {
+            match self.cluster.is_up(node) {
                 true => observed.record.record_state(
                     at_us,
                     node,
-                    self.injected.state(self.world.protocol(node)) as u8,
+                    self.injected.state(self.cluster.protocol(node)) as u8,
                     from.take(),
                 ),
                 false => observed.record.crash(at_us, node),
             }
         }
         if self.crashing_origin.as_mut().is_some_and(CrashingOrigin::take_due) {
-            self.world.kill(self.experiment.origin());
+            self.cluster.kill(self.experiment.origin());
             observed.record.crash(at_us, self.experiment.origin());
         }
-        self.world.take_events();
+        self.cluster.take_events();
     }
 
     fn cut(&mut self, cycle: u64) {
         match (self.experiment.is_cut(cycle - 1), self.experiment.is_cut(cycle)) {
-            (false, true) => partition_halves(&mut self.world),
-            (true, false) => self.world.heal(),
+            (false, true) => partition_halves(&mut self.cluster),
+            (true, false) => self.cluster.heal(),
             _ => {}
         }
     }
@@ -404,12 +400,12 @@ impl<'a> Run<'a> {
     /// Applies churn: kills some nodes, and joins as many new ones through a running node.
     fn apply_churn(&mut self, cycle: u64) {
         for (leaves, joins) in self.population.apply_churn(cycle) {
-            self.world.kill(leaves);
-            self.world.start(joins);
+            self.cluster.kill(leaves);
+            self.cluster.spawn(joins, false);
             let contact =
-                (0..self.world.len()).find(|node| *node != joins && self.world.is_up(*node));
+                (0..self.cluster.len()).find(|node| *node != joins && self.cluster.is_up(*node));
             if let Some(contact) = contact {
-                cluster::join(&mut self.world, joins, &[contact]);
+                self.cluster.join(joins, &[contact]);
             }
         }
     }

@@ -1,8 +1,7 @@
 use super::State;
-use crate::cluster::id;
+use bruit_cluster::{Cluster, id};
 use bruit_events::{self as events, EventId, Filter, InfectionState};
 use bruit_proto::{PeerId, Peers, Protocol, Tags};
-use bruit_sim::World;
 use bruit_stacks::Message;
 use bruit_stacks::{Stack, state};
 use bruit_swim as swim;
@@ -32,22 +31,22 @@ pub(super) enum Injected {
 
 impl Item {
     /// Injects the item at node `origin`.
-    pub(super) fn inject(self, world: &mut World<Stack>, origin: u32) -> Injected {
+    pub(super) fn inject(self, cluster: &mut Cluster, origin: u32) -> Injected {
         match self {
             Item::Tags => {
                 let tags: Tags = [(KEY, "1")].into_iter().collect();
-                world
+                cluster
                     .command(origin, |stack, cx| stack.set_tags(cx, tags))
                     .expect("the tag is within the size limit");
-                Injected::Tags(id(origin), world.protocol(origin).swim().me().incarnation)
+                Injected::Tags(id(origin), cluster.protocol(origin).swim().me().incarnation)
             }
             Item::Event => {
-                let sent = world
+                let sent = cluster
                     .command(origin, |stack, cx| stack.event(cx, KEY, &[7; 32], Filter::all()));
                 Injected::Event(sent.expect("the payload is within the size limit"))
             }
             Item::Value => {
-                let set = world.command(origin, |stack, cx| {
+                let set = cluster.command(origin, |stack, cx| {
                     stack.in_state(cx, |state, cx| state.set(cx, KEY, "1"))
                 });
                 set.expect("endpoint state is enabled")

@@ -1,11 +1,10 @@
 //! A worked example of consistent hashing: keys and their owners, before and after a crash.
 
 use super::{Paper, Seeds, Verdict};
-use crate::cluster::{cluster, form, id, name};
+use crate::nodes::hosts;
+use bruit_cluster::{Cluster, id, name};
 use bruit_proto::{PeerId, Peers};
 use bruit_ring::{Ring, SLOTS, slot};
-use bruit_sim::{Links, World};
-use bruit_stacks::{CoreConfig, Stack};
 use std::time::Duration;
 
 const NODES: u32 = 5;
@@ -23,8 +22,8 @@ const INTRODUCTION: &[&str] = &[
 ];
 
 /// Returns the ring that a node computes from its own member list.
-fn ring(world: &World<Stack>, node: u32) -> Ring {
-    let peers = world.protocol(node).swim();
+fn ring(cluster: &Cluster, node: u32) -> Ring {
+    let peers = cluster.protocol(node).swim();
     let members = (0..peers.len()).map(|i| Peers::get(peers, i)).chain([id(node)]);
     Ring::new(members.map(|member| (member, ""))).expect("fewer members than slots")
 }
@@ -35,14 +34,14 @@ fn owner_name(owner: Option<PeerId>) -> String {
 
 /// Runs the example.
 pub fn paper(seeds: Seeds) -> Paper {
-    let mut world = cluster(NODES, seeds.get(1), Links::default(), CoreConfig::default(), None);
-    form(&mut world, NODES, TIMEOUT);
-    let before = ring(&world, 0);
-    world.kill(CRASHED);
-    world.run_until(TIMEOUT, |world| {
-        SURVIVORS.iter().all(|node| !world.protocol(*node).swim().contains(id(CRASHED)))
+    let mut cluster = hosts(NODES, seeds.get(1)).build();
+    cluster.form(NODES, TIMEOUT);
+    let before = ring(&cluster, 0);
+    cluster.kill(CRASHED);
+    cluster.run_until(TIMEOUT, |cluster| {
+        SURVIVORS.iter().all(|node| !cluster.protocol(*node).swim().contains(id(CRASHED)))
     });
-    let after = ring(&world, 0);
+    let after = ring(&cluster, 0);
 
     let mut drawing =
         vec![format!("key       slot  owner     after the crash of {}", name(CRASHED))];
@@ -54,7 +53,7 @@ pub fn paper(seeds: Seeds) -> Paper {
     }
 
     let agreeing =
-        SURVIVORS.iter().filter(|node| ring(&world, **node).hash() == after.hash()).count();
+        SURVIVORS.iter().filter(|node| ring(&cluster, **node).hash() == after.hash()).count();
     let (orphaned, taken): (Vec<u16>, Vec<u16>) = (0..SLOTS)
         .filter(|slot| before.owner(*slot) != after.owner(*slot))
         .partition(|slot| before.owner(*slot) == Some(id(CRASHED)));

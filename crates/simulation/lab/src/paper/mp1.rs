@@ -2,10 +2,10 @@
 //! five fail at once.
 
 use super::{Paper, Runner, Verdict};
-use crate::cluster::{cluster, id, join, name};
+use crate::nodes::hosts;
+use bruit_cluster::{id, name};
 use bruit_proto::Change;
-use bruit_sim::Links;
-use bruit_stacks::{CoreConfig, Event};
+use bruit_stacks::Event;
 use std::time::Duration;
 
 /// The number of runs, each with a different seed. The first run is drawn as a timeline.
@@ -36,22 +36,23 @@ pub struct Log {
 }
 
 fn run(seed: u64) -> Log {
-    let mut world = cluster(NODES, seed, Links::default(), CoreConfig::default(), None);
+    let mut cluster = hosts(NODES, seed).build();
     for i in 0..NODES {
-        world.start(i);
+        cluster.spawn(i, false);
         if i > 0 {
-            join(&mut world, i, &[0]);
+            cluster.join(i, &[0]);
         }
-        world.run(Duration::from_millis(250));
+        cluster.run(Duration::from_millis(250));
     }
-    world.run(FAIL_AT.saturating_sub(world.now()));
+    let rest = FAIL_AT.saturating_sub(cluster.now());
+    cluster.run(rest);
     for i in SURVIVORS..NODES {
-        world.unplug(i);
+        cluster.unplug(i);
     }
-    world.run(END_AT - FAIL_AT);
+    cluster.run(END_AT - FAIL_AT);
     let mut log =
         Log { suspected: Default::default(), removed: Default::default(), false_removals: 0 };
-    for entry in world.take_events() {
+    for entry in cluster.take_events() {
         let (peer, dead) = match entry.event {
             Event::Suspected { peer, .. } => (peer, false),
             Event::Member { peer, change: Change::Down } => (peer, true),

@@ -1,7 +1,7 @@
 //! Tests of the simulated benchmarks.
 
 use bruit_lab::bench::Spread;
-use bruit_lab::bench::turnover::{Cluster, Options};
+use bruit_lab::bench::turnover::{Options, Scenario};
 
 #[test]
 fn timeout_sorts_last_and_becomes_none() {
@@ -13,7 +13,7 @@ fn timeout_sorts_last_and_becomes_none() {
 #[test]
 fn views_agree_and_removals_stay_small_while_agents_are_replaced() {
     let options = Options { nodes: 4, instances: 20, seed: 1, links: Default::default() };
-    let mut cluster = Cluster::new(&options);
+    let mut cluster = Scenario::new(&options);
     for _ in 0..20 {
         cluster.replace_one();
     }

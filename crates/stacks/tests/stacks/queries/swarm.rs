@@ -1,10 +1,11 @@
 //! Checks the guarantees of queries under faults that are drawn from a seed. Mutants verify that
 //! the checks work.
 
-use super::cluster::{Cluster, STEP, Seen};
+use super::applications::{Applications, STEP, Seen};
 use crate::effort;
+use bruit_cluster::name;
 use bruit_proto::{Duration, Rng, plant};
-use bruit_sim::{Links, name};
+use bruit_sim::Links;
 use bruit_stacks::query::{ANSWER_GRACE, Answer, Cause, Outcome, Query, QueryId, Reply, Request};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +98,7 @@ impl Asked {
 }
 
 struct Scenario {
-    cluster: Cluster,
+    apps: Applications,
     rng: Rng,
     queries: BTreeMap<QueryId, Asked>,
     /// The answers of running handlers: when each is due, and the host and number of the process
@@ -107,9 +108,9 @@ struct Scenario {
 
 impl Scenario {
     fn run(seed: u64) -> Result<Scenario, Violation> {
-        let cluster = Cluster::new(NODES, seed, &[NODES - 1]);
+        let apps = Applications::new(NODES, seed, &[NODES - 1]);
         let mut scenario = Scenario {
-            cluster,
+            apps,
             rng: Rng::seeded(seed),
             queries: BTreeMap::new(),
             answers: Vec::new(),
@@ -119,8 +120,8 @@ impl Scenario {
             scenario.step(STEP)?;
             scenario.act();
         }
-        scenario.cluster.world.heal();
-        while scenario.cluster.world.now() < FAULTY_PERIOD + QUIET_PERIOD {
+        scenario.apps.cluster.heal();
+        while scenario.apps.cluster.now() < FAULTY_PERIOD + QUIET_PERIOD {
             scenario.step(5 * STEP)?;
         }
         for (id, asked) in scenario
@@ -130,19 +131,19 @@ impl Scenario {
         {
             asked.check_outcomes(*id)?;
         }
-        let world = &scenario.cluster.world;
-        let leaking =
-            (0..NODES).find(|i| world.is_up(*i) && world.protocol(*i).queries_in_progress() > 0);
+        let cluster = &scenario.apps.cluster;
+        let leaking = (0..NODES)
+            .find(|i| cluster.is_up(*i) && cluster.protocol(*i).queries_in_progress() > 0);
         ensure(leaking.is_none(), LEAK, || format!("on node {leaking:?}"))?;
         Ok(scenario)
     }
 
     fn degrade_links_and_clocks(&mut self) {
-        let (rng, world) = (&mut self.rng, &mut self.cluster.world);
+        let (rng, cluster) = (&mut self.rng, &mut self.apps.cluster);
         let loss_ppm = [0, 50_000, 200_000, 300_000][rng.below(4) as usize];
         let spread_us = [1_500, 60_000][rng.below(2) as usize];
         let (duplicate_ppm, reorder_ppm, reorder_us) = (100_000, rng.below(200_000), 2_000_000);
-        world.set_links(Links {
+        cluster.set_links(Links {
             loss_ppm,
             spread_us,
             duplicate_ppm,
@@ -150,40 +151,40 @@ impl Scenario {
             reorder_us,
             ..Links::default()
         });
-        (0..NODES).for_each(|i| world.drift(i, rng.below(1_001) as i32 - 500));
+        (0..NODES).for_each(|i| cluster.drift(i, rng.below(1_001) as i32 - 500));
     }
 
     fn process(&self, host: u32) -> (u32, u32) {
-        (host, self.cluster.world.start_count(host))
+        (host, self.apps.cluster.start_count(host))
     }
 
     fn is_alive(&self, process: (u32, u32)) -> bool {
-        self.cluster.world.is_up(process.0) && self.process(process.0) == process
+        self.apps.cluster.is_up(process.0) && self.process(process.0) == process
     }
 
     /// Starts about four queries and two faults per second.
     fn act(&mut self) {
         let (host, other) = (self.rng.below(NODES), self.rng.below(NODES));
-        let (span, world) =
-            (self.rng.between(Duration::ZERO, Duration::from_secs(4)), &mut self.cluster.world);
-        let is_running = world.is_up(host) && !world.is_paused(host);
+        let (span, cluster) =
+            (self.rng.between(Duration::ZERO, Duration::from_secs(4)), &mut self.apps.cluster);
+        let is_running = cluster.is_up(host) && !cluster.is_paused(host);
         match self.rng.below(3_000) {
             0..36 if is_running && host != NODES - 1 => self.ask(host),
-            36 | 37 => world.pause(host, span),
-            38 | 39 => world.clog(host, span),
-            40 => world.partition(&[host, other]),
-            41 => world.cut(host, other),
-            42..46 => world.heal(),
-            46 => world.step(host, span.as_millis() as i64 - 2_000),
-            47 => world.kill(host),
-            48 => world.unplug(host),
-            49 => self.cluster.start(host),
-            50..70 if !world.is_up(host) => self.cluster.start(host),
+            36 | 37 => cluster.pause(host, span),
+            38 | 39 => cluster.clog(host, span),
+            40 => cluster.partition(&[host, other]),
+            41 => cluster.cut(host, other),
+            42..46 => cluster.heal(),
+            46 => cluster.step(host, span.as_millis() as i64 - 2_000),
+            47 => cluster.kill(host),
+            48 => cluster.unplug(host),
+            49 => self.apps.start(host),
+            50..70 if !cluster.is_up(host) => self.apps.start(host),
             70..74 if is_running => {
                 if let Some((id, _)) =
                     self.queries.iter().rfind(|(_, asked)| asked.process.0 == host)
                 {
-                    world.command(host, |stack, cx| stack.cancel_query(cx, *id));
+                    cluster.command(host, |stack, cx| stack.cancel_query(cx, *id));
                 }
             }
             _ => {}
@@ -199,23 +200,22 @@ impl Scenario {
                 as usize
         ]);
         let started = self
-            .cluster
+            .apps
             .ask(host, if self.rng.chance(200_000) { query.stop_on_failure() } else { query });
         let (process, at, addressed) =
-            (self.process(host), self.cluster.world.now(), started.addressed);
+            (self.process(host), self.apps.cluster.now(), started.addressed);
         let asked = Asked { process, at, timeout, parallel, addressed, ..Asked::default() };
         self.queries.insert(started.id, asked);
     }
 
     fn step(&mut self, span: Duration) -> Result<(), Violation> {
-        let before = self.cluster.world.now();
+        let before = self.apps.cluster.now();
         for asked in
-            self.queries.values_mut().filter(|asked| self.cluster.world.is_paused(asked.process.0))
+            self.queries.values_mut().filter(|asked| self.apps.cluster.is_paused(asked.process.0))
         {
             asked.add_pause(before, before + span);
         }
-        let (log, now, mut started) =
-            (self.cluster.run(span), self.cluster.world.now(), Vec::new());
+        let (log, now, mut started) = (self.apps.run(span), self.apps.cluster.now(), Vec::new());
         for (host, seen) in log {
             match seen {
                 Seen::Request(request) => started.push((host, request)),
@@ -229,18 +229,18 @@ impl Scenario {
         // A crash just after the start is the one that is most likely to cause a second run.
         for (host, _) in started {
             if now < FAULTY_PERIOD && self.rng.chance(20_000) {
-                self.cluster.start(host);
+                self.apps.start(host);
             }
         }
-        let world = &self.cluster.world;
+        let cluster = &self.apps.cluster;
         let due: Vec<_> = self
             .answers
-            .extract_if(.., |(due, (host, _), ..)| *due <= now && !world.is_paused(*host))
+            .extract_if(.., |(due, (host, _), ..)| *due <= now && !cluster.is_paused(*host))
             .collect();
         for (_, process, id, answer) in due {
             if self.is_alive(process) {
-                self.cluster
-                    .world
+                self.apps
+                    .cluster
                     .command(process.0, |stack, cx| stack.answer_query(cx, id, answer.into()));
             }
         }
@@ -255,9 +255,9 @@ impl Scenario {
         request: &Request,
         earliest: Duration,
     ) -> Result<(), Violation> {
-        let (id, member, now) = (request.id, name(host), self.cluster.world.now());
+        let (id, member, now) = (request.id, name(host), self.apps.cluster.now());
         let remaining =
-            self.cluster.world.command(host, |_, cx| request.deadline.remaining(cx.now, cx.wall));
+            self.apps.cluster.command(host, |_, cx| request.deadline.remaining(cx.now, cx.wall));
         let needed = Duration::from_millis([0, 0, 300, 2_000][self.rng.below(4) as usize]);
         let (end, output) = (now + needed.min(remaining), format!("{id} {member}"));
         let answer =

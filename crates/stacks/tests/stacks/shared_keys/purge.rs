@@ -8,7 +8,7 @@ fn options() -> PurgeOptions {
     PurgeOptions::default().without_min_age().older_than(SECOND)
 }
 
-impl Cluster {
+impl Network {
     fn purge(&mut self, i: u32, options: PurgeOptions) -> Result<(), PurgeError> {
         self.turn(i, |stack, cx| stack.purge_kv(cx, options)).unwrap()?;
         self.await_purge(i);
@@ -69,7 +69,7 @@ fn lost_member_prevents_a_purge_until_it_is_force_left() {
     cluster.rejoin(1, forgetful);
     cluster.rejoin(2, forgetful);
     cluster.run(30 * SECOND);
-    cluster.restart(3, forgetful(Process::at(3).session(9)));
+    cluster.restart(3, forgetful(process(3, 9)));
     cluster.join(3, &[1]);
     assert_eq!(cluster.purge(3, options()), Err(PurgeError::NotSynced));
     cluster.run(30 * SECOND);
@@ -85,9 +85,9 @@ fn lost_member_prevents_a_purge_until_it_is_force_left() {
 
 /// Returns a cluster that has purged the key `gone` while its writer, node 3, was down. Node 4
 /// lacks the store, so the writer also has the key in its endpoint state.
-fn purged_without_the_writer(make: fn(Process) -> Stack) -> Cluster {
+fn purged_without_the_writer(make: fn(Process) -> Stack) -> Network {
     let mut cluster =
-        joined(|process| if process.index == 4 { legacy_node(process) } else { make(process) });
+        joined(|process| if process.host == 4 { stateful(process) } else { make(process) });
     cluster.set(3, "gone", "old").unwrap();
     cluster.set(3, "kept", "old").unwrap();
     cluster.run(5 * SECOND);
@@ -105,7 +105,7 @@ fn purged_without_the_writer(make: fn(Process) -> Stack) -> Cluster {
 #[test]
 fn tombstone_stays_while_a_dead_member_publishes_the_key() {
     let mut cluster =
-        joined(|process| if process.index == 4 { legacy_node(process) } else { kv_node(process) });
+        joined(|process| if process.host == 4 { stateful(process) } else { kv_node(process) });
     cluster.set(3, "gone", "old").unwrap();
     cluster.set(1, "other", "old").unwrap();
     cluster.run(5 * SECOND);
@@ -139,7 +139,7 @@ fn returning_writer_withdraws_its_persisted_key() {
 #[test]
 fn writer_that_returns_without_the_store_does_not_restore_the_key() {
     let mut cluster = purged_without_the_writer(kv_node);
-    cluster.rejoin(3, legacy_node);
+    cluster.rejoin(3, stateful);
     cluster.assert_stays_gone(&[1, 2]);
     assert_eq!(cluster.published_count(3), 2);
 
@@ -156,7 +156,7 @@ fn takeover_by_a_member_without_the_store_does_not_restore_the_key() {
     cluster.rejoin(4, |process| {
         let expire = 400 * SECOND;
         let config = state::Config { expire, quarantine: expire, ..state::Config::default() };
-        process.full().with_state(Arc::new(config), &process.restored)
+        process.library(|parts| parts.state = Some(Arc::new(config)))
     });
     for _ in 0..7 {
         cluster.assert_stays_gone(&[1, 2]);
@@ -174,7 +174,7 @@ fn stale_replica_stops_mirroring_the_key() {
         cluster.cut(a, b);
         cluster.cut(b, a);
     }
-    cluster.restart(4, legacy_node(Process::at(4).session(9)));
+    cluster.restart(4, stateful(process(4, 9)));
     cluster.join(4, &[3]);
     cluster.remove_and_purge();
     assert_eq!(cluster.value(4, "gone").as_deref(), Some("old"), "the key is mirrored");

@@ -1,23 +1,20 @@
 //! The last hosts of a small cluster are behind a wrong MTU, and write large values.
 
-use super::{DEVICE, SEEDS, Setup, Sites, kv};
-use crate::cluster::world::until;
-use crate::cluster::{MS, SECOND};
+use super::{DEVICE, SEEDS, Setup, Sites};
 use crate::effort;
-use crate::service_world::start;
+use bruit_cluster::{Cluster, MS, SECOND};
 use bruit_proto::{Duration, plant};
-use bruit_sim::{PathFault, PathMtu, World};
-use bruit_stacks::Stack;
+use bruit_sim::{PathFault, PathMtu};
 
 const LARGE: usize = 20_000;
 /// The writes that the healthy host 1 misses.
 const MISSED: usize = 200;
 
 /// Starts a cluster with keys, and breaks all paths between its two sites.
-fn cluster(near: u32, far: u32, seed: u64) -> Sites {
+fn broken(near: u32, far: u32, seed: u64) -> Sites {
     let mut sites = Setup { near, far, has_zones: far > 1, ..DEVICE }.start(seed, 0);
     sites.write(1_000, 10);
-    sites.world.run(3 * SECOND);
+    sites.cluster.run(3 * SECOND);
     sites.break_link();
     sites
 }
@@ -26,43 +23,43 @@ impl Sites {
     fn break_link(&mut self) {
         let near = Vec::from_iter(0..self.far[0]);
         for &host in &self.far {
-            self.world.break_paths(host, &near, PathFault::LargePackets(PathMtu::new(1_400)));
+            self.cluster.break_paths(host, &near, PathFault::LargePackets(PathMtu::new(1_400)));
         }
     }
 
     /// Runs for up to `seconds`, in each of which each far host writes a large value. Returns
     /// whether `is_done` has held.
-    fn write_until(&mut self, seconds: u32, is_done: impl Fn(&World<Stack>) -> bool) -> bool {
+    fn write_until(&mut self, seconds: u32, is_done: impl Fn(&Cluster) -> bool) -> bool {
         (0..seconds).any(|_| {
             for host in self.far.clone() {
                 self.write_on(host, &format!("large{host}"), 1, LARGE);
             }
-            until(&mut self.world, 100 * MS, SECOND, |world| is_done(world)).is_some()
+            self.cluster.poll(100 * MS, SECOND, |cluster| is_done(cluster)).is_some()
         })
     }
 }
 
-fn has_missed_writes(world: &World<Stack>, i: u32) -> bool {
-    kv(world, i).table().scan("missed", None).count() == MISSED
+fn has_missed_writes(cluster: &Cluster, i: u32) -> bool {
+    cluster.kv(i).table().scan("missed", None).count() == MISSED
 }
 
-fn is_stalled(world: &World<Stack>, i: u32) -> bool {
-    kv(world, i).stall(world.monotonic(i)).is_some()
+fn is_stalled(cluster: &Cluster, i: u32) -> bool {
+    cluster.kv(i).stall(cluster.monotonic(i)).is_some()
 }
 
 #[test]
 fn healthy_host_catches_up_after_an_outage() {
     for seed in effort::sample(SEEDS) {
         for (near, far) in [(2, 1), (4, 1), (3, 3), (2, 6)] {
-            let mut sites = cluster(near, far, seed);
+            let mut sites = broken(near, far, seed);
             sites.write_until(30, |_| false);
-            sites.world.partition(&[1]);
+            sites.cluster.partition(&[1]);
             sites.write_until(15, |_| false);
             sites.write_on(0, "missed", MISSED, 300);
-            sites.world.run(SECOND);
-            sites.world.heal();
+            sites.cluster.run(SECOND);
+            sites.cluster.heal();
             sites.break_link();
-            let is_repaired = sites.write_until(15, |world| has_missed_writes(world, 1));
+            let is_repaired = sites.write_until(15, |cluster| has_missed_writes(cluster, 1));
             assert!(is_repaired, "seed {seed}, {near} and {far} hosts");
         }
     }
@@ -72,25 +69,23 @@ fn healthy_host_catches_up_after_an_outage() {
 fn healthy_hosts_are_ready_with_each_others_writes_after_a_restart_of_all() {
     for seed in effort::sample(1..9) {
         for (near, far) in [(2, 1), (4, 1), (3, 3)] {
-            let mut sites = cluster(near, far, seed);
+            let mut sites = broken(near, far, seed);
             if seed % 2 == 0 {
                 sites.write_until(5, |_| false);
             }
             for i in 1..near {
-                sites.world.unplug(i);
+                sites.cluster.unplug(i);
             }
             for i in sites.far.clone() {
-                sites.world.unplug(i);
+                sites.cluster.unplug(i);
             }
             sites.write_on(0, "missed", MISSED, 300);
-            sites.world.run(3 * SECOND);
-            sites.world.unplug(0);
-            for i in 0..near + far {
-                start(&mut sites.world, i);
-            }
-            let elapsed = until(&mut sites.world, 50 * MS, 75 * SECOND, |world| {
-                let ready = Vec::from_iter((0..near).filter(|i| kv(world, *i).is_ready()));
-                assert!(ready.iter().all(|i| has_missed_writes(world, *i)), "seed {seed}");
+            sites.cluster.run(3 * SECOND);
+            sites.cluster.unplug(0);
+            sites.cluster.start_all(0..near + far, 0);
+            let elapsed = sites.cluster.poll(50 * MS, 75 * SECOND, |cluster| {
+                let ready = Vec::from_iter((0..near).filter(|i| cluster.kv(*i).is_ready()));
+                assert!(ready.iter().all(|i| has_missed_writes(cluster, *i)), "seed {seed}");
                 ready.len() == near as usize
             });
             assert!(elapsed.is_some(), "seed {seed}, {near} and {far} hosts");
@@ -106,7 +101,7 @@ fn restart_beside_a_broken_host(
     own: usize,
     seed: u64,
 ) -> Option<Duration> {
-    let mut sites = cluster(near, 1, seed);
+    let mut sites = broken(near, 1, seed);
     for (host, count) in [(0, missed), (near, own)] {
         for i in 0..count {
             sites.write_on(
@@ -117,16 +112,14 @@ fn restart_beside_a_broken_host(
             );
         }
     }
-    sites.world.run(5 * SECOND);
+    sites.cluster.run(5 * SECOND);
     for i in 0..=near {
-        sites.world.unplug(i);
+        sites.cluster.unplug(i);
     }
     for i in 0..=near {
-        start(&mut sites.world, i);
+        sites.cluster.start(i);
     }
-    until(&mut sites.world, 100 * MS, 40 * SECOND, |world| {
-        (0..near).all(|i| kv(world, i).is_ready())
-    })
+    sites.cluster.poll(100 * MS, 40 * SECOND, |cluster| (0..near).all(|i| cluster.kv(i).is_ready()))
 }
 
 #[test]
@@ -147,28 +140,28 @@ fn the_wait_beside_a_broken_host_does_not_grow_with_the_cluster() {
 fn the_lag_is_the_largest_difference_from_any_peer() {
     for mutant in ["", "any match resets the lag"] {
         plant(mutant);
-        let mut sites = cluster(3, 1, 1);
+        let mut sites = broken(3, 1, 1);
         sites.write_on(3, "missed", MISSED, 2_000);
-        sites.world.run(30 * SECOND);
+        sites.cluster.run(30 * SECOND);
         let is_steady = (0..600).all(|_| {
-            sites.world.run(100 * MS);
-            kv(&sites.world, 0).sync_status(sites.world.monotonic(0)).lag > MISSED as u64 / 2
+            sites.cluster.run(100 * MS);
+            sites.cluster.kv(0).sync_status(sites.cluster.monotonic(0)).lag > MISSED as u64 / 2
         });
         assert_eq!(is_steady, mutant.is_empty());
-        sites.world.heal();
-        sites.world.run(30 * SECOND);
-        assert_eq!(kv(&sites.world, 0).sync_status(sites.world.monotonic(0)).lag, 0);
+        sites.cluster.heal();
+        sites.cluster.run(30 * SECOND);
+        assert_eq!(sites.cluster.kv(0).sync_status(sites.cluster.monotonic(0)).lag, 0);
     }
 }
 
 #[test]
 fn hosts_keep_reporting_a_stall_under_steady_large_writes() {
     for seed in effort::sample(SEEDS) {
-        let mut sites = cluster(3, 3, seed);
+        let mut sites = broken(3, 3, seed);
         for round in 0..36 {
             sites.write_on(round % 3, "near", 1, LARGE);
-            sites.write_until(5, |world| {
-                let passing = (0..6).find(|i| round >= 15 && !is_stalled(world, *i));
+            sites.write_until(5, |cluster| {
+                let passing = (0..6).find(|i| round >= 15 && !is_stalled(cluster, *i));
                 assert_eq!(passing, None, "seed {seed}, round {round}");
                 false
             });
@@ -180,16 +173,16 @@ fn hosts_keep_reporting_a_stall_under_steady_large_writes() {
 fn hosts_that_lack_a_value_report_a_stall_whatever_its_holder_lacks() {
     for seed in effort::sample(SEEDS) {
         for (far, missed) in [(1, 3), (1, 400), (3, 400), (6, 400), (1, 500)] {
-            let mut sites = cluster(3, far, seed);
+            let mut sites = broken(3, far, seed);
             sites.write_on(0, "missed", missed, 2_000);
             sites.write_on(1, "also missed", missed, 2_000);
-            sites.world.run(2 * SECOND);
+            sites.cluster.run(2 * SECOND);
             sites.write_on(3, "large", 1, LARGE);
-            sites.world.run(75 * SECOND);
+            sites.cluster.run(75 * SECOND);
             for _ in 0..30 {
-                let stalled = [0, 1, 2, 3].map(|i| is_stalled(&sites.world, i));
+                let stalled = [0, 1, 2, 3].map(|i| is_stalled(&sites.cluster, i));
                 assert_eq!(stalled, [true; 4], "seed {seed}, {far} hosts, {missed} values");
-                sites.world.run(SECOND);
+                sites.cluster.run(SECOND);
             }
         }
     }

@@ -1,24 +1,22 @@
 //! Slow links and short outages cause no death, and do not delay a real one.
 
 use super::{DEVICE, SEEDS, Setup, Sites, TWO_SITES};
-use crate::cluster::world::until;
-use crate::cluster::{MS, SECOND};
 use crate::effort;
+use bruit_cluster::{MS, SECOND, id};
 use bruit_proto::Duration;
-use bruit_sim::id;
 use std::ops::Range;
 
 impl Sites {
     /// Runs while a download offers 1.2 Mbit/s to the link.
     fn download(&mut self, span: Duration) {
         for _ in 0..span.as_millis() / 10 {
-            self.world.load_site_link(1_500);
-            self.world.run(10 * MS);
+            self.cluster.load_site_link(1_500);
+            self.cluster.run(10 * MS);
         }
     }
 
     fn is_dead(&self, victim: u32, mut observers: Range<u32>) -> bool {
-        observers.all(|i| !self.world.protocol(i).swim().member(id(victim)).unwrap().is_live())
+        observers.all(|i| !self.cluster.protocol(i).swim().member(id(victim)).unwrap().is_live())
     }
 }
 
@@ -26,11 +24,11 @@ impl Sites {
 fn members_that_return_from_an_outage_do_not_delay_the_death_of_another() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 8, far: 4, ..DEVICE }.start(seed, 0);
-        sites.world.partition(&sites.far);
-        sites.world.run(4_500 * MS);
-        sites.world.heal();
-        sites.world.unplug(11);
-        sites.world.run(4_500 * MS);
+        sites.cluster.partition(&sites.far);
+        sites.cluster.run(4_500 * MS);
+        sites.cluster.heal();
+        sites.cluster.unplug(11);
+        sites.cluster.run(4_500 * MS);
         assert!(sites.is_dead(11, 0..8), "seed {seed}");
     }
 }
@@ -40,9 +38,9 @@ fn host_that_cannot_receive_is_not_taken_for_a_slow_one() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 7, ..DEVICE }.start(seed, 0);
         for i in 0..7 {
-            sites.world.cut(i, 7);
+            sites.cluster.cut(i, 7);
         }
-        sites.world.run(7 * SECOND);
+        sites.cluster.run(7 * SECOND);
         assert!(sites.is_dead(7, 0..7), "seed {seed}");
     }
 }
@@ -55,8 +53,8 @@ fn full_link_to_another_site_does_not_delay_a_local_death() {
         let mut sites = Setup { near: 6, far: 6, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 3 * SECOND);
         sites.download(60 * SECOND);
-        assert_eq!(sites.deaths(), 0, "seed {seed}");
-        sites.world.kill(5);
+        assert_eq!(sites.cluster.take_deaths(), 0, "seed {seed}");
+        sites.cluster.kill(5);
         sites.download(bound);
         assert!(sites.is_dead(5, 0..5), "seed {seed}");
     }
@@ -68,12 +66,12 @@ fn slow_member_survives_a_short_outage_and_its_crash_is_detected() {
         let mut sites = Setup { near: 11, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 2_500 * MS);
         sites.download(60 * SECOND);
-        sites.world.partition(&sites.far);
+        sites.cluster.partition(&sites.far);
         sites.download(3 * SECOND);
-        sites.world.heal();
+        sites.cluster.heal();
         sites.download(30 * SECOND);
-        assert_eq!(sites.deaths(), 0, "seed {seed}");
-        sites.world.unplug(11);
+        assert_eq!(sites.cluster.take_deaths(), 0, "seed {seed}");
+        sites.cluster.unplug(11);
         sites.download(30 * SECOND);
         assert!(sites.is_dead(11, 0..11), "seed {seed}");
     }
@@ -85,7 +83,7 @@ fn download_causes_no_death() {
         let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 2 * SECOND);
         sites.download(60 * SECOND);
-        assert_eq!(sites.deaths(), 0, "seed {seed}");
+        assert_eq!(sites.cluster.take_deaths(), 0, "seed {seed}");
     }
 }
 
@@ -94,11 +92,11 @@ fn member_survives_an_outage_of_four_seconds_but_not_of_seven() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 10, ..DEVICE }.start(seed, 0);
         for seconds in [4, 4, 4, 4, 7] {
-            sites.world.partition(&[10]);
-            sites.world.run(seconds * SECOND);
-            sites.world.heal();
-            sites.world.run(20_250 * MS);
-            assert_eq!(sites.deaths() > 0, seconds == 7, "seed {seed}");
+            sites.cluster.partition(&[10]);
+            sites.cluster.run(seconds * SECOND);
+            sites.cluster.heal();
+            sites.cluster.run(20_250 * MS);
+            assert_eq!(sites.cluster.take_deaths() > 0, seconds == 7, "seed {seed}");
         }
     }
 }
@@ -108,12 +106,12 @@ fn acks_of_a_paused_member_are_not_taken_for_congestion() {
     for seed in effort::sample(SEEDS) {
         for seconds in [8, 13] {
             let mut sites = TWO_SITES.start(seed, 0);
-            sites.world.pause(15, seconds * SECOND);
-            sites.world.run((seconds + 1) * SECOND);
-            sites.world.partition(&sites.far);
-            let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
+            sites.cluster.pause(15, seconds * SECOND);
+            sites.cluster.run((seconds + 1) * SECOND);
+            sites.cluster.partition(&sites.far);
+            let time = sites.cluster.poll(SECOND, 60 * SECOND, |cluster| {
                 (0..20).all(|i| {
-                    world.protocol(i).swim().members().filter(|it| it.is_live()).count() == 10
+                    cluster.protocol(i).swim().members().filter(|it| it.is_live()).count() == 10
                 })
             });
             assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
@@ -125,11 +123,11 @@ fn acks_of_a_paused_member_are_not_taken_for_congestion() {
 fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 4, ..DEVICE }.start(seed, 0);
-        sites.world.pause(0, 8 * SECOND);
-        sites.world.run(2 * SECOND);
-        sites.world.partition(&sites.far);
-        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
-            (1..4).all(|i| world.protocol(i).swim().members().any(|it| !it.is_live()))
+        sites.cluster.pause(0, 8 * SECOND);
+        sites.cluster.run(2 * SECOND);
+        sites.cluster.partition(&sites.far);
+        let time = sites.cluster.poll(SECOND, 60 * SECOND, |cluster| {
+            (1..4).all(|i| cluster.protocol(i).swim().members().any(|it| !it.is_live()))
         });
         assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
     }
@@ -139,14 +137,15 @@ fn refutation_of_a_paused_member_does_not_delay_the_death_of_another() {
 fn short_partition_does_not_delay_a_later_death() {
     for seed in effort::sample(SEEDS) {
         let mut sites = Setup { near: 14, far: 3, ..DEVICE }.start(seed, 0);
-        sites.world.partition(&sites.far);
-        sites.world.run(4 * SECOND);
-        sites.world.heal();
-        sites.world.run(6 * SECOND);
-        sites.world.partition(&[0]);
-        let silent = sites.world.protocol(0).swim().me().id();
-        let time = until(&mut sites.world, SECOND, 60 * SECOND, |world| {
-            (1..world.len()).all(|i| !world.protocol(i).swim().member(silent).unwrap().is_live())
+        sites.cluster.partition(&sites.far);
+        sites.cluster.run(4 * SECOND);
+        sites.cluster.heal();
+        sites.cluster.run(6 * SECOND);
+        sites.cluster.partition(&[0]);
+        let silent = sites.cluster.protocol(0).swim().me().id();
+        let time = sites.cluster.poll(SECOND, 60 * SECOND, |cluster| {
+            (1..cluster.len())
+                .all(|i| !cluster.protocol(i).swim().member(silent).unwrap().is_live())
         });
         assert!(time.unwrap() <= 12 * SECOND, "seed {seed}: {time:?}");
     }

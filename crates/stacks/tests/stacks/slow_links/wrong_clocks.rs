@@ -1,10 +1,8 @@
 //! A device that restarts with a wrong clock, and has to correct its TTLs over a slow link.
 
-use super::{DEVICE, HOUR, SEEDS, Setup, Sites, has_all_keys, has_same_deadlines, kv};
-use crate::cluster::world::{lossy_udp, until};
-use crate::cluster::{MS, SECOND};
+use super::{DEVICE, HOUR, SEEDS, Setup, Sites, has_all_keys, has_same_deadlines};
 use crate::effort;
-use crate::service_world::start;
+use bruit_cluster::{MS, SECOND, lossy_udp};
 use bruit_sim::Direction;
 
 /// Writes keys with a TTL, and stops the device for a minute, in which its clock is stepped.
@@ -13,10 +11,10 @@ fn with_stepped_device(count: usize, size: usize, minutes: i64) -> Sites {
     // Earlier values make half of the expired ones leave tombstones, which only an audit undoes.
     sites.write(count / 2, 1);
     sites.write_with_ttl(count, size, Some(HOUR));
-    sites.world.run(2 * SECOND);
-    sites.world.kill(3);
-    sites.world.run(60 * SECOND);
-    sites.world.step(3, minutes * 60_000);
+    sites.cluster.run(2 * SECOND);
+    sites.cluster.kill(3);
+    sites.cluster.run(60 * SECOND);
+    sites.cluster.step(3, minutes * 60_000);
     sites.limit(256, SECOND);
     sites
 }
@@ -28,9 +26,9 @@ fn restart_with_a_wrong_clock_fetches_only_values_that_have_been_collected() {
         for (is_udp_blocked, extra) in [(false, 0), (true, 100)] {
             let mut sites = with_stepped_device(4, 100_000, minutes);
             if is_udp_blocked {
-                sites.world.block_udp(3, Direction::Both);
+                sites.cluster.block_udp(3, Direction::Both);
             }
-            start(&mut sites.world, 3);
+            sites.cluster.start(3);
             sites.finish(has_same_deadlines).assert_within(seconds, kilobytes + extra);
         }
     }
@@ -40,18 +38,18 @@ fn restart_with_a_wrong_clock_fetches_only_values_that_have_been_collected() {
 fn device_with_a_fast_clock_is_ready_only_when_it_has_its_keys_again() {
     for minutes in [62, 90] {
         let mut sites = with_stepped_device(1_000, 100, minutes);
-        start(&mut sites.world, 3);
-        until(&mut sites.world, 10 * MS, 60 * SECOND, |world| kv(world, 3).is_ready()).unwrap();
-        assert_eq!(kv(&sites.world, 3).table().scan("k", None).count(), 1_000, "{minutes} min");
+        sites.cluster.start(3);
+        sites.cluster.poll(10 * MS, 60 * SECOND, |cluster| cluster.kv(3).is_ready()).unwrap();
+        assert_eq!(sites.cluster.kv(3).table().scan("k", None).count(), 1_000, "{minutes} min");
     }
 }
 
 #[test]
 fn packet_loss_leaves_no_key_expired_by_a_fast_clock() {
     let mut sites = with_stepped_device(1_000, 1, 62);
-    sites.world.set_links(lossy_udp(30));
-    start(&mut sites.world, 3);
-    until(&mut sites.world, SECOND, 120 * SECOND, |world| has_same_deadlines(world, 3)).unwrap();
+    sites.cluster.set_links(lossy_udp(30));
+    sites.cluster.start(3);
+    sites.cluster.poll(SECOND, 120 * SECOND, |cluster| has_same_deadlines(cluster, 3)).unwrap();
 }
 
 #[test]
@@ -59,18 +57,18 @@ fn renewed_keys_do_not_hide_a_wrong_clock() {
     for minutes in [-30, 30, 62] {
         let mut sites = DEVICE.start(1, 0);
         sites.write_with_ttl(100, 1, Some(HOUR));
-        sites.world.run(2 * SECOND);
+        sites.cluster.run(2 * SECOND);
         sites.write_with_ttl(80, 1, Some(HOUR));
-        sites.world.run(2 * SECOND);
-        sites.world.kill(3);
+        sites.cluster.run(2 * SECOND);
+        sites.cluster.kill(3);
         sites.write_with_ttl(80, 1, Some(HOUR));
-        sites.world.run(60 * SECOND);
-        sites.world.step(3, minutes * 60_000);
-        start(&mut sites.world, 3);
-        until(&mut sites.world, 10 * MS, 5 * SECOND, |world| kv(world, 3).is_ready()).unwrap();
-        assert_eq!(kv(&sites.world, 3).table().scan("k", None).count(), 100, "{minutes} min");
-        sites.world.run(5 * SECOND);
-        assert!(has_same_deadlines(&sites.world, 3), "{minutes} min");
+        sites.cluster.run(60 * SECOND);
+        sites.cluster.step(3, minutes * 60_000);
+        sites.cluster.start(3);
+        sites.cluster.poll(10 * MS, 5 * SECOND, |cluster| cluster.kv(3).is_ready()).unwrap();
+        assert_eq!(sites.cluster.kv(3).table().scan("k", None).count(), 100, "{minutes} min");
+        sites.cluster.run(5 * SECOND);
+        assert!(has_same_deadlines(&sites.cluster, 3), "{minutes} min");
     }
 }
 
@@ -79,24 +77,24 @@ fn renewed_keys_do_not_hide_a_wrong_clock() {
 fn with_fast_device(seed: u64, is_member_missing: bool) -> Sites {
     let mut sites = Setup { near: 6, ..DEVICE }.start(seed, 5);
     sites.write_with_ttl(1_000, 1, Some(HOUR));
-    sites.world.run(2 * SECOND);
+    sites.cluster.run(2 * SECOND);
     if is_member_missing {
-        sites.world.kill(1);
-        sites.world.run(20 * SECOND);
+        sites.cluster.kill(1);
+        sites.cluster.run(20 * SECOND);
     }
     for i in 2..7 {
-        start(&mut sites.world, i);
-        sites.world.run(200 * MS);
+        sites.cluster.start(i);
+        sites.cluster.run(200 * MS);
     }
-    sites.world.run(20 * SECOND);
-    sites.world.kill(6);
-    sites.world.step(6, 7_200_000);
-    start(&mut sites.world, 6);
-    until(&mut sites.world, SECOND, 60 * SECOND, |world| has_all_keys(world, 6)).unwrap();
+    sites.cluster.run(20 * SECOND);
+    sites.cluster.kill(6);
+    sites.cluster.step(6, 7_200_000);
+    sites.cluster.start(6);
+    sites.cluster.poll(SECOND, 60 * SECOND, |cluster| has_all_keys(cluster, 6)).unwrap();
     // These have not copied the keys, so they would never doubt them.
-    sites.world.kill(0);
+    sites.cluster.kill(0);
     if !is_member_missing {
-        sites.world.kill(1);
+        sites.cluster.kill(1);
     }
     sites
 }
@@ -105,9 +103,9 @@ fn with_fast_device(seed: u64, is_member_missing: bool) -> Sites {
 fn fast_clock_causes_no_audit_among_replicas_that_have_seen_all_members() {
     let mut sites = with_fast_device(1, false);
     sites.limit(64, SECOND);
-    let before = sites.world.site_link_bytes();
-    sites.world.run(120 * SECOND);
-    let bytes = sites.world.site_link_bytes() - before;
+    let before = sites.cluster.site_link_bytes();
+    sites.cluster.run(120 * SECOND);
+    let bytes = sites.cluster.site_link_bytes() - before;
     assert!(bytes < 100_000, "{bytes} bytes");
 }
 
@@ -117,9 +115,9 @@ fn fast_clock_behind_a_slow_link_expires_no_key_that_others_have() {
         let mut sites = with_fast_device(seed, true);
         // The audit must outlast the time that the auditor's own auditors wait in silence.
         sites.limit(24, 2 * SECOND);
-        sites.world.run(240 * SECOND);
+        sites.cluster.run(240 * SECOND);
         for i in 2..7 {
-            let keys = kv(&sites.world, i).table().scan("k", None).count();
+            let keys = sites.cluster.kv(i).table().scan("k", None).count();
             assert_eq!(keys, 1_000, "seed {seed}, host {i}");
         }
     }

@@ -1,7 +1,7 @@
 //! How all reports tell safety failures from timing misses.
 
 use crate::output;
-use bruit_lab::check::Violation;
+use bruit_checker::check::Violation;
 use serde_json::{Value, json};
 use std::fmt;
 

@@ -4,8 +4,8 @@
 use super::findings::{Tally, classified};
 use crate::cli::Format;
 use crate::output::{self, progress};
-use bruit_lab::check::Violation;
-use bruit_lab::lifecycle::{self, Excuse, Failure, Report, Selection, Verdict, fleet};
+use bruit_checker::check::Violation;
+use bruit_checker::lifecycle::{self, Excuse, Failure, Report, Selection, Verdict, fleet};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -175,7 +175,7 @@ pub(super) fn mutants(
     seed: u64,
     format: Format,
 ) -> anyhow::Result<ExitCode> {
-    use bruit_lab::lifecycle::mutants::{ALL, Outcome, run};
+    use bruit_checker::lifecycle::mutants::{ALL, Outcome, run};
 
     if *campaign != super::Campaign::Scenarios(Selection::Pairs) {
         output::usage_error("each mutant has its own scenario: use --lifecycle without a value");
