@@ -31,6 +31,8 @@ struct Setup {
     pause_tolerance: Duration,
     /// The instances of each near host.
     instances: usize,
+    /// Whether the agents record their joins, and the first listens for an existing cluster.
+    has_full_start: bool,
 }
 
 const DEVICE: Setup = Setup {
@@ -40,6 +42,7 @@ const DEVICE: Setup = Setup {
     membership: Membership::Full,
     pause_tolerance: Duration::from_secs(10),
     instances: 0,
+    has_full_start: true,
 };
 const TWO_SITES: Setup = Setup { near: 10, far: 10, ..DEVICE };
 
@@ -66,6 +69,8 @@ impl Setup {
             let zone = if is_near { "near" } else { "far" };
             process.tags = Tags::from_iter(self.has_zones.then_some(("zone", zone)));
             process.membership = self.membership;
+            process.lifecycle.records_join &= self.has_full_start;
+            process.lifecycle.may_be_seed = self.has_full_start;
             process.agent(|parts| {
                 parts.pause_tolerance = Some(self.pause_tolerance);
                 if is_near && self.instances > 0 {
@@ -391,7 +396,9 @@ fn three_givers_with_a_large_sketch_send_one_transfer_at_a_time() {
 fn joiner_fetches_the_catalog_once() {
     for seed in effort::sample(SEEDS) {
         for (near, kilobytes) in [(3, 270), (18, 380)] {
-            let mut sites = Setup { near, instances: 450 / near as usize, ..DEVICE }.start(seed, 1);
+            let instances = 450 / near as usize;
+            let mut sites =
+                Setup { near, instances, has_full_start: false, ..DEVICE }.start(seed, 1);
             sites.limit(128, 2 * SECOND);
             sites.cluster.start(near);
             sites
@@ -467,16 +474,10 @@ fn sites_start_together_with_a_catalog() {
     }
 }
 
-/// The agents record no join, and the first does not listen for an existing cluster.
 #[test]
 fn cold_start_settles_within_a_minute() {
     for seed in effort::sample(SEEDS).chain([5, 6]) {
-        let mut sites = TWO_SITES.start(seed, 20);
-        sites.cluster.set_nodes(|mut process| {
-            process.lifecycle.records_join = false;
-            process.lifecycle.may_be_seed = false;
-            process.agent(|_| {})
-        });
+        let mut sites = Setup { has_full_start: false, ..TWO_SITES }.start(seed, 20);
         sites.limit(64, SECOND);
         sites.cluster.start_all(0..20, 0);
         // The link drops most refutations, so a few of the 380 views may briefly have a death.
