@@ -257,7 +257,7 @@ fn witnessed_death_does_not_delay_a_start() {
                 [0, 1].iter().all(|it| cluster.protocol(*it).swim().is_missing(id(2)))
             })
             .unwrap();
-        cluster.leave([1], Leave::Signal);
+        assert!(cluster.leave([1], Leave::Signal));
         cluster.run(3 * SECOND);
         start(cluster, &[0], &[0]);
         cluster.until_ready([0]);
@@ -287,9 +287,9 @@ fn agents_that_stop_together_do_not_miss_each_other() {
     check("stopping peer is stored as live", |cluster, _| {
         found(cluster, &[0, 1, 2, 3, 4], Bootstrap::Manual);
         cluster.put(0, "key", "value");
-        cluster.leave([4], Leave::Signal);
+        assert!(cluster.leave([4], Leave::Signal));
         cluster.run(3 * SECOND);
-        cluster.leave([0, 1, 2, 3], Leave::Signal);
+        assert!(cluster.leave([0, 1, 2, 3], Leave::Signal));
         for node in 0..5 {
             start(cluster, &[node], &[node]);
             cluster.run(10 * SECOND);

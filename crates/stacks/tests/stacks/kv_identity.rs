@@ -4,7 +4,7 @@
 use bruit_cluster::{Cluster, Leave, MS, Process, SECOND};
 use bruit_proto::{Duration, Reader, Restored, Wire};
 use bruit_stacks::Stack;
-use bruit_stacks::kv::{self, Awaiting, Refused, SyncState};
+use bruit_stacks::kv::{self, Ack, Awaiting, Mutation, Refused, SyncState};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -39,6 +39,15 @@ fn agent_with_old_log(mut process: Process) -> Stack {
     agent(process)
 }
 
+/// Writes a key as a client does, which asks for a second copy, and runs for a second.
+fn put(cluster: &mut Cluster, node: u32, key: &str, value: &str) {
+    let value = Some(value.into());
+    let mutation = Mutation { key: key.into(), value, ttl: None, only_if: None };
+    let ack = Some(Ack { nodes: 2, within: SECOND });
+    cluster.command(node, |stack, cx| stack.write(cx, &[mutation], ack)).unwrap().unwrap();
+    cluster.run(SECOND);
+}
+
 /// Returns a cluster of `size` agents with an empty database, among further hosts.
 fn empty(size: u32, seed: u64) -> Cluster {
     let mut cluster =
@@ -50,7 +59,8 @@ fn empty(size: u32, seed: u64) -> Cluster {
 /// Returns a cluster that has an established database with the key `k`.
 fn established(size: u32, seed: u64) -> Cluster {
     let mut cluster = empty(size, seed);
-    cluster.put(0, "k", "precious").run(AGEING);
+    put(&mut cluster, 0, "k", "precious");
+    cluster.run(AGEING);
     cluster
 }
 
@@ -68,7 +78,7 @@ fn start_copy(cluster: &mut Cluster, node: u32, source: u32, seeds: Range<u32>) 
 fn build(cluster: &mut Cluster, image: Image) {
     form(cluster, BUILDER..BUILDER + 1);
     if image != Image::Empty {
-        cluster.put(BUILDER, "k", "smoke").run(SECOND);
+        put(cluster, BUILDER, "k", "smoke");
     }
     if image == Image::Tombstone {
         cluster.delete(BUILDER, "k").run(SECOND);
@@ -215,7 +225,7 @@ fn an_older_image_displaces_neither_a_young_nor_an_empty_database() {
         build(&mut cluster, Image::Value);
         form(&mut cluster, 0..3);
         if has_value {
-            cluster.put(0, "k", "precious").run(SECOND);
+            put(&mut cluster, 0, "k", "precious");
         }
         let id = cluster.kv(0).id();
         start_copy(&mut cluster, 3, BUILDER, 0..3);
@@ -235,7 +245,7 @@ fn a_cluster_forms_from_an_image_with_values() {
     cluster.start_with(2, 0..3);
     cluster.until_ready(0..3);
     assert_eq!(cluster.get(2, "k"), Some("smoke"));
-    cluster.put(2, "k", "precious").run(SECOND);
+    put(&mut cluster, 2, "k", "precious");
     cluster.kill(1);
     cluster.run(AGEING);
     start_copy(&mut cluster, 3, BUILDER, 0..3);
@@ -249,7 +259,7 @@ fn a_single_node_that_joins_with_its_own_values_is_not_ready() {
         for restarts in [false, true] {
             let mut cluster = established(size, 7);
             form(&mut cluster, 3..4);
-            cluster.put(3, "own", "1").run(SECOND);
+            put(&mut cluster, 3, "own", "1");
             cluster.run(AGEING);
             if restarts {
                 cluster.kill(3);
@@ -269,7 +279,7 @@ fn a_single_node_that_joins_with_its_own_values_is_not_ready() {
 fn the_clone_of_another_clusters_member_is_not_ready() {
     let mut cluster = established(2, 8);
     form(&mut cluster, 10..12);
-    cluster.put(10, "k", "staging").run(SECOND);
+    put(&mut cluster, 10, "k", "staging");
     assert!(cluster.leave(10..11, Leave::Command) && cluster.leave(11..12, Leave::Command));
     cluster.run(AGEING);
     start_copy(&mut cluster, 2, 11, 0..4);
@@ -301,7 +311,7 @@ fn stray_nodes_do_not_inherit_the_cluster() {
 fn with_outdated_member(seed: u64) -> Cluster {
     let mut cluster = established(3, seed);
     cluster.kill(2);
-    cluster.put(0, "late", "1").run(SECOND);
+    put(&mut cluster, 0, "late", "1");
     cluster.run(AGEING);
     cluster
 }
@@ -356,7 +366,7 @@ fn the_last_copy_waits_for_a_replica_that_is_still_copying() {
 fn a_healthy_cluster_shuts_down_in_turn_or_at_once() {
     for (seed, size) in (0..).zip([1, 2, 3, 3, 5, 5, 12, 24]) {
         let mut cluster = empty(size, seed);
-        cluster.put(0, "k", "precious").run(SECOND);
+        put(&mut cluster, 0, "k", "precious");
         assert!(cluster.leave(0..size, Leave::Command), "{size} nodes at once");
         form(&mut cluster, 0..size);
         cluster.run(10 * SECOND);

@@ -224,7 +224,7 @@ fn emptying_a_whole_side_ends_the_wait() {
     let mut cluster = with_waiting_agent();
     rebuild(&mut cluster, 2);
     assert_waits(&mut cluster, 2);
-    cluster.leave([3], Leave::Signal);
+    assert!(cluster.leave([3], Leave::Signal));
     assert_waits(&mut cluster, 1);
     rebuild(&mut cluster, 3);
     assert_serve(&mut cluster, &[0, 1, 2, 3], &["new"]);
@@ -234,7 +234,7 @@ fn emptying_a_whole_side_ends_the_wait() {
 fn removing_a_whole_side_on_any_agent_ends_the_wait() {
     for remover in [0, 1] {
         let mut cluster = with_waiting_agent();
-        cluster.leave([2], Leave::Signal);
+        assert!(cluster.leave([2], Leave::Signal));
         cluster.kill(3);
         for member in STALE {
             assert_waits(&mut cluster, 1);
@@ -247,14 +247,14 @@ fn removing_a_whole_side_on_any_agent_ends_the_wait() {
 #[test]
 fn stopping_the_current_side_does_not_end_the_wait() {
     let mut cluster = with_waiting_agent();
-    cluster.leave([0], Leave::Signal);
+    assert!(cluster.leave([0], Leave::Signal));
     assert_waits(&mut cluster, 1);
 }
 
 #[test]
 fn neither_a_restart_nor_a_new_agent_picks_the_side_that_still_runs() {
     let mut cluster = with_waiting_agent();
-    cluster.leave([0], Leave::Signal);
+    assert!(cluster.leave([0], Leave::Signal));
     for i in [1, 2, 3] {
         cluster.kill(i);
     }
@@ -273,6 +273,6 @@ fn neither_a_restart_nor_a_new_agent_picks_the_side_that_still_runs() {
 fn mutant_that_forgets_a_stopped_side_gives_a_copy() {
     let mut cluster = with_waiting_agent();
     plant("divergence is not stored");
-    cluster.leave([0], Leave::Signal);
+    assert!(cluster.leave([0], Leave::Signal));
     assert_serve(&mut cluster, &[1], &["deleted"]);
 }
