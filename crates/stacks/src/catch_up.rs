@@ -16,7 +16,10 @@ pub(crate) fn advance(protocols: &mut Protocols, cx: Cx<'_, '_>) {
     }
     // Mere packet loss does not justify these sessions. They repair both sides, so only the
     // blocked one starts them.
-    if matches!(protocols.swim.unreachable(), Some(Unreachable::Datagrams { is_local: true, .. })) {
+    if matches!(
+        protocols.swim.diagnostics().unreachable(),
+        Some(Unreachable::Datagrams { is_local: true, .. })
+    ) {
         protocols.change_events(cx, |events, cx| events.sync_with(cx, answer.peer));
         protocols.change_history(cx, |history, cx| history.sync_with(cx, answer.peer));
     }

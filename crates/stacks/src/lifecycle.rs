@@ -66,7 +66,7 @@ use bruit_proto::{
     Context, Duration, Origin, Path, PeerId, Peers, PersistError, Protocol, Receipt, Restored,
     StreamEvent, StreamId, Time,
 };
-use bruit_swim::{LifecycleProbe, Swim};
+use bruit_swim::{LifecycleProbe, Persistence, Swim};
 use identity::Identity;
 use init::Init;
 use link::Link;
@@ -188,7 +188,8 @@ impl Lifecycle {
         let id = stored_cluster.get().and_then(|id| id.try_into().ok()).map(u64::from_be_bytes);
         let mut identity = Identity::default();
         identity.set(id.map(|id| (id, &[][..])));
-        let is_returning = swim.has_stored_members() && marker.get().is_none();
+        let is_returning =
+            swim.persistence().is_some_and(Persistence::has_members) && marker.get().is_none();
         Lifecycle {
             config: Config::default(),
             link: if is_returning { Link::returning(BTreeSet::new()) } else { Link::default() },
@@ -201,7 +202,7 @@ impl Lifecycle {
             init: Init::default(),
             has_founded: false,
             is_stopping: false,
-            listening: Listening::new(swim.probe_interval()),
+            listening: Listening::new(swim.config().probe_every),
             missing: MissingLists::default(),
             seeds: Seeds::default(),
             probes: Probes::default(),

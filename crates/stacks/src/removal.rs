@@ -57,7 +57,7 @@ impl RecordedRemovals {
             protocols.change_kv(cx, |kv, cx| kv.on_member_removed(cx, peer));
         }
         let Some(member) =
-            protocols.swim().member(peer).or_else(|| protocols.swim().missing_member(peer))
+            protocols.swim().member(peer).or_else(|| protocols.swim().missing().get(peer))
         else {
             return;
         };
@@ -75,7 +75,7 @@ impl RecordedRemovals {
         // Only a leave shows that a silent member has stopped. An operator may remove one that runs
         // behind a partition.
         let is_newer = (entry.what == Operation::Leave && silence > age)
-            || protocols.swim().predates_long_pause(member);
+            || protocols.swim().diagnostics().predates_long_pause(member);
         let prune = entry.what == Operation::Prune;
         let is_removed = match member.status {
             Status::Left => prune,
@@ -205,10 +205,8 @@ impl Stack {
     /// and ends the wait of a returning node whose seeds are silent. Returns the names of the
     /// members.
     pub fn give_up_missing(&mut self, cx: Cx<'_, '_>, prune: bool) -> Vec<String> {
-        let unlisted = self
-            .swim()
-            .missing_members()
-            .filter(|member| self.swim().member(member.id()).is_none());
+        let unlisted =
+            self.swim().missing().iter().filter(|member| self.swim().member(member.id()).is_none());
         let mut names: Vec<String> = unlisted.map(|member| member.name().to_owned()).collect();
         names.retain(|name| self.force_leave(cx, name, prune).is_ok());
         self.give_up_silent_seeds(cx);

@@ -38,7 +38,7 @@ impl Report {
         let now = agent.node.now();
         let read = move |stack: &Stack| {
             let swim = stack.swim();
-            let dead = swim.missing_members();
+            let dead = swim.missing().iter();
             Report {
                 status: stack.lifecycle().status(),
                 unready: stack.unready(now),

@@ -18,7 +18,7 @@ pub async fn left_out(
         if stack.view().is_some() {
             return Vec::new();
         }
-        let dead = stack.swim().missing_members().map(|member| &member.record);
+        let dead = stack.swim().missing().iter().map(|member| &member.record);
         dead.filter(|record| group.matches(record.name(), record.tags()))
             .map(|record| record.name().to_owned())
             .collect()

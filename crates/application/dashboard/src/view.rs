@@ -57,7 +57,7 @@ fn read_view(stack: &Stack, now: Time) -> View {
         status: m.status,
         incarnation: m.incarnation,
         since: m.status_age(now),
-        by: swim.accusers(m.id()).to_vec(),
+        by: swim.diagnostics().accusers(m.id()).to_vec(),
         phi: stack.state().and_then(|state| state.phi(m.id(), now)),
     };
     swim.members().map(|m| (m.id(), to_view(m))).collect()

@@ -90,7 +90,7 @@ impl Obstacle {
                 Obstacle::Temporary(RETRY_INTERVAL, CallError::TooManyEvents)
             }
             Refused::Unconfirmed => {
-                let missing = stack.swim().missing_members();
+                let missing = stack.swim().missing().iter();
                 let mut missing: Vec<Arc<str>> = missing.map(|it| it.name().into()).collect();
                 missing.sort_unstable();
                 Obstacle::Lasting(match stack.missing_contact() {

@@ -110,7 +110,7 @@ impl Node {
             if at_seed.is_some() || !is_apart {
                 return at_seed;
             }
-            let members = node.protocol().swim().missing_members();
+            let members = node.protocol().swim().missing().iter();
             members
                 .flat_map(|member| member.record.addresses().iter().copied())
                 .find(|address| node.refusal(*address) == Some(Refusal::HungUpRepeatedly))
@@ -133,7 +133,7 @@ async fn find_split(commands: &CommandSender<Stack>) -> Result<Option<Obstacle>,
         if let Some(seed) = stack.lifecycle().missing_seeds().find(has_other_key) {
             return Some(seed);
         }
-        let missing = stack.swim().missing_members();
+        let missing = stack.swim().missing().iter();
         let others: Vec<_> = missing
             .filter_map(|member| member.record.addresses().iter().copied().find(has_other_key))
             .collect();

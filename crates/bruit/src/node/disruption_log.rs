@@ -21,7 +21,7 @@ pub(crate) struct DisruptionLog {
 impl DisruptionLog {
     /// Logs what has happened since the previous lines. It runs after each turn.
     pub(crate) fn update(&mut self, swim: &Swim) {
-        let Some(disruptions) = swim.disruptions() else { return };
+        let Some(disruptions) = swim.diagnostics().disruptions() else { return };
         let name = |peer| swim.last_known(peer).map(Member::name);
         if let Some(stalls) = self.stalls.admit(disruptions.stalls) {
             warn!(

@@ -49,7 +49,7 @@ pub(crate) fn log_member_change(stack: &Stack, event: &Event) {
         }
         Event::Down(member) => {
             let swim = stack.swim();
-            let death = swim.last_death(member.id());
+            let death = swim.diagnostics().last_death(member.id());
             warn!(
                 target: CLUSTER_LOG_TARGET,
                 member = member.name(),

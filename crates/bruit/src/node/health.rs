@@ -27,7 +27,8 @@ impl Verdicts {
             running: !stack.unready(now).contains(&Unready::Leaving),
             joined,
             connected: !joined || !is_apart,
-            responsive: stack.swim().health() == 0 && stack.swim().harmful_stalls(now).is_none(),
+            responsive: stack.swim().health() == 0
+                && stack.swim().diagnostics().harmful_stalls(now).is_none(),
         }
     }
 }

@@ -39,7 +39,7 @@ impl Node {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn missing_members(&self) -> Result<Vec<Member>, Stopped> {
-        self.handle.inspect(|stack| stack.swim().missing_members().cloned().collect()).await
+        self.handle.inspect(|stack| stack.swim().missing().iter().cloned().collect()).await
     }
 
     /// Returns the last suspicion of the named member: its accusers and their times, this node's
@@ -53,7 +53,9 @@ impl Node {
     /// This method is cancel safe.
     pub async fn last_suspicion(&self, name: &str) -> Result<Option<SuspicionRecord>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |stack| stack.swim().last_suspicion(peer).cloned()).await
+        self.handle
+            .inspect(move |stack| stack.swim().diagnostics().last_suspicion(peer).cloned())
+            .await
     }
 
     /// Returns when the host of the named member accepted a TCP connection during its [last
@@ -67,7 +69,7 @@ impl Node {
     /// This method is cancel safe.
     pub async fn pause_evidence(&self, name: &str) -> Result<Option<Time>, Stopped> {
         let peer = PeerId::named(name);
-        self.handle.inspect(move |stack| stack.swim().pause_evidence(peer)).await
+        self.handle.inspect(move |stack| stack.swim().diagnostics().pause_evidence(peer)).await
     }
 
     /// Returns the number of user events for which no [subscription](Node::events) had room, or

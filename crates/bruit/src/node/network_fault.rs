@@ -135,34 +135,42 @@ impl Node {
     pub async fn network_fault(&self) -> Result<Option<NetworkFault>, Stopped> {
         let find = self.handle().call(|node, now| {
             let swim = node.protocol().swim();
-            let (kind, is_local, peers) = match (swim.duplicate_name(now.mono), swim.unreachable())
-            {
-                (Some(other), _) => (NetworkFaultKind::DuplicateName(other), true, Vec::new()),
-                (_, Some(Unreachable::Datagrams { peers, is_local })) => {
-                    (NetworkFaultKind::UdpBlocked, is_local, peers)
-                }
-                (_, Some(_)) => (NetworkFaultKind::AddressUnreachable, true, Vec::new()),
-                (None, None) => {
-                    let peers: Vec<PeerId> = node
-                        .tcp_blocked_peers(now)
-                        .iter()
-                        .copied()
-                        .filter(|peer| swim.contains(*peer))
-                        .collect();
-                    // One or two unreachable peers among many are more likely at fault than this
-                    // node.
-                    let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
-                    // The other faults may also be a member's, so they do not affect readiness.
-                    let visitor = Vec::from_iter(swim.failed_visitor());
-                    let faults = [
-                        (NetworkFaultKind::TcpBlocked, is_local, peers),
-                        (NetworkFaultKind::UdpBlocked, false, swim.tcp_only_members()),
-                        (NetworkFaultKind::NoDirectPath, false, swim.relayed_members()),
-                        (NetworkFaultKind::NoInboundConnections, false, visitor),
-                    ];
-                    faults.into_iter().find(|(.., peers)| !peers.is_empty())?
-                }
-            };
+            let (kind, is_local, peers) =
+                match (swim.duplicate_name(now.mono), swim.diagnostics().unreachable()) {
+                    (Some(other), _) => (NetworkFaultKind::DuplicateName(other), true, Vec::new()),
+                    (_, Some(Unreachable::Datagrams { peers, is_local })) => {
+                        (NetworkFaultKind::UdpBlocked, is_local, peers)
+                    }
+                    (_, Some(_)) => (NetworkFaultKind::AddressUnreachable, true, Vec::new()),
+                    (None, None) => {
+                        let peers: Vec<PeerId> = node
+                            .tcp_blocked_peers(now)
+                            .iter()
+                            .copied()
+                            .filter(|peer| swim.contains(*peer))
+                            .collect();
+                        // One or two unreachable peers among many are more likely at fault than this
+                        // node.
+                        let is_local = peers.len() >= swim.len().clamp(2, 3) as usize;
+                        // The other faults may also be a member's, so they do not affect readiness.
+                        let visitor = Vec::from_iter(swim.diagnostics().failed_visitor());
+                        let faults = [
+                            (NetworkFaultKind::TcpBlocked, is_local, peers),
+                            (
+                                NetworkFaultKind::UdpBlocked,
+                                false,
+                                swim.diagnostics().tcp_only_members(),
+                            ),
+                            (
+                                NetworkFaultKind::NoDirectPath,
+                                false,
+                                swim.diagnostics().relayed_members(),
+                            ),
+                            (NetworkFaultKind::NoInboundConnections, false, visitor),
+                        ];
+                        faults.into_iter().find(|(.., peers)| !peers.is_empty())?
+                    }
+                };
             let peers =
                 peers.into_iter().filter_map(|peer| node.name(peer)).map(str::to_owned).collect();
             Some(NetworkFault {
@@ -170,7 +178,7 @@ impl Node {
                 is_local,
                 peers,
                 advertised: swim.me().record.addresses().to_vec(),
-                is_inbound_blocked: swim.is_inbound_blocked(),
+                is_inbound_blocked: swim.diagnostics().is_inbound_blocked(),
                 awaited: Vec::new(),
             })
         });

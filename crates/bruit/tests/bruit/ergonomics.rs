@@ -117,7 +117,7 @@ fn stalls_and_accusations_are_logged_at_a_limited_rate() {
         let is_harmed = async || {
             let now = c.now();
             c.handle()
-                .inspect(move |stack| stack.swim().harmful_stalls(now).is_some())
+                .inspect(move |stack| stack.swim().diagnostics().harmful_stalls(now).is_some())
                 .await
                 .unwrap()
         };

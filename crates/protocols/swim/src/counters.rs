@@ -35,22 +35,3 @@ pub struct Counters {
     /// Batches that failed to persist. Their contents are written again.
     pub unsaved: u64,
 }
-
-bruit_data_structures::idle!(Counters {
-    probes: 0,
-    probes_indirect: 0,
-    probes_failed: 0,
-    suspicions: 0,
-    refuted: 0,
-    declared_dead: 0,
-    refutations: 0,
-    deltas: 0,
-    full_syncs: 0,
-    sent_on: 0,
-    news_dropped: 0,
-    talks_refused: 0,
-    relays_refused: 0,
-    members_refused: 0,
-    unreadable: 0,
-    unsaved: 0,
-});

@@ -5,13 +5,13 @@
 //! | minimum suspicion timeout | 0.8 periods x max(1, log10 n) | 4 periods x max(1, log10 n) |
 //! | confirmations counted | 3, or as many as the cluster allows | multiplier - 2; none if the cluster is too small |
 //! | effect of a helper's nack | confirms the suspicion | only spares the prober's local health |
-//! | nack is sent after | 80 % of the probe timeout | the full timeout |
+//! | nack is sent after | 80 % of the probe timeout | the full timeout, which the dialect does not imitate |
 //! | member reported dead in a sync | suspected with the reporter as accuser, and dead after three unanswered pings | suspected, with the local node as accuser |
 //! | member reported dead in gossip | suspected, unless it has already failed to refute a local suspicion | dead |
 //! | direct ping timeout | 300 ms | 500 ms |
 //! | probe order | shared by all nodes | independent on each node |
 //! | direct ping after its timeout | repeated twice, alongside the indirect pings | not repeated |
-//! | a probe fails | once all helpers have nacked and the stream has failed | at the end of its period |
+//! | a probe fails | at the end of its period, or earlier if all helpers have nacked and the stream has failed | at the end of its period |
 //! | a probe fails with a nack | shows that the node is not isolated | counts towards isolation |
 //! | most helpers are silent too | starts a survey of all members | only raises the local health score |
 //! | slow round trips | lengthen all timeouts and intervals | have no effect |
@@ -26,7 +26,7 @@
 //! | left against dead at equal incarnation | left wins | the first to arrive wins |
 //! | accusation of a member that left | answered with its tombstone | no special handling |
 
-use crate::{Config, Dialect, Status, Swim};
+use crate::{Config, Dialect, Status};
 use bruit_proto::{Duration, PeerId, mutant};
 
 /// memberlist's `PushPullInterval` on a LAN: 30 s.
@@ -53,17 +53,25 @@ impl Config {
     }
 }
 
-impl Swim {
+impl Config {
+    pub(crate) fn is_native(&self) -> bool {
+        self.dialect == Dialect::Native
+    }
+
     /// Returns whether a helper that sends a nack counts as an accuser.
     pub(crate) fn nacks_accuse(&self) -> bool {
-        self.native()
+        self.is_native()
     }
 
     /// Returns the accuser to record when the sync peer `from` reports that `by` declared a member
     /// dead.
-    pub(crate) fn accuser_for_synced_death(&self, by: PeerId, from: Option<PeerId>) -> PeerId {
-        let me = self.id();
-        if !self.native() {
+    pub(crate) fn accuser_for_synced_death(
+        &self,
+        me: PeerId,
+        by: PeerId,
+        from: Option<PeerId>,
+    ) -> PeerId {
+        if !self.is_native() {
             return me;
         }
         if by == me { from.unwrap_or(by) } else { by }
@@ -71,28 +79,42 @@ impl Swim {
 
     /// Returns whether a node distinguishes the failure of most members from its own isolation.
     pub(crate) fn detects_mass_failures(&self) -> bool {
-        self.native() && !mutant("survivors probe one member at a time")
+        self.is_native() && !mutant("survivors probe one member at a time")
     }
 
     /// Returns whether timeouts adapt to measured round trips.
     pub(crate) fn adapts_to_round_trips(&self) -> bool {
-        self.native()
+        self.is_native()
     }
 
     /// Returns whether a suspect is pinged directly just before its suspicion expires.
     pub(crate) fn has_last_call(&self) -> bool {
-        self.native()
+        self.is_native()
     }
 
     /// Returns whether a refused connection can end a suspicion early. Confirming it needs indirect
     /// pings.
     pub(crate) fn uses_refusals(&self) -> bool {
-        self.native() && self.config.helpers > 0
+        self.is_native() && self.helpers > 0
     }
 
     /// Returns whether a ping or ack from a member with this status is answered with its tombstone.
     pub(crate) fn replies_with_tombstone(&self, status: Status) -> bool {
-        self.native() && !status.is_live()
+        self.is_native() && !status.is_live()
+    }
+
+    /// Returns whether verdicts are checked. That needs pings that carry the suspicion, and gossip
+    /// for a prompt refutation.
+    pub(crate) fn checks_verdicts(&self) -> bool {
+        self.is_native()
+            && self.buddy
+            && self.gossip
+            && !mutant("verdict of a cut-off node spreads as a death")
+    }
+
+    /// Returns whether a probe that is answered over TCP leads to a sync, and carries a suspicion.
+    pub(crate) fn catches_up_over_tcp(&self) -> bool {
+        self.is_native() && !mutant("no catch-up over TCP")
     }
 }
 

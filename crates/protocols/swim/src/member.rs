@@ -213,6 +213,11 @@ impl Member {
         self.rtt_micros = NO_RTT;
     }
 
+    /// Returns what [`supersedes`] compares.
+    pub(crate) fn rank(&self) -> (u64, Status) {
+        (self.incarnation, self.status)
+    }
+
     /// Returns the `Alive` update for the member's current record and incarnation.
     pub(crate) fn alive(&self) -> Update {
         Update::Alive { incarnation: self.incarnation, record: self.record.clone() }

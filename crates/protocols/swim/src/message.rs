@@ -106,4 +106,13 @@ impl Update {
             | Update::Left { peer, .. } => *peer,
         }
     }
+
+    pub(crate) fn incarnation(&self) -> u64 {
+        match self {
+            Update::Alive { incarnation, .. }
+            | Update::Suspect { incarnation, .. }
+            | Update::Dead { incarnation, .. }
+            | Update::Left { incarnation, .. } => *incarnation,
+        }
+    }
 }

@@ -3,7 +3,7 @@
 //!
 //! Stored members are *restored* at the next start, with their current status unknown. They serve
 //! as join contacts, so a restart needs no seeds. Until an update about one arrives, it is
-//! [absent](crate::missing).
+//! [absent](crate::view::missing).
 //!
 //! A member that leaves is deleted from disk. If no live peer remains, it is marked as left
 //! instead: it is then still a join contact after a restart, but is not listed.
@@ -12,12 +12,13 @@
 //! view. A stored death has therefore had a witness.
 
 use crate::member::Status;
-use crate::members::Members;
-use crate::missing::Cause;
-use crate::{Member, MissingMember, Swim};
+use crate::view::View;
+use crate::view::members::Members;
+use crate::view::missing::Cause;
+use crate::{Counters, Cx, Member, MissingMember};
 use bruit_proto::{
-    Batch, Context, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored,
-    Time, Wall, Wire, put_varint,
+    Batch, Duration, Malformed, PeerId, PersistError, Reader, Receipt, Record, Restored, Time,
+    Wall, Wire, put_varint,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,9 +53,9 @@ struct Persisted {
 /// The members to store, each with its time of death if it is dead.
 type Selection = BTreeMap<PeerId, (Arc<Record>, Option<Wall>)>;
 
-/// The stored state.
+/// What a node has stored of its view.
 #[derive(Default)]
-pub(crate) struct Persistence {
+pub struct Persistence {
     persisted: Persisted,
     /// The view from which the stored members were last selected: the digests of its live and its
     /// missing members.
@@ -71,69 +72,70 @@ pub(crate) struct Persistence {
     /// The records read from disk, each with its time of death if it was dead. Consumed when the
     /// node starts.
     loaded: Vec<(Arc<Record>, Option<Wall>)>,
+    unreadable: u64,
+    unsaved: u64,
 }
 
-impl Swim {
-    /// Enables persistence and loads the state that an earlier process with the same name stored.
-    ///
-    /// The node starts above the stored incarnation and rejoins through the stored members.
-    pub fn with_persistence(mut self, restored: &Restored) -> Swim {
+impl Persistence {
+    /// Reads the state that an earlier process stored. The view continues above its incarnation and
+    /// its clock.
+    pub(crate) fn load(restored: &Restored, view: &mut View) -> Persistence {
         let mut persistence = Persistence::default();
-        let mut incarnation = None;
-        let mut unreadable = 0;
         for (key, value) in restored.iter() {
-            if key == LOCAL_KEY {
-                match decode_local(value) {
-                    Ok(found) => {
-                        incarnation = found.0.checked_add(1);
-                        persistence.persisted.me = Some(found);
-                    }
-                    Err(_) => unreadable += 1,
-                }
-            } else {
-                match decode_member(value) {
-                    Ok((record, dead_since)) if key == self::key(record.id()) => {
-                        persistence
-                            .persisted
-                            .members
-                            .insert(record.id(), (record.digest(), dead_since));
-                        persistence.loaded.push((record, dead_since));
-                    }
-                    _ => unreadable += 1,
-                }
+            persistence.unreadable += u64::from(persistence.load_row(key, value).is_none());
+        }
+        persistence.loaded.retain(|(record, _)| record.id() != view.id());
+        if let Some((incarnation, clock)) = persistence.persisted.me {
+            view.clock_mut().witness_clamped(clock);
+            if let Some(next) = incarnation.checked_add(1) {
+                view.raise_incarnation(next);
             }
         }
-        let me = self.id();
-        persistence.loaded.retain(|(record, _)| record.id() != me);
-        if let Some((_, clock)) = persistence.persisted.me {
-            self.active.clock.witness_clamped(clock);
+        persistence
+    }
+
+    fn load_row(&mut self, row: &[u8], value: &[u8]) -> Option<()> {
+        if row == LOCAL_KEY {
+            self.persisted.me = Some(decode_local(value).ok()?);
+        } else {
+            let member = decode_member(value).ok();
+            let (record, dead_since) = member.filter(|(record, _)| row == key(record.id()))?;
+            self.persisted.members.insert(record.id(), (record.digest(), dead_since));
+            self.loaded.push((record, dead_since));
         }
-        if let Some(incarnation) = incarnation {
-            self.members.update(me, |m| m.incarnation = m.incarnation.max(incarnation));
-        }
-        if unreadable > 0 {
-            self.active.counters.unreadable = unreadable;
-        }
-        self.active.persistence = Some(persistence);
-        self
+        Some(())
     }
 
     /// Returns whether an earlier process stored any member. Call this before the node starts.
-    pub fn has_stored_members(&self) -> bool {
-        self.active.persistence.as_ref().is_some_and(|persistence| !persistence.loaded.is_empty())
+    pub fn has_members(&self) -> bool {
+        !self.loaded.is_empty()
+    }
+
+    /// Takes the members that were read from disk. An age of zero stands for one that was stored as
+    /// live.
+    pub(crate) fn take_members(
+        &mut self,
+        wall: Wall,
+    ) -> impl Iterator<Item = (MissingMember, Cause)> + use<> {
+        std::mem::take(&mut self.loaded).into_iter().map(move |(record, dead_since)| {
+            let cause = if dead_since.is_some_and(is_left) { Cause::Left } else { Cause::Failed };
+            let age = |Wall(ms): Wall| wall.0.saturating_sub(ms & !LEFT_FLAG).max(1000);
+            let age = Duration::from_millis(dead_since.map_or(0, age));
+            (MissingMember { record, incarnation: 0, age, lifetime: None }, cause)
+        })
+    }
+
+    /// Takes only their records, so that an overlay protocol can join through them.
+    pub(crate) fn take_records(&mut self) -> Vec<Arc<Record>> {
+        std::mem::take(&mut self.loaded).into_iter().map(|(record, _)| record).collect()
     }
 
     /// Returns whether the disk has `peer` or enough other members to rejoin through. It is also
-    /// `true` if waiting cannot help: without persistence, and while the disk fails or stalls.
+    /// `true` if waiting cannot help: while the disk fails or stalls.
     pub fn is_stored(&self, peer: PeerId, now: Time) -> bool {
-        let Some(persistence) = &self.active.persistence else { return true };
-        let is_stalled =
-            persistence.in_flight.is_some() && now.since(persistence.last_write) >= STORE_TIMEOUT;
-        let on_disk = &persistence
-            .in_flight
-            .as_ref()
-            .map_or(&persistence.persisted, |(_, before)| before)
-            .members;
+        let is_stalled = self.in_flight.is_some() && now.since(self.last_write) >= STORE_TIMEOUT;
+        let on_disk =
+            &self.in_flight.as_ref().map_or(&self.persisted, |(_, before)| before).members;
         let has_peer =
             on_disk.get(&peer).is_some_and(|(_, dead_since)| !dead_since.is_some_and(is_left));
         let has_enough = on_disk
@@ -141,147 +143,76 @@ impl Swim {
             .filter(|(_, dead_since)| dead_since.is_none())
             .nth(ENOUGH_STORED - 1)
             .is_some();
-        has_peer || has_enough || persistence.is_failing || is_stalled
-    }
-
-    /// Reports whether another member shares this node's view, or none has to.
-    pub fn set_confirmed(&mut self, is_confirmed: bool) {
-        if let Some(persistence) = &mut self.active.persistence
-            && std::mem::replace(&mut persistence.is_unconfirmed, !is_confirmed)
-            && is_confirmed
-        {
-            persistence.last_view = None;
-        }
-    }
-
-    /// Notes that a process has begun to stop irrevocably. If this node leaves first, it stores
-    /// that member as left. Returns whether that is news.
-    pub fn note_stopping(&mut self, peer: PeerId, session: u64) -> bool {
-        let Some(persistence) = &mut self.active.persistence else { return false };
-        let is_new = persistence.stopping.insert(peer, session) != Some(session);
-        persistence.stopping.retain(|peer, session| {
-            self.members
-                .get(*peer)
-                .is_some_and(|it| it.is_live() && it.record.session() == *session)
-        });
-        is_new && persistence.stopping.contains_key(&peer)
-    }
-
-    /// Returns whether a live member has [begun to stop](Swim::note_stopping).
-    pub fn is_stopping(&self, member: &Member) -> bool {
-        let session = self.active.persistence.as_ref().and_then(|it| it.stopping.get(&member.id()));
-        member.is_live() && session == Some(&member.record.session())
+        has_peer || has_enough || self.is_failing || is_stalled
     }
 
     /// Returns whether a write of the members is in flight.
     pub fn is_storing(&self) -> bool {
-        self.active.persistence.as_ref().is_some_and(|persistence| persistence.in_flight.is_some())
+        self.in_flight.is_some()
     }
 
-    /// Writes the members now instead of in the next period, unless a write is in flight.
-    pub fn store_members(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(persistence) =
-            self.active.get_mut().and_then(|active| active.persistence.as_mut())
-        {
-            persistence.last_view = None;
+    /// Returns whether a live member has [begun to stop](crate::Swim::note_stopping).
+    pub fn is_stopping(&self, member: &Member) -> bool {
+        member.is_live() && self.stopping.get(&member.id()) == Some(&member.record.session())
+    }
+
+    pub(crate) fn note_stopping(&mut self, members: &Members, peer: PeerId, session: u64) -> bool {
+        let is_new = self.stopping.insert(peer, session) != Some(session);
+        self.stopping.retain(|peer, session| {
+            members.get(*peer).is_some_and(|it| it.is_live() && it.record.session() == *session)
+        });
+        is_new && self.stopping.contains_key(&peer)
+    }
+
+    pub(crate) fn set_confirmed(&mut self, is_confirmed: bool) {
+        if std::mem::replace(&mut self.is_unconfirmed, !is_confirmed) && is_confirmed {
+            self.select_anew();
         }
-        self.flush(cx);
+    }
+
+    /// Makes the next flush select the members, even if the view is the same.
+    pub(crate) fn select_anew(&mut self) {
+        self.last_view = None;
     }
 
     /// Writes the leave of a stored member now, so that a restart does not wait for it.
-    pub(crate) fn store_leave(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
-        if self
-            .active
-            .persistence
-            .as_ref()
-            .is_some_and(|persistence| persistence.persisted.members.contains_key(&peer))
-        {
-            self.flush(cx);
+    pub(crate) fn on_left(&mut self, cx: Cx, view: &View, peer: PeerId) {
+        if self.persisted.members.contains_key(&peer) {
+            self.flush(cx, view);
         }
-    }
-
-    /// Starts a join through the stored members.
-    pub(crate) fn rejoin(&mut self, cx: &mut Context<'_, Self>) {
-        let Some(persistence) =
-            self.active.get_mut().and_then(|active| active.persistence.as_mut())
-        else {
-            return;
-        };
-        for (record, dead_since) in std::mem::take(&mut persistence.loaded) {
-            let cause = if dead_since.is_some_and(is_left) { Cause::Left } else { Cause::Failed };
-            // An age of zero stands for a member that was stored as live.
-            let age = Duration::from_millis(
-                dead_since
-                    .map_or(0, |Wall(ms)| cx.wall.0.saturating_sub(ms & !LEFT_FLAG).max(1000)),
-            );
-            self.add_absent(
-                cx,
-                MissingMember { record, incarnation: 0, age, lifetime: None },
-                cause,
-            );
-        }
-        self.trim_absent(cx);
-        self.begin_round(cx);
-    }
-
-    /// Takes the records read from disk, so that an overlay protocol can join through them.
-    pub(crate) fn take_loaded_records(&mut self) -> Vec<Arc<Record>> {
-        let persistence = self.active.get_mut().and_then(|active| active.persistence.as_mut());
-        persistence
-            .map_or(Vec::new(), |persistence| std::mem::take(&mut persistence.loaded))
-            .into_iter()
-            .map(|restored| restored.0)
-            .collect()
     }
 
     /// Persists any changes, unless a write is already in flight.
     ///
     /// Called every one or two periods, and after a join or leave. The changes in between are
     /// written as one batch.
-    pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        if self
-            .active
-            .persistence
-            .as_ref()
-            .is_none_or(|persistence| persistence.in_flight.is_some())
-        {
+    pub(crate) fn flush(&mut self, cx: Cx, view: &View) {
+        if self.is_storing() {
             return;
         }
-        let now = (self.members.me().incarnation, self.active.clock.now());
-        let is_alone = self.members.live_count() == 0 && !self.is_partial();
-        let view = Some((self.members.digest(), self.missing_digest()));
-        // A node without live peers leaves the stored members unchanged, since they are its best
-        // contacts.
-        let selected = match &self.active.persistence {
-            Some(persistence) if self.members.live_count() > 0 && persistence.last_view != view => {
-                Some(self.select_members(cx, persistence))
-            }
-            _ => None,
-        };
-        let Some(persistence) =
-            self.active.get_mut().and_then(|active| active.persistence.as_mut())
-        else {
-            return;
-        };
-        let before = persistence.persisted.clone();
+        let members = view.members();
+        let before = self.persisted.clone();
         let mut batch = Batch::new();
-        if persistence.persisted.me.replace(now) != Some(now) {
+        let me = (view.me().incarnation, view.clock());
+        if self.persisted.me.replace(me) != Some(me) {
             let write = |out: &mut Vec<u8>| {
-                put_varint(out, now.0);
-                put_varint(out, now.1);
+                put_varint(out, me.0);
+                put_varint(out, me.1);
             };
             batch.push((LOCAL_KEY.to_vec(), Some(bytes(write))));
         }
-        if is_alone {
-            persistence.write_leaves(&self.members, cx.wall, &mut batch);
-            persistence.write_witnessed_deaths(&self.members, cx.wall, &mut batch);
-        } else if let Some(selected) = selected {
-            persistence.last_view = view;
-            persistence.write_members(selected, &mut batch);
+        let digests = Some((members.digest(), view.missing().digest()));
+        // A node without live peers keeps the stored members, since they are its best contacts.
+        if members.live_count() == 0 && !view.is_partial() {
+            self.write_leaves(members, cx.wall, &mut batch);
+            self.write_witnessed_deaths(members, cx.wall, &mut batch);
+        } else if members.live_count() > 0 && self.last_view != digests {
+            self.last_view = digests;
+            self.write_members(self.select_members(cx, view), &mut batch);
         }
         if !batch.is_empty() {
-            persistence.in_flight = Some((cx.persist(batch), before));
-            persistence.last_write = cx.now;
+            self.in_flight = Some((cx.persist(batch), before));
+            self.last_write = cx.now;
         }
     }
 
@@ -290,25 +221,25 @@ impl Swim {
     /// The [`RESERVED_FOR_DEAD`] dead members that are most likely to return come first, then the
     /// live ones, then the remaining dead ones. Live members that are already stored take priority
     /// over other live ones.
-    fn select_members(&self, cx: &Context<'_, Self>, persistence: &Persistence) -> Selection {
-        let persisted = &persistence.persisted;
+    fn select_members(&self, cx: Cx, view: &View) -> Selection {
+        let persisted = &self.persisted;
         let mut live: Vec<&Member> =
-            self.members.iter().skip(1).filter(|member| member.is_live()).collect();
+            view.members().iter().skip(1).filter(|member| member.is_live()).collect();
         live.sort_by_cached_key(|member| {
             (!persisted.members.contains_key(&member.id()), member.id())
         });
-        let mut dead = self.ranked(self.missing_members(), cx.now);
+        let mut dead = view.missing().ranked(view.missing().iter(), cx.now);
         let remaining_dead = dead.split_off(dead.len().min(RESERVED_FOR_DEAD));
         // A stored time is kept. Recomputing it would give a different value as the clocks drift.
         let time_of_death = |member: &Member| {
             let stored = persisted.members.get(&member.id()).map(|stored| stored.1);
             let age = member.status_age(cx.now).as_millis() as u64;
-            let stops_too = self.is_leaving() && self.is_stopping(member);
+            let stops_too = view.is_leaving() && self.is_stopping(member);
             match stored {
                 Some(Some(at)) if stops_too && is_left(at) => Some(at),
                 _ if stops_too => Some(Wall(cx.wall.0 | LEFT_FLAG)),
                 _ if member.is_live() => None,
-                Some(None) if persistence.is_unconfirmed => None,
+                Some(None) if self.is_unconfirmed => None,
                 Some(Some(at)) if !is_left(at) => Some(at),
                 _ => Some(Wall(cx.wall.0.saturating_sub(age))),
             }
@@ -317,26 +248,21 @@ impl Swim {
         all.map(|member| (member.id(), (member.record.clone(), time_of_death(member)))).collect()
     }
 
-    pub(crate) fn stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
-        let Some(persistence) =
-            self.active.get_mut().and_then(|active| active.persistence.as_mut())
-        else {
-            return;
-        };
-        let Some((_, before)) = persistence.in_flight.take_if(|in_flight| in_flight.0 == receipt)
-        else {
-            return;
-        };
-        persistence.is_failing = outcome.is_err();
-        if outcome.is_err() {
-            persistence.persisted = before;
-            persistence.last_view = None;
-            self.active.counters.unsaved += 1;
+    pub(crate) fn on_stored(&mut self, receipt: Receipt, outcome: Result<(), PersistError>) {
+        let Some((_, before)) = self.in_flight.take_if(|it| it.0 == receipt) else { return };
+        self.is_failing = outcome.is_err();
+        if self.is_failing {
+            self.persisted = before;
+            self.last_view = None;
+            self.unsaved += 1;
         }
     }
-}
 
-impl Persistence {
+    pub(crate) fn count(&self, counters: &mut Counters) {
+        counters.unreadable = self.unreadable;
+        counters.unsaved = self.unsaved;
+    }
+
     /// Marks the stored members that have left, and deletes those that were pruned.
     fn write_leaves(&mut self, members: &Members, wall: Wall, batch: &mut Batch) {
         self.persisted.members.retain(|id, stored| {
@@ -433,5 +359,27 @@ fn decode_member(value: &[u8]) -> Result<(Arc<Record>, Option<Wall>), Malformed>
         Ok((record, dead_since))
     } else {
         Err(Malformed("trailing bytes after a stored record"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Rig, n};
+
+    #[test]
+    fn failed_batch_is_written_again_and_restores_the_members() {
+        let mut rig = Rig::new(1);
+        let mut persistence = Persistence::default();
+        for (receipt, outcome) in [(1, Err(PersistError)), (2, Ok(())), (3, Ok(()))] {
+            rig.at(0, |cx, view, _| persistence.flush(cx, view));
+            persistence.on_stored(Receipt(receipt), outcome);
+        }
+        let [failed, repeated] = &rig.out.batches[..] else { panic!("{:?}", rig.out.batches) };
+        assert_eq!(failed, repeated);
+        let rows = repeated.iter().map(|(key, value)| (key.clone(), value.clone().unwrap()));
+        let mut view = Rig::new(0).view;
+        let records = Persistence::load(&Restored::new(rows.collect()), &mut view).take_records();
+        assert_eq!((records[0].id(), view.me().incarnation), (n(1), 1));
     }
 }

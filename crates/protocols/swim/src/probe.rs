@@ -1,322 +1,247 @@
-//! SWIM's failure detection: ping a member, ask others to ping it, and then suspect it.
+//! SWIM's failure detector (section 3.1): ping a member, and then ask others to ping it.
 //!
-//! 1. In each period, a node pings the next member in a shuffled order (`begin_period`,
-//!    `next_target`). The member replies with an ack (`on_ping`), which ends the probe (`on_ack`).
-//! 2. If no ack arrives in time, the node asks k other members to ping the target (`ask_helpers`).
-//! 3. Each of these *helpers* pings the target (`on_ping_req`), and relays its ack (`relay_ack`).
-//! 4. If there is no ack by the end of the period, the target becomes a *suspect* (`probe_failed`).
+//! ```text
+//!   prober                 helper                 target
+//!     | ---------------------- Ping --------------> |    1. Prober::start
+//!     | <--------------------- Ack ---------------- |    2. answer_ping, Prober::end
+//!     |  if no ack arrives in time:                 |
+//!     | ----- PingReq ----> |                       |    3. Prober::ask_helpers
+//!     |                     | -------- Ping ------> |    4. Helper::on_ping_req
+//!     | <------ Ack ------- | <------- Ack -------- |    5. Helper::on_ack, Prober::end
+//!     |  if none arrives within the period:         |    6. Prober::end
+//! ```
 //!
-//! A call that is marked "Extension" is not part of the paper, and can be skipped on first reading.
-//! "Lifeguard" is a later paper that makes SWIM suspect fewer healthy members.
-//!
-//! This file ends at the suspicion. For its spread, refutation and timeout, see `suspicion.rs`.
+//! Each protocol period has one such *probe*. `detector/probing.rs` passes the timers and acks to
+//! the prober, and adds what the paper does not have. After step 6, its `fail_probe` makes the
+//! target a *suspect*. `swim/inputs.rs` calls `answer_ping`, and `detector.rs` calls the helper.
 
-mod control;
-mod hooks;
-mod indirect;
 mod order;
-mod slow;
 mod start_time;
 
-pub(crate) use slow::SlowProbe;
-
-use crate::relay::Relay;
-use crate::{Message, Order, Swim, Timer, pick_live};
-use bruit_data_structures::Permutation;
-use bruit_proto::{Context, Origin, Path, PeerId, Wall, mix};
-use indirect::Indirect;
+use crate::pings::{Pings, Purpose};
+use crate::view::View;
+use crate::{Cx, Message, Timer};
+use bruit_proto::{Path, PeerId, Time, Wall};
 use order::ProbeOrder;
-use start_time::StartTime;
+pub(crate) use start_time::StartTime;
 
-/// The state of the failure detector's probes.
-#[derive(Default)]
+/// The maximum number of pings that a helper has in flight. 256 covers the requests of 80 peers
+/// with k = 3 within one timeout.
+const MAX_RELAYS: usize = 256;
+
+/// The attempt to get an ack from one member.
+#[derive(Clone, Copy)]
 pub(crate) struct Probe {
-    order: ProbeOrder,
-    /// The sequence number of the last ping.
-    seq: u32,
-    current: Option<ActiveProbe>,
-    /// Extension: the number of consecutive failed probes, which shows that a node is isolated.
-    pub(crate) unanswered: u32,
-}
-
-/// A probe in flight.
-struct ActiveProbe {
-    target: PeerId,
+    pub(crate) target: PeerId,
     /// The target's incarnation at the start: a number that the target raises to refute a
     /// suspicion. A failure says nothing about a later incarnation.
-    incarnation: u64,
-    seq: u32,
-    started: StartTime,
-    /// Extension: whether this is the second probe of its period, which a node sends to catch up
-    /// when it is behind schedule. There is never a third.
-    is_catch_up: bool,
-    /// The record of the indirect phase (step 2). Set once the direct ping has timed out.
-    indirect: Option<Box<Indirect>>,
+    pub(crate) incarnation: u64,
+    /// The sequence number of the direct ping.
+    pub(crate) seq: u32,
+    pub(crate) started: StartTime,
+    /// Whether this is a second probe in its period, by a node that is behind schedule. There is
+    /// never a third.
+    pub(crate) is_catch_up: bool,
 }
 
-// `lib.rs` passes each timer and message to its handler:
-//
-//   Timer::Probe    -> begin_period       Message::Ping    -> on_ping
-//   Timer::Indirect -> on_ping_timeout    Message::Ack     -> on_ack
-//                                         Message::PingReq -> on_ping_req
-impl Swim {
-    /// Starts a protocol period (SWIM section 3.1): fails any unanswered probe and sends the next
-    /// one.
-    pub(crate) fn begin_period(&mut self, cx: &mut Context<'_, Self>) {
-        if self.is_leaving() {
-            return;
-        }
-        if let Some(unanswered) = self.probe.current.take() {
-            self.probe_failed(cx, unanswered);
-        }
-        self.schedule_next_period(cx); // Sets `Timer::Probe`.
-        // Extension: periodic upkeep. Rarely, it uses this period to finish a slow member's probe.
-        let is_period_used = self.run_periodic_work(cx);
-        if !is_period_used {
-            let is_catch_up = false;
-            self.start_probe(cx, is_catch_up);
-        }
-        // Extension: also ping the members that have lately answered only over TCP or a helper.
-        self.ping_watched(cx);
-    }
-
-    /// Pings the next member, and sets the timeout for its ack (`Timer::Indirect`).
-    fn start_probe(&mut self, cx: &mut Context<'_, Self>, is_catch_up: bool) {
-        let Some(target) = self.next_target(cx.wall) else {
-            // Extension: `health` is Lifeguard's score of this node's own trouble. A score above 0
-            // lengthens its timeouts. Without peers no probe can fail, so the score recovers.
-            self.health.lower();
-            self.probe.unanswered = 0;
-            return;
-        };
-        let timeout = self.probe_timeout_for(target);
-        if timeout > self.probe_period() {
-            // Extension: the probe of a very slow member runs alongside the regular probes.
-            self.start_slow_probe(cx, target, is_catch_up);
-            return;
-        }
-        self.probe.current = Some(self.ping_target(cx, target, is_catch_up));
-        cx.set(Timer::Indirect, timeout);
-        // Extension: a member that needs a longer timeout also gets a longer period.
-        self.extend_period(cx, timeout);
-    }
-
-    /// Selects the next probe target, round-robin in random order (SWIM section 4.3).
-    ///
-    /// A *cycle* gives each other member one turn, and each cycle is shuffled anew. With stable
-    /// membership, two turns of a member are therefore at most 2N-1 periods apart. (Extension: a
-    /// member whose ping timeout exceeds a period is not always probed in its turn.)
-    fn next_target(&mut self, wall: Wall) -> Option<PeerId> {
-        let others = order::cycle_length(self.members.live_count());
-        if others == 0 {
-            return None;
-        }
-        let (turn, seed) = match self.config.order {
-            // The paper's rule: each node counts its own turns, and shuffles in its own way.
-            Order::Own => (self.probe.order.next_turn(), self.id().0),
-            // Extension: all nodes shuffle alike, so each member is probed in every period.
-            Order::Shared => {
-                (self.probe.order.next_shared_turn(self.period_number(wall), others), 0)
-            }
-        };
-        // Positions count the other live members in the order of their ids, from this node on.
-        Some(self.members.nth_after_me(shuffled_position(seed, turn, others)))
-    }
-
-    /// Sends the direct ping of a new probe, and returns that probe.
-    fn ping_target(
-        &mut self,
-        cx: &mut Context<'_, Self>,
+impl Probe {
+    /// Creates and counts a probe of the live member `target`.
+    pub(crate) fn new(
+        view: &mut View,
         target: PeerId,
+        seq: u32,
+        now: Time,
         is_catch_up: bool,
-    ) -> ActiveProbe {
-        let incarnation = self.members.get(target).expect("the target is a member").incarnation;
-        let seq = self.next_seq();
-        self.probes += 1;
-        self.send_ping(cx, target, seq);
-        let started = StartTime::new(cx.now);
-        ActiveProbe { target, incarnation, seq, started, is_catch_up, indirect: None }
+    ) -> Probe {
+        view.count_probe();
+        let incarnation = view.members().get(target).expect("the target is a member").incarnation;
+        Probe { target, incarnation, seq, started: StartTime::new(now), is_catch_up }
+    }
+}
+
+/// The role of the node that probes.
+#[derive(Default)]
+pub(crate) struct Prober {
+    order: ProbeOrder,
+    current: Option<Probe>,
+}
+
+impl Prober {
+    /// Selects the member whose turn it is, or `None` if there is no other live member. The order
+    /// is round-robin, and is shuffled after each cycle (section 4.3).
+    pub(crate) fn next_target(&mut self, view: &View, wall: Wall) -> Option<PeerId> {
+        let others = view.members().live_count();
+        let position = self.order.next_position(view.config(), view.id(), wall, others)?;
+        Some(view.members().nth_after_me(position))
     }
 
-    /// Answers a ping with an ack that has the same sequence number.
-    ///
-    /// Extension: pings and acks carry a `digest`, a hash of the sender's member list.
-    pub(crate) fn on_ping(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        seq: u32,
-        digest: u32,
-    ) {
-        self.send_ack(cx, from.path, seq);
-        // Extension: other mechanisms learn from the ping, such as whether the member lists differ.
-        self.note_ping(cx, from, digest);
+    /// Step 1: pings the target, and sets the timeout for its ack.
+    pub(crate) fn start(&mut self, cx: Cx, view: &mut View, probe: Probe) {
+        view.ping(cx, probe.target, probe.seq);
+        cx.set(Timer::Indirect, view.timing().probe_timeout_for(probe.target));
+        self.current = Some(probe);
     }
 
-    /// Passes an ack to whatever sent the ping with its sequence number. An ack that a helper has
-    /// relayed ends the probe just as the target's own does.
-    pub(crate) fn on_ack(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        seq: u32,
-        digest: u32,
-    ) {
-        // Extension: other mechanisms learn from the ack, and some send pings of their own.
-        self.note_ack(cx, from, seq, digest);
-        if self.complete_user_ping(cx, from, seq) || self.relay_ack(cx, seq) {
-            // This node sent the ping for its user, or as the helper of another member.
-            return;
+    /// Returns k random members other than `target`, to serve as helpers.
+    pub(crate) fn pick_helpers(cx: Cx, view: &View, target: PeerId) -> Vec<PeerId> {
+        view.members().pick_live(cx.rng, view.config().helpers, |peer| peer == target)
+    }
+
+    /// Step 3: after the timeout, asks `helpers` to ping the target. Their acks will carry `seq`.
+    pub(crate) fn ask_helpers(&mut self, cx: Cx, probe: Probe, helpers: &[PeerId], seq: u32) {
+        for helper in helpers {
+            cx.send(*helper, Message::PingReq { seq, target: probe.target });
         }
-        if let Some(probe) = self.probe.current.take_if(|probe| probe.is_answered_by(seq)) {
-            self.probe_succeeded(cx, probe, from, digest);
-        } else if let Some(peer) = from.peer {
-            // Extension: a node that leaves waits for acks too.
-            self.on_leave_ack(cx, peer, seq);
-        }
+        // The probe of a very slow member has waited elsewhere until now.
+        self.current = Some(probe);
     }
 
-    /// Ends a probe that got an ack, and lowers the local health score (Lifeguard section IV-A).
-    fn probe_succeeded(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        probe: ActiveProbe,
-        from: Origin,
-        digest: u32,
-    ) {
-        // Extension: if the period was lengthened for this target, restore its normal length.
-        self.restore_period(cx, probe.target);
-        cx.cancel(Timer::Indirect);
-        // Extension: end the ping over TCP, if there is one.
-        probe.close_stream(cx);
-        self.health.lower();
-        // Extension: measure the round trip, and catch up with the shared schedule.
-        self.note_success(cx, &probe, from, digest);
+    /// Ends the probe in flight. It has succeeded if an ack ends it, whether that comes from the
+    /// target or through a helper (steps 2 and 5). It has failed if the period ends first, or
+    /// if no ack can arrive any more (step 6).
+    pub(crate) fn end(&mut self, cx: Cx) -> Option<Probe> {
+        self.current.take().inspect(|_| cx.cancel(Timer::Indirect))
     }
 
-    /// Handles the timeout of a direct ping, which begins the indirect phase.
-    pub(crate) fn on_ping_timeout(&mut self, cx: &mut Context<'_, Self>) {
-        if let Some(probe) = self.probe.current.take_if(|probe| probe.indirect.is_none()) {
-            self.ask_helpers(cx, probe);
-        } else {
-            // Extension: during the indirect phase, the same timer repeats the direct ping.
-            self.retry_ping(cx);
-        }
+    /// Returns the probe in flight.
+    pub(crate) fn current(&self) -> Option<Probe> {
+        self.current
     }
 
-    /// Asks k random members, the helpers, to ping the target and relay its ack (SWIM section 3.1).
-    fn ask_helpers(&mut self, cx: &mut Context<'_, Self>, mut probe: ActiveProbe) {
-        let target = probe.target;
-        // The record of this phase: its sequence number, its helpers and their answers.
-        let mut indirect = self.begin_indirect_phase(cx.now, &probe);
-        // Extension: repeat the direct ping, in case it was lost.
-        self.begin_ping_retries(cx, target, &mut indirect);
-        // Extension: the helpers of a distant member get more than the rest of the period.
-        let time_left = self.reserve_indirect_phase(cx, target);
-        let k = self.config.helpers;
-        let skip_target = |peer| peer == target;
-        let helpers = self
-            .helpers_after_mass_failure(cx.rng, target) // Extension: normally `None`.
-            .unwrap_or_else(|| pick_live(&self.members, cx.rng, k, skip_target));
-        for helper in &helpers {
-            cx.send(*helper, Message::PingReq { seq: indirect.seq, target });
-        }
-        indirect.set_helpers(cx.now, helpers);
-        // Extension: also try TCP, for hosts that lose only datagrams.
-        self.ping_over_tcp(cx, target, &mut indirect, time_left);
-        probe.indirect = Some(indirect);
-        self.probe.current = Some(probe);
+    /// Returns whether members have missed their turn, because periods were longer than planned.
+    pub(crate) fn is_behind(&self, view: &View, wall: Wall) -> bool {
+        self.order.is_behind_schedule(view.config(), wall)
     }
+}
 
-    /// Acts as a helper: pings `target` for the requester, and remembers where to relay the ack.
+/// Step 2, the role of the target: answers a ping with an ack that has the same sequence number.
+pub(crate) fn answer_ping(cx: Cx, view: &View, from: Path, seq: u32) {
+    cx.reply(from, Message::ack(seq, view.advertised_digest()));
+}
+
+/// The role of the helper, which pings members on behalf of probers.
+pub(crate) struct Helper {
+    relays: Vec<Relay>,
+    /// The number of requests that were dropped for lack of room.
+    refused: u64,
+}
+
+bruit_data_structures::idle!(Helper { relays: Vec::new(), refused: 0 });
+
+/// A prober's request to ping `target`.
+#[derive(Clone, Copy)]
+pub(crate) struct PingReq {
+    pub(crate) prober: Path,
+    pub(crate) seq: u32,
+    pub(crate) target: PeerId,
+}
+
+/// A ping that the helper has sent for a request.
+struct Relay {
+    request: PingReq,
+    seq: u32,
+    deadline: Time,
+}
+
+impl Helper {
+    /// Step 4: pings the target, and remembers where to relay its ack. Returns `false` if too many
+    /// pings are in flight.
     pub(crate) fn on_ping_req(
         &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        requester_seq: u32,
-        target: PeerId,
-    ) {
-        if target == self.id() {
-            self.send_ack(cx, from.path, requester_seq);
-            return;
+        cx: Cx,
+        view: &mut View,
+        pings: &mut Pings,
+        request: PingReq,
+    ) -> bool {
+        if self.relays.len() >= MAX_RELAYS {
+            self.refused += 1;
+            return false;
         }
-        // Extension: a helper may decline, for example if it has too many pings in flight.
-        if !self.admit_relay(cx.now, target) {
-            return;
-        }
-        let seq = self.next_seq();
-        let deadline = self.nack_deadline(cx.now, target);
-        self.add_relay(Relay { seq, requester: from.path, requester_seq, deadline });
+        let seq = pings.open(Purpose::Relay);
+        // 80 % of the timeout, in both dialects (Lifeguard section IV-A). memberlist waits for all
+        // of it, so with its defaults a nack arrives after the period in which it would count.
+        let deadline = cx.now + view.timing().probe_timeout_for(request.target) * 4 / 5;
+        self.relays.push(Relay { request, seq, deadline });
         // A target that is not in the member list has no address to ping.
-        if self.members.status(target).is_some() {
-            self.send_ping(cx, target, seq);
+        if view.members().status(request.target).is_some() {
+            view.ping(cx, request.target, seq);
         }
-        // A relay that has no ack by its deadline is dropped. Extension (Lifeguard): the helper
-        // then sends the requester a *nack*, which shows that the helper itself is reachable.
-        self.schedule_relay_timer(cx);
-    }
-
-    /// Passes an ack on to the member that asked for the ping. Returns `false` if none did.
-    pub(crate) fn relay_ack(&mut self, cx: &mut Context<'_, Self>, seq: u32) -> bool {
-        let Some(relay) = self.take_relay(seq) else { return false };
-        self.send_ack(cx, relay.requester, relay.requester_seq);
         true
     }
 
-    /// Ends a probe that got no ack, and suspects the target (SWIM section 4.2).
-    fn probe_failed(&mut self, cx: &mut Context<'_, Self>, probe: ActiveProbe) {
-        let ActiveProbe { target, incarnation, indirect, .. } = probe;
-        let indirect = indirect.map(|indirect| indirect.end(cx.now)).unwrap_or_default();
-        // Extension (Lifeguard IV-A): if the helpers are silent too, the fault may be local.
-        let health_before = self.health.score();
-        self.health.raise(indirect.health_penalty());
-        // Extension: look for signs of isolation or of a mass failure.
-        self.note_failure(cx, target, &indirect);
-        cx.report(target, "probe", indirect.failure_reason());
-        cx.cancel(Timer::Indirect);
-        let mut accusers = vec![self.id()];
-        if self.nacks_accuse() {
-            // Extension: each helper that sent a nack confirms the suspicion.
-            accusers.extend(indirect.nacks);
-        }
-        if self.members.get(target).is_some_and(|m| m.is_live() && m.incarnation == incarnation) {
-            // Mark the target as a suspect, and gossip that. Unless the target refutes it in time
-            // with a higher incarnation, it is declared dead.
-            let received_from = None; // The suspicion starts here, and did not arrive by gossip.
-            self.accuse(cx, target, incarnation, &accusers, received_from);
-            // Extension: record the probe's steps, so that an operator can see why it failed.
-            self.log_failed_probe(target, indirect.steps, health_before);
+    /// Step 5: passes the target's ack on to the prober.
+    pub(crate) fn on_ack(&mut self, cx: Cx, view: &View, pings: &mut Pings, seq: u32) {
+        if let Some(index) = self.relays.iter().position(|relay| relay.seq == seq) {
+            let request = self.relays.swap_remove(index).request;
+            answer_ping(cx, view, request.prober, request.seq);
+            pings.close(seq);
         }
     }
 
-    pub(crate) fn send_ping(&mut self, cx: &mut Context<'_, Self>, target: PeerId, seq: u32) {
-        cx.send(target, Message::Ping { seq, digest: self.advertised_digest() });
-        // Extension (Lifeguard): a suspect is also sent the suspicion, so that it can refute it.
-        self.tell_suspect(cx, target);
+    /// Gives up the pings that have timed out. Each prober is sent a *nack*, which shows that the
+    /// helper itself is reachable (Lifeguard section IV-A).
+    pub(crate) fn expire(&mut self, cx: Cx, pings: &mut Pings) {
+        let now = cx.now;
+        for Relay { request, seq, .. } in self.relays.extract_if(.., |it| it.deadline <= now) {
+            cx.reply(request.prober, Message::Nack { seq: request.seq });
+            pings.close(seq);
+        }
     }
 
-    fn send_ack(&self, cx: &mut Context<'_, Self>, to: Path, seq: u32) {
-        cx.reply(to, Message::ack(seq, self.advertised_digest()));
+    /// Returns when the next ping times out.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.relays.iter().map(|relay| relay.deadline).min()
     }
 
-    pub(crate) fn next_seq(&mut self) -> u32 {
-        self.probe.seq = self.probe.seq.wrapping_add(1);
-        self.probe.seq
+    /// Abandons all pings without a nack.
+    pub(crate) fn abandon(&mut self, pings: &mut Pings) {
+        self.relays.clear();
+        pings.close_all(Purpose::Relay);
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.relays.len()
+    }
+
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused
     }
 }
 
-/// Returns the position, below `others`, of the member whose turn it is. No shuffled list is
-/// stored: each cycle has a pseudo-random permutation, computed from its number and the seed.
-fn shuffled_position(seed: u64, turn: u64, others: u32) -> u32 {
-    let length = u64::from(others);
-    let cycle = turn / length;
-    let shuffle = Permutation::new(mix(cycle ^ seed) ^ length, others);
-    shuffle.get((turn % length) as u32)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Rig, from, n};
+    use bruit_data_structures::Idle;
 
-impl ActiveProbe {
-    /// Returns whether `seq` is that of the direct ping or of the indirect phase.
-    fn is_answered_by(&self, seq: u32) -> bool {
-        seq == self.seq || self.indirect.as_ref().is_some_and(|indirect| seq == indirect.seq)
+    #[test]
+    fn prober_pings_the_target_and_then_asks_other_members() {
+        let mut rig = Rig::new(2);
+        let mut prober = Prober::default();
+        let probe = Probe::new(&mut rig.view, n(1), 7, Time::ZERO, false);
+        rig.at(0, |cx, view, _| prober.start(cx, view, probe));
+        assert_eq!(rig.due(Timer::Indirect), Some(300));
+        let helpers = rig.at(300, |cx, view, _| Prober::pick_helpers(cx, view, n(1)));
+        rig.at(300, |cx, _, _| prober.ask_helpers(cx, probe, &helpers, 7));
+        assert_eq!(rig.sent(), ["n1: ping 7", "n2: ping-req 7 n1"]);
+        assert!(rig.at(400, |cx, _, _| prober.end(cx).is_some() && prober.end(cx).is_none()));
+        assert_eq!(rig.due(Timer::Indirect), None);
+    }
+
+    /// Lifeguard section IV-A: a helper that cannot reach the target nacks at 80 % of the timeout.
+    #[test]
+    fn helper_relays_an_ack_or_nacks_at_80_percent() {
+        let mut rig = Rig::new(3);
+        let mut helper = Helper::FRESH;
+        for (seq, target) in [(7, n(2)), (8, n(3))] {
+            let request = PingReq { prober: from(1).path, seq, target };
+            rig.at(0, |cx, view, pings| helper.on_ping_req(cx, view, pings, request));
+        }
+        rig.at(10, |cx, view, pings| helper.on_ack(cx, view, pings, 1));
+        rig.at(239, |cx, _, pings| helper.expire(cx, pings));
+        assert_eq!(rig.sent(), ["n2: ping 1", "n3: ping 2", "n1: ack 7"]);
+        rig.at(240, |cx, _, pings| helper.expire(cx, pings));
+        assert_eq!(rig.sent(), ["n1: nack 8"]);
+        assert_eq!(rig.pings.count(Purpose::Relay), 0);
     }
 }

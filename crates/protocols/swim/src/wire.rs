@@ -82,7 +82,7 @@ impl Message {
     }
 
     /// Returns a probe or its ack as the ping or ack that it is to a node without that protocol.
-    pub(crate) fn without_probe(self) -> Message {
+    pub(crate) fn into_ping_or_ack(self) -> Message {
         match self {
             Message::QueryProbe { digest } => Message::Ping { seq: QUERY_PROBE_SEQ, digest },
             Message::QueryProbeAck { digest } => Message::Ack { seq: QUERY_PROBE_SEQ, digest },
@@ -108,7 +108,7 @@ impl Wire for Message {
             Message::QueryProbe { .. }
             | Message::QueryProbeAck { .. }
             | Message::LifecycleProbe { .. }
-            | Message::LifecycleProbeAck { .. } => self.clone().without_probe().encode(out),
+            | Message::LifecycleProbeAck { .. } => self.clone().into_ping_or_ack().encode(out),
             Message::StateStreamsQuery => put_tagged(out, NACK, STATE_STREAMS_QUERY_SEQ.into()),
             Message::StateStreamsReply => put_tagged(out, NACK, STATE_STREAMS_REPLY_SEQ.into()),
             Message::Update(update) => update.encode(out),
@@ -410,7 +410,7 @@ mod tests {
             (0xffff_ffff, Message::QueryProbe { digest: 7 }),
         ] {
             assert_eq!(Message::ping(seq, 7), message);
-            assert_eq!(message.without_probe(), Message::Ping { seq, digest: 7 });
+            assert_eq!(message.into_ping_or_ack(), Message::Ping { seq, digest: 7 });
         }
         assert_eq!(Message::nack(0xffff_ffff), Message::StateStreamsQuery);
         assert_eq!(Message::nack(0xffff_fffe), Message::StateStreamsReply);

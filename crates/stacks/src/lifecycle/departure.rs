@@ -10,6 +10,7 @@ use crate::stack::{Cx, Protocols};
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_kv::{HandoverState, Kv};
 use bruit_proto::{Duration, Peers, Time, mutant};
+use bruit_swim::Persistence;
 use event_handover::EventHandover;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -210,7 +211,10 @@ impl Departing {
             protocols.call_swim(cx, |swim, cx| swim.store_members(cx));
         }
         match self.step {
-            Step::Storing { deadline } if cx.now < deadline && protocols.swim().is_storing() => {
+            Step::Storing { deadline }
+                if cx.now < deadline
+                    && protocols.swim().persistence().is_some_and(Persistence::is_storing) =>
+            {
                 Some(deadline)
             }
             Step::Storing { .. } => {

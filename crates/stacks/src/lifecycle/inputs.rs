@@ -6,12 +6,12 @@ use super::listening::Reason;
 use super::message::ClusterStatus;
 use super::{Cx, Lifecycle, Phase, Request, Seed, Wait, earliest};
 use bruit_proto::{Change, PeerId, Peers, Time, mutant};
-use bruit_swim::{Member, Status, Swim};
+use bruit_swim::{Member, Persistence, Status, Swim};
 use std::collections::BTreeSet;
 
 /// Returns whether another member has reported or confirmed the failure of `peer`.
 fn has_witness(swim: &Swim, peer: PeerId) -> bool {
-    swim.last_suspicion(peer).is_none_or(|record| {
+    swim.diagnostics().last_suspicion(peer).is_none_or(|record| {
         record.end.is_some_and(|end| end.from.is_some())
             || record.accusers.iter().any(|(by, _)| *by != swim.me().id())
     })
@@ -35,8 +35,8 @@ impl Lifecycle {
     pub(super) fn restore_members(&mut self, swim: &Swim, has_database: bool, now: Time) {
         if self.link.knows_cluster() || (self.is_manual() && has_database) {
             self.listening.start_as_returning(now);
-            self.link = Link::returning(swim.missing_members().map(Member::id).collect());
-            for member in swim.missing_members().filter(|member| member.has_died_earlier()) {
+            self.link = Link::returning(swim.missing().iter().map(Member::id).collect());
+            for member in swim.missing().iter().filter(|member| member.has_died_earlier()) {
                 self.link.apply(Input::DiedEarlier(member.id()));
             }
         }
@@ -44,7 +44,10 @@ impl Lifecycle {
 
     pub(super) fn on_member(&mut self, swim: &Swim, peer: PeerId, change: Change, now: Time) {
         // A node that searches is offered the list anyway.
-        if change == Change::Up && swim.last_reunited() == Some(peer) && !self.is_searching() {
+        if change == Change::Up
+            && swim.missing().last_reunited() == Some(peer)
+            && !self.is_searching()
+        {
             self.missing.start_refresh(Some(peer), now);
         }
         match change {
@@ -149,7 +152,7 @@ impl Lifecycle {
         let evicted: Vec<PeerId> = self
             .link
             .lost()
-            .take_while(|peer| !swim.is_missing(*peer) && !swim.contains(*peer))
+            .take_while(|peer| !swim.missing().contains(*peer) && !swim.contains(*peer))
             .collect();
         for peer in evicted {
             self.link.apply(Input::Left(peer));
@@ -251,8 +254,8 @@ impl Lifecycle {
     /// Returns whether a restart would find the cluster of `peer` again. If not, asks for the
     /// members to be written.
     pub(super) fn is_on_disk(&mut self, cx: Cx<'_, '_>, swim: &Swim, peer: PeerId) -> bool {
-        let is_stored = swim.is_stored(peer, cx.now);
-        if !is_stored && !swim.is_storing() {
+        let is_stored = swim.persistence().is_none_or(|it| it.is_stored(peer, cx.now));
+        if !is_stored && !swim.persistence().is_some_and(Persistence::is_storing) {
             cx.notify(Request::StoreMembers);
         }
         is_stored && self.marker.is_settled(cx.now)

@@ -108,7 +108,7 @@ impl MissingLists {
         if cx.now >= refresh.next_probe {
             refresh.next_probe = cx.now + REFRESH_INTERVAL;
             // The list says nothing to a node about the members that it still takes for live.
-            if !swim.is_surveying() {
+            if !swim.diagnostics().is_surveying() {
                 refresh.probes_left -= 1;
                 // A list that arrived too early is worth fetching again.
                 self.fetched.clear();
@@ -174,7 +174,7 @@ impl Lifecycle {
         }
         // The result of earlier calls could be outdated by the time that it counts.
         let needs_witness = self.link.phase() == Phase::CutOff && self.has_met_enough_nodes(swim);
-        Some(Message::MissingDigest { missing: swim.missing_digest()?, needs_witness })
+        Some(Message::MissingDigest { missing: swim.missing().digest()?, needs_witness })
     }
 
     /// Returns whether a peer has offered a list of missing members that has not arrived.
@@ -188,7 +188,7 @@ impl Lifecycle {
 
     pub(crate) fn on_missing_offer(&mut self, cx: Cx<'_, '_>, swim: &Swim, offer: Offer) {
         let lists = &mut self.missing;
-        if lists.fetched.contains(&offer.digest) || swim.missing_digest() == Some(offer.digest) {
+        if lists.fetched.contains(&offer.digest) || swim.missing().digest() == Some(offer.digest) {
             return self.act_as_witness(cx, offer);
         }
         if lists.wanted.is_empty() {
@@ -264,7 +264,7 @@ impl Lifecycle {
         if cx.now < probe_round.next_interval? {
             return probe_round.next_interval;
         }
-        let members = swim.missing_to_call(cx.now);
+        let members = swim.missing().to_call(cx.now);
         let has_called_all =
             probe_round.intervals * CALLS_PER_INTERVAL >= members.len() * CALLS_PER_MEMBER;
         if has_called_all

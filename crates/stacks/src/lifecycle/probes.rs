@@ -134,7 +134,7 @@ impl Lifecycle {
                 self.listening.on_answer_of_member(cx.now);
             }
             if !swim.contains(peer) {
-                if token == 0 && (swim.is_missing(peer) || swim.member(peer).is_some()) {
+                if token == 0 && (swim.missing().contains(peer) || swim.member(peer).is_some()) {
                     self.missing.on_member_found();
                     self.probes.found.insert(peer);
                     cx.notify(Request::Reconcile(peer));
@@ -157,7 +157,7 @@ impl Lifecycle {
             }
             let is_first = self.link.search().is_some_and(|search| search.witness.is_none());
             if is_first
-                && swim.missing_members().next().is_some()
+                && swim.missing().iter().next().is_some()
                 && !mutant("late joiner calls no missing member")
             {
                 self.listening.await_hidden_members_if_late(cx.now);
@@ -243,7 +243,8 @@ impl Lifecycle {
         }
         let misses_seeds = self.seeds.to_call(swim).next().is_some();
         let overdue_at = self.silence_deadline(swim);
-        let doubts_seeds = (swim.is_unanswered() || overdue_at.is_some_and(|at| cx.now >= at))
+        let doubts_seeds = (swim.diagnostics().is_unanswered()
+            || overdue_at.is_some_and(|at| cx.now >= at))
             && self.link.knows_cluster()
             && self.seeds.listed().next().is_some()
             && !mutant("survivor calls no listed seed");
@@ -278,7 +279,7 @@ impl Lifecycle {
     /// time for which a replaced seed listens.
     fn silence_deadline(&self, swim: &Swim) -> Option<Time> {
         (self.link.phase() == Phase::Member && !mutant("survivor waits for a probe to fail"))
-            .then(|| self.probes.heard_at + swim.probe_interval().saturating_mul(3) / 2)
+            .then(|| self.probes.heard_at + swim.config().probe_every.saturating_mul(3) / 2)
     }
 
     /// Calls the stored members that have not appeared. The join ends at the first that answers,
@@ -294,7 +295,7 @@ impl Lifecycle {
         if !calls_all && !self.misses_stored_members() {
             return;
         }
-        let mut lost = swim.missing_to_call(cx.now);
+        let mut lost = swim.missing().to_call(cx.now);
         lost.retain(|peer| calls_all || self.link.has_lost(*peer));
         let probe = LifecycleProbe { knows_cluster: self.link.knows_cluster(), ..probe };
         let first = self.probes.recalls * MAX_CALLS;
@@ -340,7 +341,7 @@ impl Lifecycle {
             send(cx, peer, probe, unanswered >= ESCALATION_THRESHOLD);
         }
         self.probes.next_ask =
-            cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.slowdown());
+            cx.now + ASK_BACKOFF.delay(self.probes.attempts).mul_f64(swim.diagnostics().slowdown());
         self.probes.attempts = self.probes.attempts.saturating_add(1);
         self.probes.unanswered = self.probes.unanswered.saturating_add(1);
     }
@@ -351,7 +352,7 @@ impl Lifecycle {
     fn call_listed_seed(&mut self, cx: Cx<'_, '_>, swim: &Swim) {
         let turn = self.probes.listed_calls % self.seeds.listed().count();
         self.probes.listed_calls += 1;
-        if swim.slowdown() <= 1.0
+        if swim.diagnostics().slowdown() <= 1.0
             && let Some(seed) = self.seeds.listed().nth(turn)
         {
             send(cx, seed.contact, LifecycleProbe { token: seed.token, knows_cluster: true }, true);

@@ -96,7 +96,7 @@ impl Stack {
     pub fn missing_contact(&self) -> Option<Wait> {
         let hears_nobody = match self.has_live_peers() {
             true => self.swim().is_isolated(),
-            false => self.swim().missing_members().next().is_some(),
+            false => self.swim().missing().iter().next().is_some(),
         };
         self.lifecycle().status().wait.or(hears_nobody.then_some(Wait::Members))
     }
@@ -127,6 +127,6 @@ impl Stack {
         let tolerated = if swim.is_partial() { 2 } else { 1 };
         let hears_nobody =
             if swim.is_empty() { self.lifecycle().has_other_seeds() } else { swim.is_isolated() };
-        hears_nobody && others > tolerated && !swim.last_failure_was_remote()
+        hears_nobody && others > tolerated && !swim.diagnostics().last_failure_was_remote()
     }
 }

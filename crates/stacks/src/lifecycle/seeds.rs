@@ -243,7 +243,7 @@ impl Seeds {
 
     /// Returns the seeds that are missing or suspect.
     pub(super) fn to_call(&self, swim: &Swim) -> impl Iterator<Item = &Tracked> + Clone {
-        let tracked = if swim.has_suspects() { &self.tracked[..] } else { &[] };
+        let tracked = if swim.diagnostics().has_suspects() { &self.tracked[..] } else { &[] };
         let is_suspect =
             |peer| swim.member(peer).is_some_and(|member| member.status == Status::Suspect);
         self.missing().chain(tracked.iter().filter(move |seed| seed.member.is_some_and(is_suspect)))

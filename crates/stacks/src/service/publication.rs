@@ -163,7 +163,7 @@ impl Protocols {
     fn ask_members(&mut self, cx: Cx<'_, '_>, round: &mut Round, initial_version: u64) {
         // An instance that has changed since the round began is sent only in its new version.
         let required = self.last_instance_version();
-        round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().slowdown());
+        round.timeout = SILENCE_TIMEOUT.mul_f64(self.swim().diagnostics().slowdown());
         let Round { awaited, may_give_up, last_progress, timeout } = round;
         awaited.retain(|peer, member| {
             let copy = match self.state() {

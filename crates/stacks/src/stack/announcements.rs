@@ -119,7 +119,7 @@ impl Protocols {
             return;
         }
         let left = self.left_members().into_iter().map(|name| PeerId::named(&name));
-        let stopped = self.swim.missing_members().map(|member| member.id()).chain(left).collect();
+        let stopped = self.swim.missing().iter().map(|member| member.id()).chain(left).collect();
         if let Some(kv) = self.kv.get_mut() {
             kv.set_stopped_members(now, &stopped);
         }

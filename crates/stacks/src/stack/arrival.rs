@@ -44,7 +44,9 @@ impl Sources for Parts<'_> {
     }
 
     fn is_connected(&self) -> bool {
-        self.swim.health() == 0 && !self.swim.is_isolated() && self.swim.unreachable().is_none()
+        self.swim.health() == 0
+            && !self.swim.is_isolated()
+            && self.swim.diagnostics().unreachable().is_none()
     }
 
     fn stagger(&self) -> Stagger {

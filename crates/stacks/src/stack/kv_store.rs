@@ -16,7 +16,7 @@ impl Protocols {
         self.report_blocked_udp(cx);
         self.sync_shared_keys(cx);
         if let Some(kv) = self.kv.get_mut() {
-            kv.set_round_trip(self.swim.round_trip());
+            kv.set_round_trip(self.swim.diagnostics().round_trip());
         }
     }
 
@@ -28,14 +28,14 @@ impl Protocols {
         }
         self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
         if let Some(kv) = self.kv.get_mut() {
-            kv.set_network_slow(self.swim.slowdown() > 1.0);
+            kv.set_network_slow(self.swim.diagnostics().slowdown() > 1.0);
         }
         let silent: Vec<_> = self.kv.get().into_iter().flat_map(Kv::unanswered_peers).collect();
         if !silent.is_empty() {
             let turn = cx.now.since(Time::ZERO).as_secs() as usize;
             self.query_state(cx, silent[turn % silent.len()]);
         }
-        if let Some(Unreachable::Datagrams { peers, .. }) = self.swim.unreachable() {
+        if let Some(Unreachable::Datagrams { peers, .. }) = self.swim.diagnostics().unreachable() {
             for peer in peers {
                 if self.kv.peers.contains(peer) || !self.knows_capabilities(peer) {
                     self.call_kv(cx, |kv, cx| kv.test_datagrams(cx, peer));

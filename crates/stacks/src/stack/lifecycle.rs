@@ -197,7 +197,7 @@ impl Protocols {
         let Some(stream) = from.path.stream() else {
             return cx.reject(from, "membership sync message in a datagram instead of a stream");
         };
-        let mut list = self.swim.missing_list(cx.now);
+        let mut list = self.swim.missing().list(cx.now);
         let mut bytes = 0;
         list.retain(|member| {
             bytes += member.record.size();
@@ -217,7 +217,7 @@ impl Protocols {
 
     fn on_missing_confirmed(&mut self, cx: Cx<'_, '_>, from: Origin, missing: u32, live: u32) {
         if let Some(peer) = self.live_sender(from)
-            && self.swim.missing_digest() == Some(missing)
+            && self.swim.missing().digest() == Some(missing)
         {
             self.with_lifecycle(cx, |lifecycle, _, swim| {
                 lifecycle.on_missing_confirmed(swim, peer, live)

@@ -135,7 +135,7 @@ impl Protocols {
         self.events.set_missing_members(
             !is_alone
                 || self.lifecycle.link_phase() != Phase::Member
-                || self.swim.missing_members().next().is_some(),
+                || self.swim.missing().iter().next().is_some(),
         );
         if self.events.is_searching() != is_new {
             if is_alone && !is_new {

@@ -69,7 +69,7 @@ impl Protocols {
             self.swim.len() <= SMALL_CLUSTER && self.kv.get().is_some_and(|kv| kv.id() == 0);
         let live = self.swim.members().skip(1).filter(|member| member.is_live());
         let others = live
-            .chain(self.swim.missing_members())
+            .chain(self.swim.missing().iter())
             .filter(|member| !self.kv.peers.contains(member.id()));
         others.filter_map(move |member| {
             let peer = member.id();

@@ -41,14 +41,14 @@ impl Protocols {
     /// those that are too old to be listed.
     pub fn lost_members(&self) -> Vec<String> {
         let mut names: Vec<_> =
-            self.swim.missing_members().map(|member| member.name().to_owned()).collect();
+            self.swim.missing().iter().map(|member| member.name().to_owned()).collect();
         names.sort_unstable();
         names
     }
 
     fn check_members_for_purge(&self, options: PurgeOptions) -> Result<(), PurgeError> {
         let swim = &self.swim;
-        let lost: Vec<_> = swim.missing_members().map(Member::id).collect();
+        let lost: Vec<_> = swim.missing().iter().map(Member::id).collect();
         if !options.force && !lost.is_empty() {
             return Err(PurgeError::LostMembers(lost));
         }

@@ -15,7 +15,7 @@ use bruit_kv::{self as kv, Kv};
 use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Part, PeerId, Record, Restored, Rng, StreamId, Time, Wiring};
 use bruit_state::{self as state, State};
-use bruit_swim::Swim;
+use bruit_swim::{Persistence, Swim};
 use bruit_unicast::{self as unicast, DirectMessage, Undelivered, Unicast};
 use std::sync::Arc;
 
@@ -189,7 +189,7 @@ impl Stack {
     /// members if the stack has no endpoint state.
     #[must_use]
     pub(crate) fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Stack {
-        if !self.swim.has_stored_members() {
+        if !self.swim.persistence().is_some_and(Persistence::has_members) {
             kv.set_no_stored_members();
         }
         self.protocols.kv.peers = Participants::new((KV_KEY, "1".into()));

@@ -170,12 +170,14 @@ fn healthy_members_name_the_blocked_one_until_it_answers() {
         let mut cluster = blocked(n, 1, direction);
         cluster.run((20 + n) * SECOND);
         for i in (0..n).filter(|i| *i != BLOCKED) {
-            assert_eq!(cluster.protocol(i).swim().tcp_only_members(), [id(BLOCKED)]);
-            assert_eq!(cluster.protocol(i).swim().unreachable(), None);
+            assert_eq!(cluster.protocol(i).swim().diagnostics().tcp_only_members(), [id(BLOCKED)]);
+            assert_eq!(cluster.protocol(i).swim().diagnostics().unreachable(), None);
         }
         cluster.heal();
         cluster.run(2 * SECOND);
-        assert!((0..n).all(|i| cluster.protocol(i).swim().tcp_only_members().is_empty()));
+        assert!(
+            (0..n).all(|i| cluster.protocol(i).swim().diagnostics().tcp_only_members().is_empty())
+        );
     }
 }
 
@@ -186,7 +188,7 @@ fn packet_loss_names_no_member_and_costs_little() {
         cluster.set_links(lossy_udp(30));
         let before = cluster.total_traffic();
         let names_one = |cluster: &mut Cluster| {
-            (0..n).any(|i| !cluster.protocol(i).swim().tcp_only_members().is_empty())
+            (0..n).any(|i| !cluster.protocol(i).swim().diagnostics().tcp_only_members().is_empty())
         };
         assert_eq!(cluster.poll(10 * MS, 600 * SECOND, names_one), None);
         let dials = (cluster.total_traffic() - before).dials;

@@ -49,13 +49,13 @@ fn a_member_that_answers_only_through_others_is_reported_after_a_minute() {
         cluster.cut(1, 0);
         for (seconds, expected) in [(50, vec![]), (25, expected)] {
             cluster.run(seconds * SECOND);
-            assert_eq!(cluster.protocol(0).swim().relayed_members(), expected);
-            assert!(cluster.protocol(2).swim().relayed_members().is_empty());
+            assert_eq!(cluster.protocol(0).swim().diagnostics().relayed_members(), expected);
+            assert!(cluster.protocol(2).swim().diagnostics().relayed_members().is_empty());
             assert!((0..4).all(|i| cluster.is_ready(i)));
         }
         cluster.heal();
         cluster.run(3 * SECOND);
-        assert!(cluster.protocol(0).swim().relayed_members().is_empty());
+        assert!(cluster.protocol(0).swim().diagnostics().relayed_members().is_empty());
     }
 }
 
@@ -65,6 +65,8 @@ fn packet_loss_is_no_broken_path() {
     cluster.set_links(lossy_udp(30));
     for _ in 0..300 {
         cluster.run(SECOND);
-        assert!((0..5).all(|i| cluster.protocol(i).swim().relayed_members().is_empty()));
+        assert!(
+            (0..5).all(|i| cluster.protocol(i).swim().diagnostics().relayed_members().is_empty())
+        );
     }
 }

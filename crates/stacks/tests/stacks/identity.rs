@@ -254,7 +254,7 @@ fn witnessed_death_does_not_delay_a_start() {
         cluster.unplug(2);
         cluster
             .poll(STEP, 120 * SECOND, |cluster| {
-                [0, 1].iter().all(|it| cluster.protocol(*it).swim().is_missing(id(2)))
+                [0, 1].iter().all(|it| cluster.protocol(*it).swim().missing().contains(id(2)))
             })
             .unwrap();
         assert!(cluster.leave([1], Leave::Signal));
@@ -272,7 +272,7 @@ fn death_without_a_witness_still_does() {
         cluster.run(5 * SECOND);
         cluster.partition(&[0]);
         cluster.run(60 * SECOND);
-        let last = cluster.protocol(0).swim().missing_members().max_by_key(|member| member.since);
+        let last = cluster.protocol(0).swim().missing().iter().max_by_key(|member| member.since);
         let last = last.unwrap().name().to_owned();
         cluster.command(0, |stack, cx| stack.force_leave(cx, &last, true)).unwrap();
         cluster.run(3 * SECOND);

@@ -113,7 +113,7 @@ fn peers_that_were_paused_leave_no_slowdown_behind() {
     (0..2).for_each(|i| cluster.pause(i, Duration::from_secs(14)));
     cluster.run(Duration::from_secs(15));
     let swim = cluster.protocol(2).swim();
-    assert_eq!((swim.slowdown(), swim.is_isolated()), (1.0, false));
+    assert_eq!((swim.diagnostics().slowdown(), swim.is_isolated()), (1.0, false));
 }
 
 /// A round trip of two seconds is twice the probe period.

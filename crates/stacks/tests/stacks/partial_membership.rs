@@ -54,7 +54,7 @@ fn neighbour_that_never_connects_is_no_sign_of_nat() {
     let mut net = joined(20, 3, 0, Membership::Partial);
     net.run(90 * SECOND);
     for i in 1..=20 {
-        assert_eq!(net.site(i).swim().failed_visitor(), None, "node {i}");
+        assert_eq!(net.site(i).swim().diagnostics().failed_visitor(), None, "node {i}");
     }
 }
 

@@ -54,7 +54,10 @@ fn longer_pause_ends_in_death_after_the_tolerance() {
         cluster.pause(0, 100 * SECOND);
         let took = time_to_death(&mut cluster);
         assert!(expected.contains(&took.as_secs()), "{took:?} with a tolerance of {seconds} s");
-        assert_eq!(cluster.protocol(1).swim().pause_evidence(id(0)).is_some(), seconds > 0);
+        assert_eq!(
+            cluster.protocol(1).swim().diagnostics().pause_evidence(id(0)).is_some(),
+            seconds > 0
+        );
     }
 }
 
@@ -66,7 +69,7 @@ fn killed_process_and_lost_host_are_detected_as_soon_as_without_the_tolerance() 
                 let mut cluster = tolerating(16, seed, tolerance);
                 end(&mut cluster, 0);
                 let took = time_to_death(&mut cluster);
-                assert_eq!(cluster.protocol(1).swim().pause_evidence(id(0)), None);
+                assert_eq!(cluster.protocol(1).swim().diagnostics().pause_evidence(id(0)), None);
                 took
             });
             assert!(with <= without + 10 * MS, "{with:?} instead of {without:?}, seed {seed}");

@@ -132,7 +132,7 @@ fn leave(cluster: &mut Cluster, i: u32) {
 
 fn missing(cluster: &Cluster, at: u32) -> Vec<&str> {
     let mut names: Vec<&str> =
-        cluster.protocol(at).swim().missing_members().map(|member| member.name()).collect();
+        cluster.protocol(at).swim().missing().iter().map(|member| member.name()).collect();
     names.sort_unstable();
     names
 }

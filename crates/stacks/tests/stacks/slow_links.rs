@@ -509,7 +509,8 @@ fn agent_that_no_peer_can_connect_to_notices_it() {
     sites.cluster.start(3);
     for expected in [vec![3], vec![]] {
         sites.cluster.run(90 * SECOND);
-        let has_noticed = |i: &u32| sites.cluster.protocol(*i).swim().failed_visitor().is_some();
+        let has_noticed =
+            |i: &u32| sites.cluster.protocol(*i).swim().diagnostics().failed_visitor().is_some();
         assert_eq!(Vec::from_iter((0..4).filter(has_noticed)), expected);
         sites.cluster.heal();
     }

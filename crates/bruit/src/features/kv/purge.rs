@@ -50,7 +50,7 @@ fn in_parentheses(names: &[String]) -> String {
 /// Returns the sorted names of `peers`, with the id for a member that is no longer known.
 fn names(stack: &Stack, peers: &[PeerId]) -> Vec<String> {
     let name = |peer: &PeerId| {
-        let member = stack.swim().member(*peer).or_else(|| stack.swim().missing_member(*peer));
+        let member = stack.swim().member(*peer).or_else(|| stack.swim().missing().get(*peer));
         member.map_or_else(|| peer.to_string(), |member| member.name().to_owned())
     };
     let mut names: Vec<_> = peers.iter().map(name).collect();

@@ -308,7 +308,7 @@ pub(super) async fn set_encryption(
 /// Returns the number of members that are live or missing.
 pub(super) fn known_members(stack: &Stack) -> u32 {
     let live = stack.swim().members().filter(|member| member.is_live()).count();
-    (live + stack.swim().missing_members().count()) as u32
+    (live + stack.swim().missing().iter().count()) as u32
 }
 
 fn describe(change: &Change) -> &'static str {

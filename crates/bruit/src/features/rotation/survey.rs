@@ -132,7 +132,7 @@ impl View {
         let history: Vec<_> = stack.history().log().iter().cloned().collect();
         let left = recently_left(&history, now).into_iter().map(|name| (name, Reason::Left));
         // A member that died too long ago to be listed may still run behind a partition.
-        let missing = stack.swim().missing_members().map(|member| (member.name(), Reason::Dead));
+        let missing = stack.swim().missing().iter().map(|member| (member.name(), Reason::Dead));
         let unlisted = left
             .chain(missing)
             .filter(|(name, _)| !listed.contains(&PeerId::named(name)))

@@ -55,7 +55,7 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
 }
 
 async fn protocol(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
-    let slowdown = node.handle().inspect(|stack| stack.swim().slowdown()).await?;
+    let slowdown = node.handle().inspect(|stack| stack.swim().diagnostics().slowdown()).await?;
     page.gauge(
         "probe_slowdown",
         "The factor by which slow round trips lengthen failure detection; 1 is normal.",

@@ -100,7 +100,7 @@ impl Detector {
     ) -> Result<(), Stopped> {
         let read = node.call(move |node, _| {
             let swim = node.protocol().swim();
-            let is_unreachable = swim.unreachable() == Some(Unreachable::Address);
+            let is_unreachable = swim.diagnostics().unreachable() == Some(Unreachable::Address);
             (swim.me().record.addresses()[0].ip(), is_unreachable, to.extend(node.protocol()))
         });
         let (old, is_unreachable, to) = read.await?;

@@ -162,7 +162,7 @@ fn a_returning_node_does_not_miss_members_whose_leave_only_the_history_shows() {
     agents.restart(0);
     agents.cluster.run(secs(20));
     assert_eq!(agents.phase(0), Phase::Member);
-    assert_eq!(agents.cluster.protocol(0).swim().missing_members().count(), 0);
+    assert_eq!(agents.cluster.protocol(0).swim().missing().iter().count(), 0);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn members_that_are_no_longer_listed_can_be_given_up() {
         ["node-000"]
     );
     agents.cluster.run(secs(5));
-    assert_eq!(agents.cluster.protocol(2).swim().missing_members().count(), 0);
+    assert_eq!(agents.cluster.protocol(2).swim().missing().iter().count(), 0);
 }
 
 #[test]

@@ -10,17 +10,13 @@
 //! period, not after one period on average. The period number comes from the wall clock. If clocks
 //! or views differ, the targets are effectively random.
 
-use crate::{Order, Swim};
-use bruit_proto::{Context, Wall, mutant};
+use crate::{Config, Order};
+use bruit_data_structures::Permutation;
+use bruit_proto::{PeerId, Wall, mix, mutant};
 
 /// The maximum number of missed periods to catch up on. Catching up doubles the probe rate, which
 /// should not last long after an overload.
 const MAX_CATCH_UP: u64 = 8;
-
-/// Returns the number of turns in a cycle: one for each of the `others`, the other live members.
-pub(super) fn cycle_length(others: u32) -> u32 {
-    if others > 1 && mutant("probe order skips the last slot") { others - 1 } else { others }
-}
 
 /// A node's position in its probe order.
 #[derive(Default)]
@@ -30,15 +26,44 @@ pub(super) struct ProbeOrder {
 }
 
 impl ProbeOrder {
+    /// Returns the position of the next target among the `others`, the other live members in the
+    /// order of their ids from `me` on.
+    ///
+    /// A *cycle* gives each of them one turn. With stable membership, two turns of a member are
+    /// therefore at most 2N-1 periods apart (SWIM section 4.3), unless it is too slow to be probed
+    /// in each of its turns (`detector/slow.rs`).
+    pub(super) fn next_position(
+        &mut self,
+        config: &Config,
+        me: PeerId,
+        wall: Wall,
+        others: u32,
+    ) -> Option<u32> {
+        let skips_last = others > 1 && mutant("probe order skips the last slot");
+        let others = others - u32::from(skips_last);
+        (others > 0).then(|| match config.order {
+            // The paper's rule: each node counts its own turns, and shuffles in its own way.
+            Order::Own => shuffled_position(me.0, self.next_turn(), others),
+            Order::Shared => {
+                let turn = self.next_shared_turn(period_number(config, wall), others);
+                shuffled_position(0, turn, others)
+            }
+        })
+    }
+
+    pub(super) fn is_behind_schedule(&self, config: &Config, wall: Wall) -> bool {
+        config.order == Order::Shared && self.is_behind(period_number(config, wall))
+    }
+
     /// Returns the next turn of a node that follows its own order.
-    pub(super) fn next_turn(&mut self) -> u64 {
+    fn next_turn(&mut self) -> u64 {
         self.period += 1;
         self.period
     }
 
     /// Returns the next turn in the order that all nodes share, given the period number of the wall
     /// clock.
-    pub(super) fn next_shared_turn(&mut self, clock_period: u64, others: u32) -> u64 {
+    fn next_shared_turn(&mut self, clock_period: u64, others: u32) -> u64 {
         // Catch up on periods missed because poor health lengthened them; otherwise their targets
         // would wait a whole cycle. Also advance if the clock has stopped or was set back slightly,
         // so that the same member is not probed repeatedly.
@@ -55,27 +80,23 @@ impl ProbeOrder {
     }
 }
 
-impl Swim {
-    /// Returns the number of the current period in the shared schedule.
-    pub(super) fn period_number(&self, wall: Wall) -> u64 {
-        wall.0 / (self.config.probe_every.as_millis() as u64).max(1)
-    }
+/// Returns the number of the current period in the shared schedule.
+fn period_number(config: &Config, wall: Wall) -> u64 {
+    wall.0 / (config.probe_every.as_millis() as u64).max(1)
+}
 
-    /// After a successful probe, sends one more in the same period if the node is behind the shared
-    /// schedule.
-    pub(super) fn catch_up(&mut self, cx: &mut Context<'_, Self>) {
-        let is_behind = self.config.order == Order::Shared
-            && self.probe.order.is_behind(self.period_number(cx.wall));
-        if is_behind && self.excess(self.config.probe_every).is_zero() && !self.is_leaving() {
-            self.start_probe(cx, true);
-        }
-    }
+/// Returns the position, below `others`, of the member whose turn it is. No shuffled list is
+/// stored: each cycle has a pseudo-random permutation, computed from its number and the seed.
+fn shuffled_position(seed: u64, turn: u64, others: u32) -> u32 {
+    let length = u64::from(others);
+    let cycle = turn / length;
+    let shuffle = Permutation::new(mix(cycle ^ seed) ^ length, others);
+    shuffle.get((turn % length) as u32)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::probe::shuffled_position;
 
     /// SWIM section 4.3: each cycle visits every member once, in a new order.
     #[test]

@@ -8,7 +8,7 @@ const FRACTION_MICROS: u64 = 4;
 /// A time within the last 65 s. That is enough for a probe, which reads its start time only until
 /// the direct ping times out.
 #[derive(Clone, Copy)]
-pub(super) struct StartTime {
+pub(crate) struct StartTime {
     /// The milliseconds modulo 2^16. As bytes they need no alignment, so that the whole type fits
     /// into the padding of a probe.
     millis: [u8; 2],
@@ -17,20 +17,20 @@ pub(super) struct StartTime {
 }
 
 impl StartTime {
-    pub(super) fn new(now: Time) -> StartTime {
+    pub(crate) fn new(now: Time) -> StartTime {
         let fraction = (now.0 % 1000 / FRACTION_MICROS) as u8;
         StartTime { millis: wrapping_millis(now).to_le_bytes(), fraction }
     }
 
     /// Returns the time to within a millisecond.
-    pub(super) fn coarse(self, now: Time) -> Time {
+    pub(crate) fn coarse(self, now: Time) -> Time {
         let elapsed = wrapping_millis(now).wrapping_sub(u16::from_le_bytes(self.millis));
         now - Duration::from_millis(elapsed.into())
     }
 
     /// Returns the time to within [`FRACTION_MICROS`]. A round trip on a LAN is far shorter than a
     /// millisecond.
-    pub(super) fn precise(self, now: Time) -> Time {
+    pub(crate) fn precise(self, now: Time) -> Time {
         Time(self.coarse(now).0 / 1000 * 1000 + u64::from(self.fraction) * FRACTION_MICROS)
     }
 }
@@ -59,6 +59,6 @@ mod tests {
 
     #[test]
     fn start_time_fits_into_the_padding_of_a_probe() {
-        assert!(size_of::<Option<crate::probe::ActiveProbe>>() <= 32);
+        assert!(size_of::<Option<crate::probe::Probe>>() <= 24);
     }
 }

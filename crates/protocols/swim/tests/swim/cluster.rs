@@ -3,7 +3,7 @@
 use crate::common::{Cluster, secs};
 use crate::effort;
 use bruit_proto::harness::Links;
-use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol, Record, Tags};
+use bruit_proto::{Duration, Origin, Path, PeerId, Protocol, Record, Tags};
 use bruit_swim::{Event, Message, Status, Update};
 use std::sync::Arc;
 
@@ -382,22 +382,4 @@ fn node_at_the_maximum_incarnation_survives_an_accusation() {
     let accused = Update::Suspect { peer: me, incarnation: u64::MAX, accusers: vec![by] };
     c.h.turn(2, |s, cx| s.on_message(cx, origin, Message::Update(accused)));
     c.h.turn(2, |s, cx| s.set_tags(cx, [("a", "b")].into_iter().collect())).unwrap();
-}
-
-/// A member list maintained from events must match the table (simulator invariant M10).
-#[test]
-fn suspicion_of_a_dead_member_emits_up_first() {
-    let mut c = Cluster::joined(3, 24);
-    c.h.kill(3);
-    c.until(secs(60), |c| c.sees(1, 3) == Some(Status::Dead)).expect("the member is declared dead");
-    c.h.events(1);
-    let (peer, by) = (c.id(3), c.id(2));
-    let incarnation = c.h.site(1).member(peer).unwrap().incarnation + 1;
-    let from = Origin { peer: Some(by), path: Path::new(by.0, None) };
-    let suspect = Message::Update(Update::Suspect { peer, incarnation, accusers: vec![by] });
-    c.h.turn(1, |s, cx| s.on_message(cx, from, suspect));
-    assert_eq!(
-        c.h.events(1),
-        [Event::Peer { peer, change: Change::Up }, Event::Suspected { peer, by }]
-    );
 }

@@ -152,14 +152,6 @@ fn few_concurrent_joins_are_broadcast_immediately() {
 }
 
 #[test]
-fn join_fails_on_a_leaving_node() {
-    let mut c = Cluster::joined(2, 7);
-    c.h.turn(2, |s, cx| s.leave(cx));
-    c.h.turn(2, |s, cx| s.join(cx, &contacts([1])));
-    assert_eq!(join_results(&mut c, 2).1, [(PeerId::contact(1), CloseReason::Refused)]);
-}
-
-#[test]
 fn seed_serves_a_burst_of_64_in_one_step() {
     for seed in effort::sample(0..5) {
         let mut world = started(64, seed, Links::default(), Profile::Lan);

@@ -65,7 +65,7 @@ fn only_pruning_ends_the_calls() {
                 .expect("the member is still missing");
         }
         c.h.run(secs(2 * TOMBSTONE));
-        assert!((2..=5).all(|i| c.h.site(i).missing_digest().is_none()));
+        assert!((2..=5).all(|i| c.h.site(i).missing().digest().is_none()));
         c.h.heal();
         assert_eq!(c.until(secs(120), Cluster::agree).is_none(), prune);
     }
@@ -88,10 +88,10 @@ fn missing_members_are_bounded_and_the_likeliest_are_kept() {
     list[999].lifetime = Some(secs(86_400));
     let server = list[999].record.id();
     c.h.turn(2, |s, cx| s.learn_missing(cx, list));
-    assert_eq!(c.h.site(2).missing_members().count(), MAX_MISSING_LIST);
+    assert_eq!(c.h.site(2).missing().iter().count(), MAX_MISSING_LIST);
     c.h.run(secs(2 * TOMBSTONE));
-    assert_eq!(c.h.site(2).missing_members().count(), 64);
-    assert!(c.h.site(2).is_missing(server));
+    assert_eq!(c.h.site(2).missing().iter().count(), 64);
+    assert!(c.h.site(2).missing().contains(server));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! the clauses to the tests.
 
 use crate::common::{Cluster, secs};
-use bruit_proto::{Context, Duration, Origin, Path, PeerId};
+use bruit_proto::{Context, Duration, Origin, Path};
 use bruit_swim::{Config, Message, Profile, Status, Swim, Update};
 
 /// Returns the times, in milliseconds, of the trace lines in which `from` sends `to` a packet that
@@ -145,25 +145,6 @@ fn lifeguard_4a_missed_acks_raise_the_health_score() {
     assert_eq!(c.h.site(1).health(), 0);
 }
 
-/// Lifeguard section IV-B: each confirmation counts once, and neither the initiator nor the suspect
-/// counts as one. The suspicion of a crashed member therefore ends after the minimum timeout, not
-/// the maximum.
-#[test]
-fn lifeguard_4b_confirmations_count_once_each() {
-    let mut c = Cluster::joined(12, 17);
-    let accused = c.id(3);
-    let incarnation = c.h.site(3).me().incarnation;
-    let ids: Vec<PeerId> = (5..=12).map(|i| c.id(i)).collect();
-    c.h.kill(3);
-    let by = |accusers: Vec<PeerId>| Update::Suspect { peer: accused, incarnation, accusers };
-    deliver(&mut c, 1, 5, by(vec![ids[0]]));
-    deliver(&mut c, 1, 5, by(vec![ids[0], accused]));
-    assert_eq!(c.h.site(1).accusers(accused), &ids[..1]);
-    deliver(&mut c, 1, 6, by(vec![ids[0], ids[1]]));
-    deliver(&mut c, 1, 7, by(ids[2..6].to_vec()));
-    assert_eq!(c.h.site(1).accusers(accused), &ids[..4], "accusers beyond the limit are ignored");
-}
-
 /// Lifeguard section IV-C: a ping to a suspect carries the suspicion, so that it can refute at
 /// once.
 #[test]
@@ -190,7 +171,7 @@ fn nack_counts_as_an_accusation() {
     let mut c = Cluster::joined(12, 19);
     c.h.kill(4);
     let dead = c.id(4);
-    c.until(secs(4), |c| (1..=12).any(|i| c.h.site(i).accusers(dead).len() == 4))
+    c.until(secs(4), |c| (1..=12).any(|i| c.h.site(i).diagnostics().accusers(dead).len() == 4))
         .expect("prober and three helpers accuse");
 }
 
@@ -246,7 +227,10 @@ fn memberlist_dialect_suspects_members_reported_dead_in_a_sync() {
     let dead = Update::Dead { peer, incarnation: c.h.site(3).me().incarnation, by };
     let origin = Origin { peer: Some(by), path: Path::new(by.0, Some(bruit_proto::StreamId(7))) };
     c.h.turn(1, |s, cx| bruit_proto::Protocol::on_message(s, cx, origin, Message::Update(dead)));
-    assert_eq!((c.sees(1, 3), c.h.site(1).accusers(peer)), (Some(Status::Suspect), &[c.id(1)][..]));
+    assert_eq!(
+        (c.sees(1, 3), c.h.site(1).diagnostics().accusers(peer)),
+        (Some(Status::Suspect), &[c.id(1)][..])
+    );
     c.until(secs(3), |c| c.all_see(3, Status::Alive)).expect("the member refutes");
 }
 

@@ -132,7 +132,7 @@ fn restored_members_are_unlisted_after_the_tombstone_time_and_stay_missing() {
         assert_eq!(c.sees(1, 3), (generation < 3).then_some(Status::Dead), "restart {generation}");
         c.h.run(secs(500));
     }
-    assert!(c.h.site(1).is_missing(c.id(3)));
+    assert!(c.h.site(1).missing().contains(c.id(3)));
     c.h.turn(2, |s, cx| s.force_leave(cx, "n3", false))
         .expect("a missing member can be removed at any age");
     c.h.run(secs(5));

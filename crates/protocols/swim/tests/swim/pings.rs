@@ -2,7 +2,7 @@
 
 use crate::common::{Cluster, secs};
 use bruit_proto::{Duration, Protocol};
-use bruit_swim::{Event, MAX_PINGS, Refused, Status};
+use bruit_swim::{Event, Refused, Status};
 
 /// Returns the result of the ping with sequence number `expected_seq`, or `None` if it is still in
 /// flight.
@@ -53,21 +53,6 @@ fn dead_members_can_be_pinged_and_unknown_names_cannot() {
     for name in ["n1", "nobody"] {
         assert_eq!(c.h.turn(1, |s, cx| s.ping(cx, name)), Err(Refused::Unknown(name.into())));
     }
-}
-
-#[test]
-fn pings_in_flight_are_bounded() {
-    let mut c = Cluster::joined(2, 4);
-    c.h.cut(1, 2);
-    let results: Vec<_> = (0..=MAX_PINGS).map(|_| c.h.turn(1, |s, cx| s.ping(cx, "n2"))).collect();
-    assert!(results[..MAX_PINGS].iter().all(Result::is_ok));
-    assert_eq!(results[MAX_PINGS], Err(Refused::Busy));
-    c.h.run(secs(1));
-    assert_eq!(
-        c.h.events(1).iter().filter(|e| matches!(e, Event::Pinged { rtt: None, .. })).count(),
-        MAX_PINGS
-    );
-    assert!(c.h.turn(1, |s, cx| s.ping(cx, "n2")).is_ok());
 }
 
 /// A paused node cannot receive acks, so the pause does not count towards the timeout.

@@ -14,7 +14,7 @@ fn cluster(n: u32) -> World<Swim> {
 }
 
 fn is_diagnosed(world: &mut World<Swim>) -> bool {
-    world.protocol(0).unreachable() == Some(Unreachable::Address)
+    world.protocol(0).diagnostics().unreachable() == Some(Unreachable::Address)
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn missing_visit_is_a_sign_of_nat_in_a_large_cluster() {
     settle(&mut world);
     let watcher = id(watcher(&world));
     world.run(secs(80));
-    assert_eq!(world.protocol(VICTIM).failed_visitor(), Some(watcher));
+    assert_eq!(world.protocol(VICTIM).diagnostics().failed_visitor(), Some(watcher));
 }
 
 /// The new process starts before the old one can be declared dead, in any phase of the probe and

@@ -95,7 +95,9 @@ fn a_crash_after_an_unrecognised_pause_is_detected_in_time() {
 fn a_failed_probe_does_not_accuse_a_later_incarnation() {
     let mut world = idle(2, 1, Links::default());
     world.cut(0, 1);
-    world.run_until(secs(2), |world| world.protocol(0).probing().is_some()).expect("a probe");
+    world
+        .run_until(secs(2), |world| world.protocol(0).diagnostics().probing().is_some())
+        .expect("a probe");
     let tags = Tags::from_iter([("role", "web")]);
     world.command(1, |swim, cx| swim.set_tags(cx, tags)).expect("the tags are valid");
     for (failures, status) in [(1, Status::Alive), (2, Status::Suspect)] {

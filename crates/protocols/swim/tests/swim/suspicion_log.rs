@@ -6,6 +6,7 @@ use bruit_swim::{Message, ProbeAction, Status, SuspicionOutcome, SuspicionRecord
 
 fn record(c: &Cluster, observer: u32, subject: u32) -> SuspicionRecord {
     c.h.site(observer)
+        .diagnostics()
         .last_suspicion(c.id(subject))
         .cloned()
         .expect("the member has a suspicion record")
@@ -115,13 +116,13 @@ fn graceful_leave_has_no_accusers() {
             && record.accusers.is_empty()
             && record.end.is_some_and(|end| end.from.is_some())
     );
-    assert!(c.h.site(1).last_suspicion(PeerId(77)).is_none());
+    assert!(c.h.site(1).diagnostics().last_suspicion(PeerId(77)).is_none());
 }
 
 /// Returns what `observer` has concluded about the last death of `subject`.
 fn diagnosis(c: &Cluster, observer: u32, subject: u32) -> String {
     let swim = c.h.site(observer);
-    swim.last_death(c.id(subject)).expect("the member has died").diagnosis(swim, "it")
+    swim.diagnostics().last_death(c.id(subject)).expect("the member has died").diagnosis(swim, "it")
 }
 
 /// Cuts the sites of `side` off from the other ones of `nodes`.
@@ -180,13 +181,13 @@ fn the_last_death_outlasts_the_return_and_later_suspicions() {
     c.restart(3);
     c.join(3);
     c.until(secs(20), Cluster::agree).expect("it returns");
-    let death = c.h.site(2).last_death(c.id(3)).cloned().expect("the death is kept");
+    let death = c.h.site(2).diagnostics().last_death(c.id(3)).cloned().expect("the death is kept");
     assert!(death.returned > Some(death.at) && !death.accusers(c.h.site(2)).is_empty());
     accuse(&mut c, 3, 5);
     assert_eq!([Status::Alive, Status::Suspect].map(|it| c.h.site(2).member_count(it)), [4, 1]);
     c.h.run(secs(5));
     assert_eq!(outcome(&record(&c, 2, 3)), Some(SuspicionOutcome::Refuted));
-    assert_eq!(c.h.site(2).last_death(c.id(3)), Some(&death));
+    assert_eq!(c.h.site(2).diagnostics().last_death(c.id(3)), Some(&death));
 }
 
 #[test]
@@ -199,13 +200,17 @@ fn accusations_from_a_site_that_was_cut_off_are_no_silences() {
         c.h.run(secs(60));
         c.h.heal();
         c.h.run(secs(60));
-        let silences = |i| c.h.site(2).recoveries(c.id(i)).map_or(0, |series| series.count);
+        let silences =
+            |i| c.h.site(2).diagnostics().recoveries(c.id(i)).map_or(0, |series| series.count);
         assert_eq!([1, 3, 4, 5, 6, 7].map(silences), [0, 0, 0, 0, 1, 1], "seed {seed}");
         refuted += c.h.site(2).counters().refuted;
 
         accuse(&mut c, 3, 6);
         c.h.run(secs(5));
-        assert!(c.h.site(2).recoveries(c.id(3)).is_some(), "the accuser counts again");
+        assert!(
+            c.h.site(2).diagnostics().recoveries(c.id(3)).is_some(),
+            "the accuser counts again"
+        );
     }
     assert!(refuted > 0, "the returning site accuses the others");
 }

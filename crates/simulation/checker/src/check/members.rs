@@ -121,7 +121,7 @@ impl View {
         // Skip members that were restored from disk and are not confirmed yet.
         for member in swim.members().filter(|m| !m.is_restored()) {
             if member.status == Status::Suspect {
-                check_independent(member.id(), swim.accusers(member.id()))?;
+                check_independent(member.id(), swim.diagnostics().accusers(member.id()))?;
             }
             self.check_member(now, member, self_reports, tombstone)?;
         }

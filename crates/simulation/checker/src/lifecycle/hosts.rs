@@ -464,7 +464,9 @@ impl Hosts {
 
     pub(super) fn lists_as_stopping(&self, node: u32, other: u32) -> bool {
         let swim = self.stack(node).swim();
-        swim.member(id(other)).is_some_and(|member| swim.is_stopping(member))
+        swim.member(id(other))
+            .zip(swim.persistence())
+            .is_some_and(|(it, disk)| disk.is_stopping(it))
     }
 
     /// Returns whether a node lists the running process of another as live.

@@ -94,7 +94,7 @@ impl Injected {
                 let swim = stack.swim();
                 match swim.member(peer).is_some_and(|member| member.incarnation >= incarnation) {
                     false => State::Susceptible,
-                    true if swim.is_broadcasting(peer) => State::Infective,
+                    true if swim.diagnostics().is_broadcasting(peer) => State::Infective,
                     true => State::Removed,
                 }
             }

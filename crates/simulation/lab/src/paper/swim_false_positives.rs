@@ -47,7 +47,7 @@ fn run(q: f64, k: u32, seed: u64) -> (u64, u64) {
     let mut convicted = 0;
     for _ in 0..PERIODS {
         // A probe that fails during a period was already in flight when the period began.
-        let state = |swim: &Swim| (swim.probing(), swim.counters().probes_failed);
+        let state = |swim: &Swim| (swim.diagnostics().probing(), swim.counters().probes_failed);
         let before: Vec<_> = solo.protocols().map(state).collect();
         solo.run(PERIOD);
         let now = solo

@@ -71,6 +71,6 @@ fn expects_confirmation(protocols: &Protocols) -> bool {
     };
     protocols.check_cluster().is_err()
         || protocols.lifecycle().is_joining(swim)
-        || swim.missing_members().next().is_some()
+        || swim.missing().iter().next().is_some()
         || !protocols.lifecycle().missing_seeds().all(has_left)
 }

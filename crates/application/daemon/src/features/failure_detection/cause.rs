@@ -91,7 +91,9 @@ pub(crate) async fn packet_loss(node: &Node) -> Result<Option<String>, Stopped> 
     let now = node.now();
     let count = move |stack: &Stack| {
         let mut lost = BTreeMap::<String, usize>::new();
-        for member in stack.swim().lost_pings(now).filter_map(|peer| stack.swim().member(peer)) {
+        for member in
+            stack.swim().diagnostics().lost_pings(now).filter_map(|peer| stack.swim().member(peer))
+        {
             *lost.entry(member.name().into()).or_default() += 1;
         }
         lost

@@ -26,7 +26,9 @@ pub(super) async fn about(agent: &Agent, member: &Member) -> Result<Vec<String>,
 }
 
 async fn disruptions(node: &Node) -> Result<Disruptions, Stopped> {
-    node.handle().inspect(|stack| stack.swim().disruptions().cloned().unwrap_or_default()).await
+    node.handle()
+        .inspect(|stack| stack.swim().diagnostics().disruptions().cloned().unwrap_or_default())
+        .await
 }
 
 async fn about_peer(node: &Node, member: &Member) -> Result<Vec<String>, Stopped> {
@@ -93,7 +95,7 @@ async fn about_self(agent: &Agent) -> Result<Vec<String>, Stopped> {
 
 /// Describes this agent's recent stalls, if they affect its health.
 pub(crate) fn stall_problem(stack: &bruit::stacks::Stack, now: Time) -> Option<String> {
-    stack.swim().harmful_stalls(now).map(|stalls| describe_stalls(stalls, now))
+    stack.swim().diagnostics().harmful_stalls(now).map(|stalls| describe_stalls(stalls, now))
 }
 
 fn current<T: Copy>(series: Option<Series<T>>, now: Time) -> Option<Series<T>> {
@@ -117,7 +119,7 @@ struct Flapping {
 }
 
 fn describe_recoveries(swim: &Swim, peer: PeerId, now: Time) -> Option<Flapping> {
-    let recoveries = current(swim.recoveries(peer), now)?;
+    let recoveries = current(swim.diagnostics().recoveries(peer), now)?;
     let evidence = recoveries.detail;
     let stalls = evidence.pauses.min(recoveries.count);
     let others = recoveries.count - stalls;

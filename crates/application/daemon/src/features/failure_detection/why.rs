@@ -82,7 +82,7 @@ impl Clock {
 }
 
 fn death(swim: &Swim, name: &str, clock: Clock) -> Option<Death> {
-    let death = swim.last_death(bruit::PeerId::named(name))?;
+    let death = swim.diagnostics().last_death(bruit::PeerId::named(name))?;
     Some(Death {
         at_ms: clock.unix_ms(death.at),
         returned_at_ms: death.returned.map(|at| clock.unix_ms(at)),

@@ -116,7 +116,7 @@ impl KvHealth {
 }
 
 fn name(stack: &Stack, peer: PeerId) -> String {
-    let member = stack.swim().member(peer).or_else(|| stack.swim().missing_member(peer));
+    let member = stack.swim().member(peer).or_else(|| stack.swim().missing().get(peer));
     let has_left = || stack.left_members().into_iter().find(|name| PeerId::named(name) == peer);
     let name = member.map(|member| member.record.name().to_owned()).or_else(has_left);
     name.unwrap_or_else(|| format!("{peer:?}"))

@@ -37,7 +37,7 @@ pub(super) async fn check(health: &mut Health, agent: &Agent) -> Result<(), Stop
 
 fn delay_problem(stack: &Stack) -> String {
     let score = stack.swim().health();
-    let slowdown = stack.swim().slowdown();
+    let slowdown = stack.swim().diagnostics().slowdown();
     let cause = if slowdown > 1.0 {
         format!("round trips are slow, so failure detection runs {slowdown:.1} times slower")
     } else {

@@ -62,7 +62,8 @@ impl Run<'_> {
     pub(super) fn lasting_slowdown(&self) -> f64 {
         let survivors: Vec<u32> = self.members().map(|(node, _)| node).collect();
         let [survivor] = survivors[..] else { return 1.0 };
-        let slowdown = self.cluster.protocol(survivor).swim().slowdown().min(MAX_SLOWDOWN);
+        let slowdown =
+            self.cluster.protocol(survivor).swim().diagnostics().slowdown().min(MAX_SLOWDOWN);
         let next_probe = self.case.calm() + PROTOCOL_PERIOD.mul_f64(slowdown) + PROBE_SLACK;
         if self.cluster.now() < next_probe { slowdown } else { 1.0 }
     }

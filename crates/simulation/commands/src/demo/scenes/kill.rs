@@ -91,8 +91,10 @@ async fn settle(stage: &mut Stage, victim: PeerId) -> Result<()> {
         let mut has_suspects = false;
         for i in stage.cluster.running() {
             let node = stage.cluster.node(i)?.handle();
-            is_watched |= node.inspect(move |stack| stack.swim().watches_port_of(victim)).await?;
-            has_suspects |= node.inspect(|stack| stack.swim().has_suspects()).await?;
+            is_watched |= node
+                .inspect(move |stack| stack.swim().diagnostics().watches_port_of(victim))
+                .await?;
+            has_suspects |= node.inspect(|stack| stack.swim().diagnostics().has_suspects()).await?;
         }
         if is_watched && !has_suspects {
             break;

@@ -66,7 +66,7 @@ impl Script for SwimCrash {
             Some(Status::Suspect) => State::Infective,
             _ => State::Removed,
         };
-        let is_probing = swim.probing() == Some(id);
+        let is_probing = swim.diagnostics().probing() == Some(id);
         let (previous, was_probing) =
             std::mem::replace(&mut self.previous[node as usize], (state, is_probing));
         if let (true, Some(requester)) = (std::mem::take(&mut self.is_ping_request), from) {

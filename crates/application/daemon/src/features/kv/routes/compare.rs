@@ -51,7 +51,7 @@ fn describe(stack: &Stack, now: Time) -> Replica {
     Replica {
         cluster: format!("{:016x}", stack.kv().map_or(0, Kv::id)),
         ready: stack.readiness(now).is_ok(),
-        has_dead_members: stack.swim().missing_members().next().is_some(),
+        has_dead_members: stack.swim().missing().iter().next().is_some(),
         copies: true,
     }
 }
