@@ -8,7 +8,7 @@
 //!
 //! Unlike a fixed timeout, the detector adapts: a peer whose heartbeats are usually far apart is
 //! given more time. The detector only reports phi, and its caller chooses the threshold, as
-//! `evaluate_phi` in `crates/protocols/endpoint-state/src/detect.rs` does.
+//! `Phi::evaluate` in `crates/protocols/endpoint-state/src/heartbeats/phi.rs` does.
 
 use bruit_proto::{Duration, Time};
 use std::collections::VecDeque;

@@ -4,10 +4,8 @@
 //! lack a key: the first part omits one that has just been overwritten, and the last part comes
 //! from a peer that has not seen that write. So the node asks the owner for anything newer first.
 
-use crate::delta::Delta;
-use crate::message::{Ack, Message};
-use crate::state::State;
-use bruit_proto::{Context, Origin, PeerId, Time};
+use crate::{Cx, Delta, Outbox, Table, To};
+use bruit_proto::{Origin, PeerId, Time};
 use std::collections::BTreeMap;
 
 /// The number of unanswered requests, one per round, after which the owner counts as unreachable.
@@ -25,65 +23,55 @@ struct Request {
     retry_at: Time,
 }
 
-impl State {
+impl Confirmations {
     /// Queues or completes a confirmation after `delta` has been applied.
-    pub(crate) fn confirm_generation(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        from: Origin,
-        delta: &Delta,
-    ) {
+    pub(crate) fn on_delta(&mut self, cx: Cx, table: &mut Table, from: Origin, delta: &Delta) {
         let Delta { node, generation, .. } = *delta;
-        if !self.is_unconfirmed(node, generation) {
+        if !is_unconfirmed(table, node, generation) {
             return;
         }
-        let open = &mut self.confirmations.0;
+        let open = &mut self.0;
         let has_asked = open.get(&node).is_some_and(|open| open.generation == generation);
         if !has_asked {
             open.insert(node, Request { generation, attempts: 0, retry_at: cx.now });
         }
         let version = delta.digest().version.max(delta.above);
-        let is_current = self.endpoint(node).is_some_and(|held| held.max_version() == version);
+        let is_current = table.endpoint(node).is_some_and(|held| held.max_version() == version);
         let is_final = delta.is_whole() || (has_asked && delta.heartbeat > 0);
         if from.peer == Some(node) && is_current && is_final {
-            self.drop_carried_over(cx, node);
+            drop_carried_over(cx, table, node);
         }
     }
 
-    fn is_unconfirmed(&self, node: PeerId, generation: u64) -> bool {
-        self.endpoint(node).is_some_and(|held| {
-            held.heart_beat.generation == generation
-                && held.is_complete()
-                && held.has_carried_over()
-        })
-    }
-
     /// Sends the requests that are due.
-    pub(crate) fn request_confirmations(&mut self, cx: &mut Context<'_, Self>) {
-        let mut open = std::mem::take(&mut self.confirmations.0);
-        open.retain(|node, request| self.is_unconfirmed(*node, request.generation));
-        for (&node, request) in &mut open {
+    pub(crate) fn send_requests(&mut self, cx: Cx, table: &mut Table, outbox: &mut Outbox) {
+        self.0.retain(|node, request| is_unconfirmed(table, *node, request.generation));
+        for (&node, request) in &mut self.0 {
             if cx.now < request.retry_at {
                 continue;
             }
             if request.attempts == MAX_REQUESTS {
-                self.drop_carried_over(cx, node);
+                drop_carried_over(cx, table, node);
                 continue;
             }
             request.attempts += 1;
-            request.retry_at = cx.now + self.config.every;
-            if let Some(held) = self.endpoint(node).map(|held| held.digest(node))
-                && self.liveness().admits(Some(node), cx.peers)
+            request.retry_at = cx.now + table.config().every;
+            if let Some(held) = table.endpoint(node).map(|held| held.digest(node))
+                && table.admits(Some(node), cx.peers)
             {
-                self.counters.acks += 1;
-                cx.send(node, Message::Ack(Ack { wants: vec![held], ..Ack::default() }));
+                outbox.request(cx, To::Peer(node), vec![held]);
             }
         }
-        self.confirmations.0 = open;
     }
+}
 
-    fn drop_carried_over(&mut self, cx: &mut Context<'_, Self>, node: PeerId) {
-        let keys = self.table.drop_carried_over(node);
-        self.notify_keys(cx, node, keys);
-    }
+fn is_unconfirmed(table: &Table, node: PeerId, generation: u64) -> bool {
+    table.endpoint(node).is_some_and(|held| {
+        held.heart_beat.generation == generation && held.is_complete() && held.has_carried_over()
+    })
+}
+
+fn drop_carried_over(cx: Cx, table: &mut Table, node: PeerId) {
+    let keys = table.drop_carried_over(node);
+    table.notify_keys(cx, node, keys);
 }

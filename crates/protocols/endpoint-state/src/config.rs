@@ -1,7 +1,4 @@
-use crate::delta::Delta;
-use crate::delta::Order;
-use crate::round::Round;
-use crate::value::{Key, Value};
+use crate::{Delta, Key, Order, Round, Value};
 use bruit_data_structures::ArrivalWindow;
 use bruit_data_structures::Schema;
 use bruit_proto::Duration;
@@ -144,11 +141,6 @@ impl Config {
     /// Cassandra.
     pub fn phi() -> Config {
         Config { detector: Detector::Phi, ..Config::default() }
-    }
-
-    /// Returns whether this node sends heartbeats.
-    pub(crate) fn beats(&self) -> bool {
-        self.detector != Detector::Swim
     }
 }
 

@@ -1,10 +1,5 @@
-use crate::config::Config;
-use crate::digest::Digest;
-use crate::endpoint::{Endpoint, Status};
-use crate::heart_beat::HeartBeat;
-use crate::notation;
-use crate::value::{Key, Value};
 use crate::wire::MAX_LIST;
+use crate::{Config, Digest, Endpoint, HeartBeat, Key, Status, Value, notation};
 use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Rng, mutant, varint_size};
 use std::fmt;

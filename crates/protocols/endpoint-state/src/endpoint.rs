@@ -3,10 +3,8 @@ mod hidden;
 pub use hidden::is_marker;
 pub(crate) use hidden::is_marker_key;
 
-use crate::digest::Digest;
-use crate::heart_beat::HeartBeat;
 use crate::process::Process;
-use crate::value::{Key, Value};
+use crate::{Digest, HeartBeat, Key, Value};
 use bruit_proto::{PeerId, mutant};
 
 /// The lifecycle status of a node in its current generation.

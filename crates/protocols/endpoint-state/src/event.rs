@@ -1,5 +1,4 @@
-use crate::endpoint::Endpoint;
-use crate::value::{Key, Value};
+use crate::{Endpoint, Key, Value};
 use bruit_data_structures::Breach;
 use bruit_proto::{PeerId, Time};
 use std::sync::Arc;

@@ -12,13 +12,13 @@
 //!   4. merges the ACK                                                  4. merges the ACK2
 //! ```
 //!
-//! This file computes each message from the one before it. `datagrams.rs` sends them in packets,
-//! and `catch_up.rs` on a stream.
+//! This file computes each message from the one before it. `state/exchange.rs` has the handlers
+//! that send them, and `table/merge.rs` stores the deltas.
 
-use crate::digest::Digest;
-use crate::message::{Ack, Ack2, Syn};
-use crate::state::State;
-use bruit_proto::{Context, PeerId};
+use crate::delta::{Delta, fit};
+use crate::wire::{SYN_HEADER_SIZE, base, digest_size};
+use crate::{Ack, Ack2, Cx, Digest, Syn, Table};
+use bruit_proto::PeerId;
 
 /// The bounds of the node id range.
 pub(crate) const MIN_ID: PeerId = PeerId(1);
@@ -50,10 +50,10 @@ enum Verdict {
     Equal,
 }
 
-impl State {
+impl Table {
     /// Step 1: the initiator lists its digests of the nodes with ids from `first` to `last`.
     pub(crate) fn syn(&self, first: PeerId, last: PeerId) -> Syn {
-        Syn { first, last, digests: self.table.digests(first, last).collect() }
+        Syn { first, last, digests: self.digests(first, last).collect() }
     }
 
     /// Step 2: the peer decides for each node in the range whether to request or to send its state.
@@ -61,14 +61,14 @@ impl State {
         let mut wants = Vec::new();
         let mut to_send = Vec::new();
         // The initiator knows nothing of the nodes that it does not list.
-        for (node, _) in self.table.unlisted(syn) {
+        for (node, _) in self.unlisted(syn) {
             to_send.push(Missing { node, above: 0 });
         }
         for &theirs in &syn.digests {
             let node = theirs.node;
-            match compare(self.table.digest(node), theirs) {
+            match compare(self.digest(node), theirs) {
                 // A node is the source of its own state, and generations start at 1.
-                Verdict::Request { .. } if node == self.me || theirs.generation == 0 => {}
+                Verdict::Request { .. } if node == self.me() || theirs.generation == 0 => {}
                 Verdict::Request { above } => wants.push(Digest { version: above, ..theirs }),
                 Verdict::Send { above } => to_send.push(Missing { node, above }),
                 Verdict::Equal => {}
@@ -78,12 +78,8 @@ impl State {
     }
 
     /// The peer replies with its requests, and with as many deltas as fit into `max_size` bytes.
-    pub(crate) fn ack(
-        &self,
-        cx: &mut Context<'_, Self>,
-        Difference { wants, to_send }: Difference,
-        max_size: usize,
-    ) -> Ack {
+    pub(crate) fn ack(&self, cx: Cx, difference: Difference, max_size: usize) -> Ack {
+        let Difference { wants, to_send } = difference;
         let (deltas, more) = self.deltas_that_fit(cx, &to_send, &wants, max_size);
         Ack { wants, deltas, more }
     }
@@ -92,7 +88,7 @@ impl State {
     pub(crate) fn requested(&self, ack: &Ack) -> Vec<Missing> {
         let mut to_send = Vec::new();
         for want in &ack.wants {
-            let Some(mine) = self.table.digest(want.node) else { continue };
+            let Some(mine) = self.digest(want.node) else { continue };
             if mine.generation == want.generation {
                 to_send.push(Missing { node: want.node, above: want.version });
             } else if mine.generation > want.generation {
@@ -104,14 +100,30 @@ impl State {
     }
 
     /// The initiator replies with as much of that state as fits into `max_size` bytes.
-    pub(crate) fn ack2(
-        &self,
-        cx: &mut Context<'_, Self>,
-        to_send: &[Missing],
-        max_size: usize,
-    ) -> Ack2 {
+    pub(crate) fn ack2(&self, cx: Cx, to_send: &[Missing], max_size: usize) -> Ack2 {
         let (deltas, more) = self.deltas_that_fit(cx, to_send, &[], max_size);
         Ack2 { deltas, more }
+    }
+
+    /// Returns the deltas that fit into a message of `max_size` bytes next to `wants`, and whether
+    /// any data was left out.
+    fn deltas_that_fit(
+        &self,
+        cx: Cx,
+        to_send: &[Missing],
+        wants: &[Digest],
+        max_size: usize,
+    ) -> (Vec<Delta>, bool) {
+        let all: Vec<Delta> =
+            to_send.iter().filter_map(|it| self.delta(it.node, it.above, cx.now)).collect();
+        // Generations are encoded as offsets from the lowest one, so the sizes depend on it.
+        let base = base(wants, &all);
+        let count = all.len();
+        let size =
+            SYN_HEADER_SIZE + wants.iter().map(|want| digest_size(want, base)).sum::<usize>();
+        let (deltas, cut) = fit(all, base, max_size.saturating_sub(size), self.config(), cx.rng);
+        let more = cut || deltas.len() < count;
+        (deltas, more)
     }
 }
 

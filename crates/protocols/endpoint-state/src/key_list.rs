@@ -8,7 +8,7 @@
 //! garbage collection, and still correct a copy of any age. They travel as values with reserved
 //! names, so that they are relayed in version order.
 
-use crate::value::{Key, Value};
+use crate::{Key, Value};
 use bruit_proto::PeerId;
 
 /// A node with 256 keys has lists of about 100 bytes, and 4 kB of them in total.

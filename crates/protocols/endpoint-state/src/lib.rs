@@ -18,10 +18,10 @@
 //! * **With heartbeats** ([`Detector::Phi`]), each round ([`Config::every`]) advances the heartbeat
 //!   and sends a SYN to one live peer, and sometimes to an unreachable peer and a seed ([`Round`]).
 //!   Heartbeats may arrive through any peer, and phi grows while none arrives
-//!   ([`bruit_data_structures::ArrivalWindow`]). A node is alive once it has answered an echo. A starting node
-//!   first looks up its previous generation (the shadow round), and starts a higher one. If the
-//!   stack has a membership protocol, the members that it discovers are contacted until they
-//!   respond, and those that leave are marked as dead.
+//!   ([`bruit_data_structures::ArrivalWindow`]). A node is alive once it has answered an echo. A
+//!   starting node first looks up its previous generation (the shadow round), and starts a higher
+//!   one. If the stack has a membership protocol, the members that it discovers are contacted until
+//!   they respond, and those that leave are marked as dead.
 //! * **With membership** ([`Detector::Swim`], the default), peers come from
 //!   [`on_peer`](bruit_proto::Protocol::on_peer) and there are no heartbeats. A six-byte checksum
 //!   is piggybacked on every packet, which is the only cost while states are equal. Nodes whose
@@ -49,60 +49,70 @@
 //! * **[`Schema`]s** restrict the values of a key. Local writes that violate them are refused, and
 //!   received values are dropped.
 //!
+//! # Parts
+//!
+//! [`State`] passes messages, timers and commands between parts that cannot reach it. Each part
+//! borrows only the table and the outbox.
+//!
+//! ```text
+//!   State
+//!   ├ Gossip, one of   Heartbeats   Cassandra's rounds: Round, Phi, echoes; the Shadow round
+//!   │                  Checksums    Pacer, Fetches, Tree
+//!   ├ Writer           own keys, generations, removals, persistence
+//!   ├ StoreLink        shared keys in the key-value store
+//!   ├ Expiry           retires, drops and quarantines departed nodes
+//!   ├ Repair, Confirmations, Rebuild, Copies, Progress      check and correct copies
+//!   │
+//!   ├ Outbox           sends datagrams, pushes and streams
+//!   │
+//!   └ Table            the copies, their liveness and their Validator; computes SYN, ACK and
+//!                      ACK2, and merges deltas
+//! ```
+//!
+//! To follow an exchange, read `exchange.rs`, `state/exchange.rs` and `table/merge.rs`.
+//! `heartbeats.rs` or `checksums.rs` starts it.
+//!
 //! The notes in this crate's folder `papers`, on Cassandra, phi and Scuttlebutt, give the source of
 //! each rule and the deviations from it.
 
-mod apply;
 mod carried;
-mod catch_up;
 mod checksums;
-mod command;
 mod config;
 mod copies;
 mod counters;
-mod datagrams;
 mod delta;
-mod departed;
-mod detect;
 mod digest;
-mod dormant;
 mod endpoint;
 mod event;
 mod exchange;
 mod expiry;
-mod fetch;
+mod gossip;
 mod heart_beat;
-mod heartbeat_stats;
+mod heartbeats;
 mod inherit;
 mod key_list;
-mod liveness;
 mod meaning;
 mod message;
 mod node_map;
 pub mod notation;
-mod pacer;
-mod partners;
-mod persistence;
+mod outbox;
 mod process;
 mod progress;
+mod ranges;
 mod rebuild;
-mod remove;
 mod repair;
 mod revision;
 mod round;
-mod shadow;
-mod spread;
 mod state;
 mod store;
 mod store_cache;
 mod table;
-mod trace;
-mod tree;
+#[cfg(test)]
+mod tests;
 mod validator;
 mod value;
-mod versions;
-pub mod wiki;
 mod wire;
+mod writer;
 
 pub use bruit_data_structures::{Breach, Schema};
 pub use config::{BadConfig, Config, Detector, PhiDistribution};
@@ -112,15 +122,27 @@ pub use digest::Digest;
 pub use endpoint::{Endpoint, Status, is_marker};
 pub use event::{Disagreement, Event, Refused, SharedValue};
 pub use heart_beat::HeartBeat;
-pub use heartbeat_stats::{HeartbeatStats, SuspicionRecord};
+pub use heartbeats::phi::{HeartbeatStats, SuspicionRecord};
 pub use key_list::is_key_list;
 pub use message::{Ack, Ack2, Message, RangeChecksums, Syn};
 pub use notation::Exchange;
 pub use process::PROCESS_MARKER_KEY;
-pub use remove::NotRemoved;
 pub use revision::{REVISION_KEY, REVISION_MARKER_KEY, is_revision_marker};
 pub use round::{Candidates, Round};
-pub use state::{State, Timer};
+pub use state::{State, Timer, wiki};
 pub use store::StoreStatus;
 pub use store_cache::SharedWrite;
 pub use value::{Key, Value};
+pub use writer::NotRemoved;
+
+use exchange::{Difference, MAX_ID, MIN_ID, Missing};
+use meaning::Meaning;
+use outbox::{Outbox, To, Update};
+use table::Table;
+
+/// The context of a turn. A part uses it for the time, random numbers and its own effects.
+type Cx<'a, 'b> = &'a mut bruit_proto::Context<'b, State>;
+
+/// The maximum number of nodes that one turn declares dead or asks for a new generation; the rest
+/// follow a round later. It keeps a turn within its limit of 10,000 events.
+const MAX_NODES_PER_ROUND: usize = 2_000;

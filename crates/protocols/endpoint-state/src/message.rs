@@ -1,6 +1,4 @@
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::heart_beat::HeartBeat;
+use crate::{Delta, Digest, HeartBeat};
 use bruit_proto::PeerId;
 
 /// A message of [`State`](crate::State). Messages are sent as datagrams, except by

@@ -1,10 +1,6 @@
 //! Human-readable notation for messages and exchanges.
 
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::endpoint::Status;
-use crate::heart_beat::HeartBeat;
-use crate::message::{Ack, Ack2, Message, Syn};
+use crate::{Ack, Ack2, Delta, Digest, HeartBeat, Message, Status, Syn};
 use bruit_proto::{Notation, PeerId, Wire};
 use std::fmt::Write;
 

@@ -5,8 +5,7 @@
 //! different processes. A process publishes it together with the first key of its application, so
 //! a node without such keys pays nothing.
 
-use crate::endpoint::Endpoint;
-use crate::value::{Key, Value};
+use crate::{Endpoint, Key, Value};
 
 /// The unlisted key that names the process which has published a node's own keys.
 pub const PROCESS_MARKER_KEY: &str = "bruit.process";

@@ -3,13 +3,8 @@
 //! In the Amazon S3 outage of 20 July 2008, corrupted gossip state had to be cleared by hand, which
 //! took eight hours.
 
-use crate::apply::admits;
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::event::{Event, Refused};
-use crate::message::{Ack, Message};
-use crate::state::{State, Timer};
-use bruit_proto::{Context, PeerId, Sorted};
+use crate::{Cx, Delta, Digest, Outbox, Refused, Table, Timer, To};
+use bruit_proto::PeerId;
 use std::collections::BTreeMap;
 
 /// The number of requests per round. Each fetches one packet of one node's state, so at most 11 kB
@@ -17,7 +12,7 @@ use std::collections::BTreeMap;
 const REQUESTS_PER_ROUND: u32 = 10;
 
 /// The progress of a rebuild.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Rebuild {
     namespace: String,
     /// The writers whose values are outstanding, with the version received so far. At most one
@@ -25,91 +20,65 @@ pub(crate) struct Rebuild {
     remaining: BTreeMap<PeerId, u64>,
 }
 
-impl State {
-    /// Drops the values that other nodes wrote in a namespace, and fetches them from peers one
-    /// packet at a time. This node's own values stay, because it is their source. Returns the
-    /// number of writers.
-    ///
-    /// # Errors
-    /// Returns [`Refused`] if this node has stopped, the namespace has no keys, or another
-    /// namespace is being rebuilt.
-    pub fn reset(&mut self, cx: &mut Context<'_, Self>, namespace: &str) -> Result<usize, Refused> {
-        if !self.is_running() {
-            return Err(Refused::Stopped);
+impl Rebuild {
+    /// Drops the values that other nodes wrote in a namespace, and begins to fetch them. Returns
+    /// the number of writers.
+    pub(crate) fn start(
+        &mut self,
+        cx: Cx,
+        table: &mut Table,
+        outbox: &mut Outbox,
+        namespace: &str,
+    ) -> Result<usize, Refused> {
+        match self.remaining.len() {
+            0 if table.shared().any(|key| &*key.namespace == namespace) => {}
+            0 => return Err(Refused::Namespace(namespace.into())),
+            writers if self.namespace == namespace => return Ok(writers),
+            _ => return Err(Refused::Rebuilding(self.namespace.clone())),
         }
-        match self.rebuild.as_ref().filter(|rebuild| !rebuild.remaining.is_empty()) {
-            Some(current) if current.namespace == namespace => return Ok(current.remaining.len()),
-            Some(current) => return Err(Refused::Rebuilding(current.namespace.clone())),
-            None if !self.shared().any(|key| &*key.namespace == namespace) => {
-                return Err(Refused::Namespace(namespace.into()));
-            }
-            None => {}
-        }
-        let remaining: BTreeMap<PeerId, u64> =
-            self.table.forget(self.me, namespace).into_iter().map(|node| (node, 0)).collect();
-        let mut writers = self.table.forget_cached(self.me, namespace);
-        writers.extend(remaining.keys());
-        self.rebuild = Some(Rebuild { namespace: namespace.to_owned(), remaining });
-        self.rebuild(cx);
+        self.namespace = namespace.to_owned();
+        self.remaining = table.forget(namespace).into_iter().map(|node| (node, 0)).collect();
+        let mut writers = table.forget_cached(namespace);
+        writers.extend(self.remaining.keys());
+        self.request_next(cx, table, outbox);
         Ok(writers.len())
     }
 
-    /// Returns the number of writers whose values the current rebuild has yet to fetch.
-    pub fn rebuilding(&self) -> usize {
-        self.rebuild.as_ref().map_or(0, |rebuild| rebuild.remaining.len())
+    pub(crate) fn remaining(&self) -> usize {
+        self.remaining.len()
     }
 
     /// Requests the next packet of a random outstanding writer from a random peer.
-    pub(crate) fn rebuild(&mut self, cx: &mut Context<'_, Self>) {
-        let table = &self.table;
-        let Some(rebuild) = &mut self.rebuild else { return };
-        rebuild.remaining.retain(|node, _| table.get(*node).is_some());
-        if rebuild.remaining.is_empty() {
-            self.rebuild = None;
+    pub(crate) fn request_next(&mut self, cx: Cx, table: &Table, outbox: &mut Outbox) {
+        self.remaining.retain(|node, _| table.get(*node).is_some());
+        if self.remaining.is_empty() {
+            *self = Rebuild::default();
             return;
         }
-        cx.set(Timer::Rebuild, self.config.every / REQUESTS_PER_ROUND);
-        let i = cx.rng.below(rebuild.remaining.len() as u32) as usize;
-        let Some((node, version)) =
-            rebuild.remaining.iter().nth(i).map(|(node, version)| (*node, *version))
-        else {
-            return;
-        };
-        let generation = table.get(node).map_or(0, |entry| entry.endpoint.heart_beat.generation);
+        cx.set(Timer::Rebuild, table.config().every / REQUESTS_PER_ROUND);
+        let i = cx.rng.below(self.remaining.len() as u32) as usize;
+        let Some((&node, &version)) = self.remaining.iter().nth(i) else { return };
         let mut out = Vec::new();
-        self.gossip_peers(&Sorted(self.detection.partners()), cx.peers).pick(
-            cx.rng,
-            1,
-            &|_| false,
-            &mut out,
-        );
+        table.with_peers(cx.peers, |peers| peers.pick(cx.rng, 1, &|_| false, &mut out));
         for peer in out {
-            self.counters.acks += 1;
-            let wants = vec![Digest { node, generation, version }];
-            cx.send(peer, Message::Ack(Ack { wants, ..Ack::default() }));
+            let want = Digest { version, ..table.local_digest(node) };
+            outbox.request(cx, To::Peer(peer), vec![want]);
         }
     }
 
     /// Applies the values of a delta that belong to the namespace being rebuilt.
-    pub(crate) fn restore(&mut self, cx: &mut Context<'_, Self>, delta: &Delta) {
-        let State { table, validator, hlc, counters, rebuild, .. } = self;
-        let Some(rebuild) = rebuild else { return };
+    pub(crate) fn restore(&mut self, cx: Cx, table: &mut Table, delta: &Delta) {
         let node = delta.node;
-        let Some(version) = rebuild.remaining.get(&node).copied() else { return };
+        let Some(version) = self.remaining.get(&node).copied() else { return };
         if delta.above > version {
             return;
         }
-        let mut accept = |key: &_, value: &_| {
-            admits(validator, hlc, counters, (cx.now, cx.wall), node, key, value)
-        };
-        for (key, value) in table.restore(delta, &rebuild.namespace, &mut accept) {
-            cx.notify(Event::Changed { node, key, value });
-        }
+        table.restore(cx, delta, &self.namespace);
         let last = delta.values.last().map_or(0, |x| x.1.version);
         if delta.heartbeat > 0 || last == 0 {
-            rebuild.remaining.remove(&node);
+            self.remaining.remove(&node);
         } else {
-            rebuild.remaining.insert(node, version.max(last));
+            self.remaining.insert(node, version.max(last));
         }
     }
 }

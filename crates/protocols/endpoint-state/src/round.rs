@@ -4,8 +4,8 @@
 //! 2. sometimes an unreachable peer, to notice its return;
 //! 3. sometimes a seed. All nodes share the seeds, so no group gossips only among itself.
 //!
-//! [`Round::pick`] draws these peers, and states the probabilities. `State::round` in `detect.rs`
-//! calls it, and sends each peer the SYN that begins the exchange in `exchange.rs`.
+//! [`Round::pick`] draws these peers, and states the probabilities. `Heartbeats::end_step` in
+//! `heartbeats.rs` calls it, and sends each peer the SYN that begins the exchange in `exchange.rs`.
 
 use bruit_proto::{PeerId, Rng};
 

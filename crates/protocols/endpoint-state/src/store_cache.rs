@@ -1,7 +1,7 @@
 //! A cache of the shared keys in the key-value store, and the writes that have not been passed to
 //! the store yet.
 
-use crate::value::{Key, Value};
+use crate::{Key, Value};
 use bruit_data_structures::Hlc;
 use bruit_proto::PeerId;
 use std::collections::BTreeMap;
@@ -42,9 +42,9 @@ pub(crate) struct StoreCache {
     /// attached.
     pending: Option<BTreeMap<Key, SharedWrite>>,
     /// Whether all shared keys must be reloaded from the store.
-    pub(crate) needs_reload: bool,
+    needs_reload: bool,
     /// The store may have purged its tombstones up to this timestamp.
-    pub(crate) horizon: Hlc,
+    horizon: Hlc,
 }
 
 #[derive(Debug)]
@@ -70,6 +70,18 @@ impl StoreCache {
 
     pub(crate) fn len(&self) -> usize {
         self.cached.len() + self.pending.as_ref().map_or(0, BTreeMap::len)
+    }
+
+    pub(crate) fn request_reload(&mut self) {
+        self.needs_reload = true;
+    }
+
+    pub(crate) fn take_reload_request(&mut self) -> bool {
+        std::mem::take(&mut self.needs_reload)
+    }
+
+    pub(crate) fn set_horizon(&mut self, horizon: Hlc) {
+        self.horizon = horizon;
     }
 
     /// Starts collecting writes for the store. Returns `true` on the first call.

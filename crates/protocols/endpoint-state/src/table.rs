@@ -1,50 +1,103 @@
+//! The local copies of the state of all nodes. Every other part reads them.
+//!
+//! [`merge`] applies received deltas, [`values`] tracks which value of a shared key is visible, and
+//! [`liveness`] records which nodes are alive.
+
 mod entry;
+mod liveness;
 mod merge;
+mod partners;
 mod values;
 
 pub(crate) use entry::{EchoSent, Entry, LastSeen};
 pub(crate) use merge::{Effect, KeyChanges};
 
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::endpoint::Endpoint;
-use crate::message::Syn;
 use crate::node_map::NodeMap;
 use crate::store_cache::StoreCache;
-use crate::value::Key;
+use crate::validator::Validator;
+use crate::{Config, Counters, Delta, Digest, Endpoint, Key, MAX_ID, MIN_ID, Syn};
 use bruit_data_structures::Hlc;
 use bruit_proto::{PeerId, Time, mix};
+use partners::Partners;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use values::Interner;
 
 /// The state of all tracked nodes, including the local node.
 #[derive(Debug)]
 pub(crate) struct Table {
+    me: PeerId,
+    config: Arc<Config>,
     entries: NodeMap<Entry>,
     /// The timestamp and writer of the latest value of each shared key.
     visible: BTreeMap<Key, (Hlc, PeerId)>,
     /// The shared keys of the key-value store.
-    pub(crate) store_cache: StoreCache,
+    store_cache: StoreCache,
+    partners: Partners,
+    validator: Validator,
     interner: Interner,
     checksum: u64,
     /// The number of entries that are retired.
     retired: usize,
-    max: usize,
-    pub(crate) full: u64,
+    /// The [`Counters`] of these names.
+    full: u64,
+    news: u64,
+    same: u64,
+    gaps: u64,
+    refused: u64,
 }
 
 impl Table {
-    pub(crate) fn new(max: usize) -> Table {
+    pub(crate) fn new(me: PeerId, config: Arc<Config>) -> Table {
         Table {
+            me,
+            validator: Validator::new(config.schemas.clone()),
+            config,
+            partners: Partners::default(),
             entries: NodeMap::new(),
             visible: BTreeMap::new(),
             store_cache: StoreCache::default(),
             interner: Interner::default(),
             checksum: 0,
             retired: 0,
-            max,
             full: 0,
+            news: 0,
+            same: 0,
+            gaps: 0,
+            refused: 0,
         }
+    }
+
+    /// Returns the id of the local node.
+    pub(crate) fn me(&self) -> PeerId {
+        self.me
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        &self.config
+    }
+
+    pub(crate) fn count(&self, counters: &mut Counters) {
+        let Table { full, news, same, gaps, refused, .. } = *self;
+        *counters = Counters { full, news, same, gaps, refused, ..*counters };
+        self.validator.count(counters);
+    }
+
+    pub(crate) fn validator(&self) -> &Validator {
+        &self.validator
+    }
+
+    pub(crate) fn validator_mut(&mut self) -> &mut Validator {
+        &mut self.validator
+    }
+
+    /// Returns the local node's own endpoint.
+    pub(crate) fn own(&self) -> &Endpoint {
+        self.endpoint(self.me).expect("the local node's entry is created at the start")
+    }
+
+    pub(crate) fn endpoint(&self, node: PeerId) -> Option<&Endpoint> {
+        self.get(node).map(|entry| &entry.endpoint)
     }
 
     pub(crate) fn get(&self, node: PeerId) -> Option<&Entry> {
@@ -71,7 +124,7 @@ impl Table {
 
     /// Returns the entry of `node`, creating it if necessary. Returns `None` if the table is full.
     pub(crate) fn entry(&mut self, node: PeerId, now: Time) -> Option<&mut Entry> {
-        if self.entries.len() >= self.max && self.entries.get(node).is_none() {
+        if self.entries.len() >= self.config.nodes && self.entries.get(node).is_none() {
             self.full += 1;
             return None;
         }
@@ -111,12 +164,19 @@ impl Table {
         self.checksum = self.checksum.wrapping_sub(hash(node, &entry));
         self.retired -= usize::from(entry.is_retired);
         self.update_visible_keys(&entry.endpoint);
+        self.validator.forget(node);
         Some(entry)
     }
 
     /// Returns the checksum of all digests.
     pub(crate) fn checksum(&self) -> u64 {
         self.checksum
+    }
+
+    /// Returns the short checksum of the digests in an id range.
+    pub(crate) fn range_checksum(&self, from: PeerId, to: PeerId) -> u32 {
+        let is_whole = (from, to) == (MIN_ID, MAX_ID);
+        (if is_whole { self.checksum } else { checksum_of(self.digests(from, to)) } >> 32) as u32
     }
 
     /// Recomputes the checksum and the count from the entries.
@@ -129,12 +189,24 @@ impl Table {
         for (_, entry) in self.iter() {
             entry.endpoint.check_invariants();
         }
+        assert!(self.get(self.me).is_none_or(|own| !own.is_retired), "a node never retires itself");
     }
 
     /// Returns the digest of a node, if any of its state has arrived.
     pub(crate) fn digest(&self, node: PeerId) -> Option<Digest> {
         let endpoint = &self.entries.get(node)?.endpoint;
         (!endpoint.is_blank()).then(|| endpoint.digest(node))
+    }
+
+    /// Returns the digest of the local copy of a node's state, which is zero if there is none.
+    pub(crate) fn local_digest(&self, node: PeerId) -> Digest {
+        self.missing_above(node, 0)
+    }
+
+    /// Returns the digest above which the state of `node` is missing, in `generation` or later.
+    pub(crate) fn missing_above(&self, node: PeerId, generation: u64) -> Digest {
+        let none = Digest { node, generation, version: 0 };
+        self.endpoint(node).map_or(none, |held| held.digest(node).max(none))
     }
 
     /// Returns the [known](Table::known) nodes in the range of a SYN that it does not list.

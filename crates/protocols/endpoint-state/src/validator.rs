@@ -1,21 +1,26 @@
-use crate::value::{Key, Value};
-use bruit_data_structures::{Breach, Schema};
-use bruit_proto::{Duration, PeerId, Time};
+use crate::{Counters, Key, Refused, Value};
+use bruit_data_structures::{Breach, Hlc, Schema};
+use bruit_proto::{Duration, PeerId, Time, Wall};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Validates values against schemas, tracks the rate of change of numbers, and counts violations.
-#[derive(Debug)]
+/// Validates values against schemas and the clock, tracks the rate of change of numbers, and counts
+/// violations.
+#[derive(Debug, Default)]
 pub(crate) struct Validator {
+    /// The clock for shared keys, which is ahead of every accepted timestamp.
+    clock: Hlc,
     schemas: BTreeMap<Key, Schema>,
     last: BTreeMap<(PeerId, Key), (f64, Time)>,
     refused: BTreeMap<(PeerId, Key), u64>,
     /// The current values of peers that were rejected: at most one per node and schema.
     rejected: BTreeMap<(PeerId, Key), Arc<str>>,
     /// Recognises values that no schema applies to.
-    pub(crate) is_internal: fn(&Key, &str) -> bool,
+    is_internal: Option<fn(&Key, &str) -> bool>,
     /// The violations that were not attributed because `refused` was full.
     unattributed: u64,
+    breaches: u64,
+    too_far: u64,
 }
 
 /// The extra time that a receiver allows when checking a rate of change, because a value may have
@@ -26,14 +31,26 @@ const MAX_NAMED: usize = 256;
 
 impl Validator {
     pub(crate) fn new(schemas: BTreeMap<Key, Schema>) -> Validator {
-        Validator {
-            schemas,
-            last: BTreeMap::new(),
-            refused: BTreeMap::new(),
-            rejected: BTreeMap::new(),
-            is_internal: |_, _| false,
-            unattributed: 0,
-        }
+        Validator { schemas, ..Validator::default() }
+    }
+
+    pub(crate) fn exempt(&mut self, is_internal: fn(&Key, &str) -> bool) {
+        self.is_internal = Some(is_internal);
+    }
+
+    /// Returns the timestamp for a local write.
+    pub(crate) fn stamp(&mut self, wall: Wall) -> Hlc {
+        self.clock.tick(wall)
+    }
+
+    /// Advances the clock to `stamp`. Returns `false` instead if that is too far ahead.
+    pub(crate) fn witness(&mut self, stamp: Hlc, wall: Wall) -> bool {
+        self.clock.witness(stamp, wall).is_ok()
+    }
+
+    /// Advances the clock to `stamp`, however far ahead that is.
+    pub(crate) fn advance_clock(&mut self, stamp: Hlc) {
+        self.clock = self.clock.max(stamp);
     }
 
     /// Replaces the schemas. Returns the owners of rejected values that are valid now, or `None` if
@@ -55,25 +72,65 @@ impl Validator {
         Some(owners)
     }
 
-    /// Records whether the latest value of a peer was accepted.
-    pub(crate) fn record_outcome(
+    /// Advances the clock to a received timestamp, or counts it if it is too far ahead.
+    pub(crate) fn accepts_stamp(&mut self, stamp: Hlc, wall: Wall) -> bool {
+        let is_valid = self.witness(stamp, wall);
+        self.too_far += u64::from(!is_valid);
+        is_valid
+    }
+
+    /// Returns whether a value of a peer is acceptable: its timestamp is not too far ahead, and it
+    /// satisfies its schema.
+    pub(crate) fn accepts(
         &mut self,
         node: PeerId,
         key: &Key,
         value: &Value,
-        accepted: bool,
-    ) {
-        if !accepted {
+        now: Time,
+        wall: Wall,
+    ) -> bool {
+        if value.stamp.is_some_and(|stamp| !self.accepts_stamp(stamp, wall)) {
+            return false;
+        }
+        let is_valid = self.admits(node, key, value, now);
+        if !is_valid {
+            self.breaches += 1;
             self.rejected.insert((node, key.clone()), Arc::clone(&value.value));
         } else if !self.rejected.is_empty() {
             self.rejected.remove(&(node, key.clone()));
         }
+        is_valid
+    }
+
+    /// Returns whether a value from the store has a valid size, and satisfies its schema.
+    pub(crate) fn accepts_stored(&mut self, by: PeerId, key: &Key, it: &Value, now: Time) -> bool {
+        let is_valid = it.value.len() <= Value::MAX && self.admits(by, key, it, now);
+        self.breaches += u64::from(!is_valid);
+        is_valid
+    }
+
+    /// Validates a local write against a size limit and the key's schema.
+    pub(crate) fn check_write(
+        &mut self,
+        me: PeerId,
+        key: &Key,
+        value: &Value,
+        now: Time,
+        limit: usize,
+    ) -> Result<(), Refused> {
+        let size = value.value.len();
+        if size > limit {
+            return Err(Refused::Value { size, limit });
+        }
+        let refuse =
+            |breach| Refused::Schema { key: key.clone(), value: value.value.clone(), breach };
+        self.check(me, key, value, now, true).map_err(refuse)
     }
 
     /// Checks a value against the schema of its key. For a local write (`own`), `now` is the time
     /// of the write. For a remote one it is the time of arrival, so the rate limit includes
     /// [`TRANSIT_ALLOWANCE`].
-    pub(crate) fn check(
+    fn check(
         &mut self,
         node: PeerId,
         key: &Key,
@@ -82,7 +139,7 @@ impl Validator {
         own: bool,
     ) -> Result<(), Breach> {
         let Some(schema) = self.schemas.get(key) else { return Ok(()) };
-        if (self.is_internal)(key, &value.value) {
+        if self.is_internal.is_some_and(|is_internal| is_internal(key, &value.value)) {
             return Ok(());
         }
         let number = schema.check(&value.value)?;
@@ -105,12 +162,12 @@ impl Validator {
     pub(crate) fn admits(&mut self, node: PeerId, key: &Key, value: &Value, now: Time) -> bool {
         let is_valid = self.check(node, key, value, now, false).is_ok();
         if !is_valid {
-            self.count(node, key);
+            self.record_breach(node, key);
         }
         is_valid
     }
 
-    pub(crate) fn count(&mut self, node: PeerId, key: &Key) {
+    fn record_breach(&mut self, node: PeerId, key: &Key) {
         let at = (node, key.clone());
         if self.refused.len() < MAX_NAMED || self.refused.contains_key(&at) {
             *self.refused.entry(at).or_default() += 1;
@@ -130,8 +187,10 @@ impl Validator {
         self.refused.iter().map(|((node, key), count)| (*node, key, *count))
     }
 
-    pub(crate) fn unattributed(&self) -> u64 {
-        self.unattributed
+    pub(crate) fn count(&self, counters: &mut Counters) {
+        counters.unnamed = self.unattributed;
+        counters.breaches = self.breaches;
+        counters.too_far = self.too_far;
     }
 
     /// Returns the number of tracked numbers and violation counters.
@@ -169,9 +228,9 @@ mod tests {
     #[test]
     fn violation_counters_are_bounded() {
         let mut validator = Validator::new(BTreeMap::new());
-        (0..2).for_each(|_| validator.count(PeerId(1), &Key::own("load")));
-        (0..400).for_each(|node| validator.count(PeerId(node), &Key::own("load")));
+        (0..2).for_each(|_| validator.record_breach(PeerId(1), &Key::own("load")));
+        (0..400).for_each(|node| validator.record_breach(PeerId(node), &Key::own("load")));
         assert_eq!(validator.refused().map(|x| x.2).max(), Some(3));
-        assert_eq!((validator.len(), validator.unattributed()), (MAX_NAMED, 400 - 256));
+        assert_eq!((validator.len(), validator.unattributed), (MAX_NAMED, 400 - 256));
     }
 }

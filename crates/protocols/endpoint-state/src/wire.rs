@@ -1,9 +1,6 @@
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::endpoint::{Endpoint, Status};
-use crate::heart_beat::HeartBeat;
-use crate::message::{Ack, Ack2, Message, RangeChecksums, Syn};
-use crate::value::{Key, Value};
+use crate::{
+    Ack, Ack2, Delta, Digest, Endpoint, HeartBeat, Key, Message, RangeChecksums, Status, Syn, Value,
+};
 use bruit_data_structures::Hlc;
 use bruit_proto::{Malformed, PeerId, Reader, Wire, put_bytes, put_varint, varint_size};
 

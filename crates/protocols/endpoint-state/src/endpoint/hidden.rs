@@ -8,8 +8,7 @@
 use super::{Endpoint, EndpointFull};
 use crate::key_list::{KeyList, is_key_list};
 use crate::process::{PROCESS_MARKER_KEY, Process};
-use crate::revision::{REVISION_MARKER_KEY, is_revision_marker};
-use crate::value::{Key, Value};
+use crate::{Key, REVISION_MARKER_KEY, Value, is_revision_marker};
 
 /// Returns whether a value is a marker. Its arrival is reported as a change, but reads do not
 /// return it, and limits do not count it.

@@ -1,4 +1,4 @@
-use crate::endpoint::{Endpoint, Status};
+use crate::{Endpoint, Status};
 use bruit_data_structures::ArrivalWindow;
 use bruit_proto::{Duration, Time};
 use std::num::NonZero;
@@ -36,7 +36,7 @@ impl Entry {
         }
     }
 
-    /// Returns whether the node has [departed](crate::departed) and is no longer replicated.
+    /// Returns whether the node has [departed](crate::expiry) and is no longer replicated.
     pub(crate) fn is_retired(&self) -> bool {
         self.is_retired
     }

@@ -1,15 +1,10 @@
-//! Merges a delta into the table.
+//! Merges a delta into the table, which is the last step of the [exchange](crate::exchange).
 
 use super::{LastSeen, Table};
-use crate::delta::Delta;
-use crate::digest::Digest;
 use crate::endpoint::{Endpoint, EndpointFull, Status, is_marker};
 use crate::exchange::is_newer;
-use crate::heart_beat::HeartBeat;
-use crate::key_list::is_key_list;
-use crate::revision::is_revision_marker;
-use crate::value::{Key, Value};
-use bruit_proto::{PeerId, Time, mutant};
+use crate::{Delta, Digest, HeartBeat, Key, Value, is_key_list, is_revision_marker};
+use bruit_proto::{PeerId, Time, Wall, mutant};
 use std::sync::Arc;
 
 /// The effect of a delta on the table's entry for its node.
@@ -41,6 +36,13 @@ pub(crate) enum Effect {
     Refused(&'static str),
 }
 
+impl Effect {
+    /// Returns whether the delta was applied.
+    pub(crate) fn is_new(&self) -> bool {
+        !matches!(self, Effect::Duplicate | Effect::Gap(_) | Effect::Refused(_))
+    }
+}
+
 /// The effects of a delta on its node and on keys.
 #[derive(Debug)]
 pub(crate) struct Outcome {
@@ -63,48 +65,58 @@ impl From<Effect> for Outcome {
 }
 
 impl Table {
-    /// Applies a delta if it is new and within the limits. `accept` decides which of its values are
-    /// stored.
-    pub(crate) fn apply(
-        &mut self,
-        delta: &Delta,
-        now: Time,
-        accept: &mut dyn FnMut(&Key, &Value) -> bool,
-    ) -> Outcome {
-        let known = self.entries.get(delta.node).is_some();
-        let held = self
-            .entries
-            .get(delta.node)
-            .map_or(HeartBeat::default(), |entry| entry.endpoint.heart_beat);
-        let (status, max) = self.entries.get(delta.node).map_or((Status::Running, 0), |entry| {
-            (entry.endpoint.status, entry.endpoint.max_version())
-        });
+    /// Applies a delta if it is new and within the limits. Invalid values are dropped.
+    pub(crate) fn apply(&mut self, delta: &Delta, now: Time, wall: Wall) -> Outcome {
+        let held = self.local_digest(delta.node);
+        if delta.generation > held.generation && delta.above == 0 {
+            self.validator.forget(delta.node);
+        }
+        let outcome = match self.obstacle(delta, held) {
+            Some(effect) => effect.into(),
+            None => self.apply_new(delta, held, now, wall),
+        };
+        match outcome.effect {
+            Effect::Duplicate => self.same += 1,
+            Effect::Gap(_) => self.gaps += 1,
+            Effect::Refused(_) => self.refused += 1,
+            _ => self.news += 1,
+        }
+        outcome
+    }
+
+    /// Returns why a delta is not applied, or `None` if it is newer than the copy and builds on it.
+    fn obstacle(&self, delta: &Delta, held: Digest) -> Option<Effect> {
         if held.generation > 0
             && delta.generation > held.generation.saturating_add(HeartBeat::MAX_GENERATION_JUMP)
         {
-            return Effect::Refused("generation too far ahead").into();
+            return Some(Effect::Refused("generation too far ahead"));
         }
-        let removes = delta.status == Status::Removed;
         let later = delta.generation > held.generation;
-        if delta.generation < held.generation {
-            return Effect::Duplicate.into();
+        let is_removed = self.endpoint(delta.node).is_some_and(|it| it.status == Status::Removed);
+        if delta.generation < held.generation || (!later && is_removed) {
+            return Some(Effect::Duplicate);
         }
-        if !later && status == Status::Removed {
-            return Effect::Duplicate.into();
+        if delta.status == Status::Removed {
+            return None;
         }
-        let have = if later { 0 } else { max };
-        if delta.above > have && !removes && !mutant("gaps are not seen") {
-            return Effect::Gap(have).into();
+        let have = if later { 0 } else { held.version };
+        if delta.above > have && !mutant("gaps are not seen") {
+            return Some(Effect::Gap(have));
         }
-        let copy = Digest { node: delta.node, generation: held.generation, version: max };
-        if !removes && !is_newer(delta.digest(), copy) {
-            return Effect::Duplicate.into();
-        }
+        (!is_newer(delta.digest(), held)).then_some(Effect::Duplicate)
+    }
+
+    /// Replaces the copy if the delta has a later generation, and stores the delta's values.
+    fn apply_new(&mut self, delta: &Delta, held: Digest, now: Time, wall: Wall) -> Outcome {
+        let known = self.get(delta.node).is_some();
+        let status = self.endpoint(delta.node).map_or(Status::Running, |held| held.status);
+        let max = held.version;
+        let later = delta.generation > held.generation;
         let Some(entry) = self.entry(delta.node, now) else {
             return Effect::Refused("the node limit of endpoint state is reached").into();
         };
         entry.last_seen = LastSeen::aged(delta.age, now);
-        if removes {
+        if delta.status == Status::Removed {
             let gone = self.mark_removed(delta.node, delta.generation);
             return Outcome { effect: Effect::Removed, keys: KeyChanges { changed: vec![], gone } };
         }
@@ -116,7 +128,7 @@ impl Table {
             lost = self.start_generation(delta.node, delta.generation, same_process);
             lost.retain(|(key, _)| delta.values.iter().all(|entry| entry.0 != *key));
         }
-        let mut keys = self.apply_values(delta, accept);
+        let mut keys = self.apply_values(delta, now, wall);
         // The same process would have continued its versions, so there is nothing to confirm.
         if same_process && (1..=max).contains(&delta.heartbeat) {
             self.drop_values(delta.node, &mut keys, Endpoint::drop_carried_over);
@@ -186,18 +198,13 @@ impl Table {
         let before = self.visible_values(node);
         self.start_generation(node, generation, false);
         self.change(node, |endpoint| endpoint.status = Status::Removed);
-        if let Some(entry) = self.entries.get_mut(node) {
-            entry.alive = false;
-        }
+        self.clear_alive(node);
+        self.validator.forget(node);
         self.vanished(node, before)
     }
 
     /// Stores the values and heartbeat of a delta.
-    fn apply_values(
-        &mut self,
-        delta: &Delta,
-        accept: &mut dyn FnMut(&Key, &Value) -> bool,
-    ) -> KeyChanges {
+    fn apply_values(&mut self, delta: &Delta, now: Time, wall: Wall) -> KeyChanges {
         let node = delta.node;
         let mut keys = KeyChanges::default();
         let mut last_rejected = 0;
@@ -216,7 +223,7 @@ impl Table {
             } else if is_marker(key, &value.value) {
                 self.change(node, |endpoint| endpoint.insert_hidden(key, value));
                 keys.changed.push((key.clone(), Arc::clone(&value.value)));
-            } else if !accept(key, value) {
+            } else if !self.validator.accepts(node, key, value, now, wall) {
                 // The version advances, so that the value is not requested again.
                 self.change(node, |endpoint| endpoint.advance(value.version));
                 last_rejected = value.version;
@@ -303,10 +310,16 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
     use crate::table::checksum_of;
     use bruit_data_structures::Hlc;
 
     const NOW: Time = Time(1_000_000);
+    const WALL: Wall = Wall(1_000);
+
+    fn table(nodes: usize) -> Table {
+        Table::new(PeerId(9), Arc::new(Config { nodes, ..Config::default() }))
+    }
 
     fn delta(generation: u64, above: u64, heartbeat: u64, versions: &[u64]) -> Delta {
         let value =
@@ -336,12 +349,9 @@ mod tests {
     /// Applies `update` to a table that holds generation 5 of node 7, with value versions 3 and 4
     /// and heartbeat 9.
     fn check(update: Delta, effect: Effect, digest: (u64, u64)) {
-        let mut table = Table::new(2);
-        assert_eq!(
-            table.apply(&delta(5, 0, 9, &[3, 4]), NOW, &mut |_, _| true).effect,
-            Effect::Joined
-        );
-        assert_eq!(table.apply(&update, NOW, &mut |_, _| true).effect, effect, "{update:?}");
+        let mut table = table(2);
+        assert_eq!(table.apply(&delta(5, 0, 9, &[3, 4]), NOW, WALL).effect, Effect::Joined);
+        assert_eq!(table.apply(&update, NOW, WALL).effect, effect, "{update:?}");
         let held = table.get(PeerId(7)).unwrap().endpoint.digest(PeerId(7));
         assert_eq!((held.generation, held.version), digest, "{update:?}");
         assert_eq!(
@@ -382,8 +392,8 @@ mod tests {
 
     #[test]
     fn removed_node_returns_only_in_a_higher_generation() {
-        let mut table = Table::new(2);
-        let mut apply = |delta: Delta| table.apply(&delta, NOW, &mut |_, _| true).effect;
+        let mut table = table(2);
+        let mut apply = |delta: Delta| table.apply(&delta, NOW, WALL).effect;
         assert_eq!(apply(removal(5)), Effect::Removed);
         assert_eq!(apply(delta(5, 0, 99, &[3])), Effect::Duplicate);
         assert_eq!(apply(delta(6, 0, 1, &[])), new_generation(true));
@@ -394,9 +404,9 @@ mod tests {
     /// the earlier state.
     #[test]
     fn copy_is_complete_at_the_highest_end_of_its_pieces() {
-        let mut table = Table::new(2);
+        let mut table = table(2);
         let mut apply = |delta: Delta| {
-            table.apply(&delta, NOW, &mut |_, _| true);
+            table.apply(&delta, NOW, WALL);
             let copy = &table.get(PeerId(7)).unwrap().endpoint;
             (copy.is_complete(), table.delta(PeerId(7), 0, NOW).unwrap().end)
         };
@@ -408,19 +418,19 @@ mod tests {
 
     #[test]
     fn rejected_value_is_not_requested_again() {
-        let mut table = Table::new(2);
-        table.apply(&delta(5, 0, 0, &[3, 4]), NOW, &mut |key, _| key.name.as_ref() != "k4");
+        let mut table = table(2);
+        let number = crate::Schema::F64 { min: 0.0, max: 1.0, max_change_per_s: None };
+        table.validator.replace([(Key::own("k4"), number)].into());
+        table.apply(&delta(5, 0, 0, &[3, 4]), NOW, WALL);
         let endpoint = &table.get(PeerId(7)).unwrap().endpoint;
         assert_eq!((endpoint.max_version(), endpoint.values().len()), (4, 1));
     }
 
     #[test]
     fn node_limit_is_enforced() {
-        let mut table = Table::new(2);
+        let mut table = table(2);
         let mut apply = |node| {
-            table
-                .apply(&Delta { node: PeerId(node), ..delta(5, 0, 1, &[]) }, NOW, &mut |_, _| true)
-                .effect
+            table.apply(&Delta { node: PeerId(node), ..delta(5, 0, 1, &[]) }, NOW, WALL).effect
         };
         assert_eq!(
             [apply(1), apply(2), apply(3)],
@@ -435,7 +445,7 @@ mod tests {
 
     #[test]
     fn latest_timestamp_wins_and_id_breaks_ties() {
-        let mut table = Table::new(4);
+        let mut table = table(4);
         let key = Key::shared("bucket", "n_val");
         let mut put = |node: u64, stamp: u64| {
             let value =
@@ -445,7 +455,7 @@ mod tests {
                 values: vec![(key.clone(), value)],
                 ..delta(5, 0, 0, &[])
             };
-            table.apply(&update, NOW, &mut |_, _| true).keys.changed.len()
+            table.apply(&update, NOW, WALL).keys.changed.len()
         };
         assert_eq!([put(2, 50), put(3, 40), put(1, 50), put(4, 50)], [1, 0, 0, 1]);
         assert_eq!(table.visible(&key).unwrap().0, PeerId(4));

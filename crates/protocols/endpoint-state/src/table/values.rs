@@ -1,10 +1,9 @@
 //! Writes values to the table, and tracks which value of each shared key is visible.
 
-use super::Table;
-use crate::delta::Delta;
+use super::{KeyChanges, Table};
 use crate::endpoint::{Endpoint, EndpointFull, Status};
-use crate::store_cache::SharedWrite;
-use crate::value::{Key, Value};
+use crate::store_cache::{SharedWrite, StoreCache};
+use crate::{Cx, Delta, Event, Key, Value};
 use bruit_proto::{PeerId, mutant};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +41,30 @@ impl Table {
         let latest = self.visible.get(key)?;
         let cached = self.store_cache.value(key, *latest);
         Some((latest.1, cached.or_else(|| self.entries.get(latest.1)?.endpoint.get(key))?))
+    }
+
+    pub(crate) fn store_cache(&self) -> &StoreCache {
+        &self.store_cache
+    }
+
+    /// Returns the cache for queueing writes. Its values must only be modified through
+    /// [`cache_write`](Table::cache_write).
+    pub(crate) fn store_cache_mut(&mut self) -> &mut StoreCache {
+        &mut self.store_cache
+    }
+
+    /// Returns whether a write from the store is acceptable: its timestamp is not too far ahead, it
+    /// satisfies its schema, and the cache has room.
+    pub(crate) fn accepts_stored(&mut self, cx: Cx, key: &Key, write: &SharedWrite) -> bool {
+        if !self.validator.accepts_stamp(write.stamp, cx.wall) {
+            return false;
+        }
+        let Some(text) = &write.value else { return true };
+        let value = Value { value: text.clone(), version: 0, stamp: Some(write.stamp) };
+        let is_valid = self.validator.accepts_stored(write.writer, key, &value, cx.now);
+        let has_room = self.store_cache.has_room(key);
+        self.full += u64::from(!has_room);
+        is_valid && has_room
     }
 
     /// Caches a write of the key-value store, and updates the key's visible value.
@@ -141,8 +164,8 @@ impl Table {
     }
 
     /// Drops the cached store values that other nodes wrote in a namespace. Returns their writers.
-    pub(crate) fn forget_cached(&mut self, me: PeerId, namespace: &str) -> BTreeSet<PeerId> {
-        let gone = self.store_cache.forget(me, namespace);
+    pub(crate) fn forget_cached(&mut self, namespace: &str) -> BTreeSet<PeerId> {
+        let gone = self.store_cache.forget(self.me, namespace);
         for (key, _) in gone.iter() {
             self.update_visible(key);
         }
@@ -150,7 +173,8 @@ impl Table {
     }
 
     /// Drops the values that other nodes published in a namespace. Returns their writers.
-    pub(crate) fn forget(&mut self, me: PeerId, namespace: &str) -> Vec<PeerId> {
+    pub(crate) fn forget(&mut self, namespace: &str) -> Vec<PeerId> {
+        let me = self.me;
         let mut gone = Vec::new();
         for node in self.entries.iter().map(|x| x.0).filter(|node| *node != me).collect::<Vec<_>>()
         {
@@ -167,27 +191,23 @@ impl Table {
         gone
     }
 
-    /// Restores the dropped values of a namespace from a delta of the known generation. Returns
-    /// those that became visible.
-    pub(crate) fn restore(
-        &mut self,
-        delta: &Delta,
-        namespace: &str,
-        accept: &mut dyn FnMut(&Key, &Value) -> bool,
-    ) -> Vec<(Key, Arc<str>)> {
-        let mut visible = Vec::new();
+    /// Restores the dropped values of a namespace from a delta of the known generation. Reports
+    /// those that become visible.
+    pub(crate) fn restore(&mut self, cx: Cx, delta: &Delta, namespace: &str) {
+        let node = delta.node;
         for (key, value) in delta.values.iter().filter(|x| &*x.0.namespace == namespace) {
             let absent = self.entries.get(delta.node).is_some_and(|entry| {
                 entry.endpoint.heart_beat.generation == delta.generation
                     && entry.endpoint.get(key).is_none()
                     && !entry.endpoint.is_removed(key, value)
             });
-            if absent && accept(key, value) && self.put(delta.node, key, value.clone()) == Ok(true)
+            if absent
+                && self.validator.accepts(node, key, value, cx.now, cx.wall)
+                && self.put(node, key, value.clone()) == Ok(true)
             {
-                visible.push((key.clone(), value.value.clone()));
+                cx.notify(Event::Changed { node, key: key.clone(), value: value.value.clone() });
             }
         }
-        visible
     }
 
     /// Returns the values of `node` that reads return: its own keys, and the shared keys that it
@@ -217,5 +237,34 @@ impl Table {
         } else {
             self.get(node)?.endpoint.get(key)
         }
+    }
+}
+
+// The events for changes of the table.
+impl Table {
+    pub(crate) fn notify_keys(&self, cx: Cx, node: PeerId, keys: KeyChanges) {
+        for (key, value) in keys.changed {
+            cx.notify(Event::Changed { node, key, value });
+        }
+        for key in keys.gone {
+            self.notify_key_removed(cx, node, key);
+        }
+    }
+
+    /// Emits the events for a node that was removed or has expired, and for the keys that vanished
+    /// with it.
+    pub(crate) fn notify_node_removed(&self, cx: Cx, node: PeerId, keys: Vec<Key>) {
+        cx.notify(Event::Removed(node));
+        for key in keys {
+            self.notify_key_removed(cx, node, key);
+        }
+    }
+
+    /// Emits the event for a key that `node` no longer publishes. For a shared key, it contains the
+    /// value that is now visible.
+    pub(crate) fn notify_key_removed(&self, cx: Cx, node: PeerId, key: Key) {
+        let visible = self.visible(&key).map(|(writer, value)| (writer, value.value.clone()));
+        let (node, value) = visible.unwrap_or_else(|| (node, "".into()));
+        cx.notify(Event::Changed { node, key, value });
     }
 }

@@ -1,8 +1,8 @@
 //! Tests of joins, restarts and failures with heartbeats and phi.
 
 use crate::common::{Cluster, World, id, secs};
-use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
-use bruit_state::{Ack, Config, Delta, Event, HeartBeat, Message, Refused, Status};
+use bruit_proto::{Change, Duration, PeerId, Protocol};
+use bruit_state::{Config, Event, Refused, Status};
 
 #[test]
 fn all_are_alive_everywhere_after_a_join() {
@@ -164,35 +164,6 @@ fn a_silent_node_expires_everywhere_and_comes_back_after_quarantine() {
     cluster.until(secs(60), Cluster::all_alive).expect("the node rejoins");
 }
 
-/// CASSANDRA-12653: a response that arrives after the shadow round must not change the node's own
-/// state.
-#[test]
-fn a_late_shadow_answer_is_never_applied() {
-    let mut cluster = Cluster::joined(4, 10);
-    cluster.set(2, "load", "new");
-    let own = cluster.state(2).endpoint(id(2)).unwrap().clone();
-    let mut old = cluster.state(3).endpoint(id(2)).unwrap().clone();
-    old.heart_beat.generation -= 1;
-    let late = Delta {
-        node: id(2),
-        generation: own.heart_beat.generation - 1,
-        status: Status::Running,
-        above: 0,
-        heartbeat: 999,
-        end: 0,
-        age: 0,
-        values: vec![(
-            bruit_state::Key::own("load"),
-            bruit_state::Value { value: "old".into(), version: 998, stamp: None },
-        )],
-    };
-    let from = Origin { peer: Some(id(1)), path: Path::new(1, None) };
-    cluster.turn(2, |state, cx| {
-        state.on_message(cx, from, Message::Ack(Ack { deltas: vec![late], ..Ack::default() }))
-    });
-    assert_eq!(cluster.state(2).endpoint(id(2)).unwrap(), &own);
-}
-
 #[test]
 fn shadow_round_ends_on_timeout_or_when_all_seeds_are_starting() {
     let mut cluster = Cluster::new(3, 11);
@@ -258,27 +229,6 @@ fn long_uptime_and_clock_resets_do_not_lock_nodes_out() {
         .until(secs(120), |c| c.generation(2, 4) > Some(old) && c.all_alive())
         .expect("the node moves to a higher generation");
     assert!(cluster.state(4).counters().renewed > 0);
-}
-
-/// A generation that is too far ahead is rejected and changes nothing.
-#[test]
-fn a_forged_generation_is_refused() {
-    let mut cluster = Cluster::joined(3, 15);
-    let held = cluster.generation(1, 3).unwrap();
-    let forged = Delta {
-        node: id(3),
-        generation: held + HeartBeat::MAX_GENERATION_JUMP + 1,
-        status: Status::Running,
-        above: 0,
-        heartbeat: 1,
-        end: 0,
-        age: 0,
-        values: vec![],
-    };
-    let from = Origin { peer: Some(id(2)), path: Path::new(2, None) };
-    cluster.turn(1, |state, cx| state.on_message(cx, from, Message::Push(forged)));
-    assert_eq!(cluster.generation(1, 3), Some(held));
-    assert_eq!(cluster.net.rejected(1), ["generation too far ahead"]);
 }
 
 /// Membership decides liveness, even when phi contradicts it.

@@ -5,7 +5,7 @@ use crate::common;
 use crate::common::stack::Members;
 use crate::common::{World, secs};
 use bruit_data_structures::Hlc;
-use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
+use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol, Wire};
 use bruit_state::{Breach, Config, Delta, Event, Key, Message, Refused, Schema, Status, Value};
 use std::collections::BTreeMap;
 
@@ -40,17 +40,7 @@ fn equal_states_exchange_only_checksums() {
     let before = message_counts(&members);
     members.run(600);
     assert_eq!(message_counts(&members), before);
-    assert!(Message::Checksum { sum: u64::MAX >> 16 }.size_is_small());
-}
-
-trait Small {
-    fn size_is_small(&self) -> bool;
-}
-
-impl Small for Message {
-    fn size_is_small(&self) -> bool {
-        bruit_proto::Wire::size(self) <= 16
-    }
+    assert!(Message::Checksum { sum: u64::MAX >> 16 }.size() <= 16);
 }
 
 #[test]

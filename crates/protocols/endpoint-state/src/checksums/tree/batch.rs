@@ -1,11 +1,10 @@
 //! Forwards updates over the links of the tree in batches, and checks each link afterwards.
 
-use crate::delta::Delta;
-use crate::exchange::Missing;
-use crate::message::Message;
-use crate::state::State;
+use super::Tree;
+use crate::ranges::table_checksum_message;
 use crate::wire::delta_size;
-use bruit_proto::{Context, Duration, Origin, PeerId, Time};
+use crate::{Cx, Delta, Message, Missing, Outbox, Table, To, Update};
+use bruit_proto::{Duration, PeerId, Time};
 use std::collections::BTreeMap;
 
 /// The minimum interval between flushes. A lone update is forwarded immediately, and those of a
@@ -61,92 +60,14 @@ impl Link {
     fn enqueue(&mut self, node: PeerId, above: u64) {
         self.queue.entry(node).and_modify(|queued| *queued = above.min(*queued)).or_insert(above);
     }
-}
 
-impl State {
-    /// Queues the state of `node` above a version for all neighbours in the tree, except the one
-    /// that it came `from`.
-    pub(crate) fn forward(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        node: PeerId,
-        above: u64,
-        from: Option<PeerId>,
-    ) {
-        let mut is_queued = false;
-        for (peer, link) in &mut self.tree.links {
-            if Some(*peer) == from {
-                link.queue.remove(&node);
-            } else if *peer != node {
-                link.enqueue(node, above);
-                is_queued = true;
-            }
-        }
-        if is_queued {
-            self.flush_soon(cx);
-        }
-    }
-
-    /// Moves the deltas of an exchange to the queue of the link to `peer`, if there is such a link
-    /// and they are many.
-    pub(crate) fn batch_if_linked(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        peer: Option<PeerId>,
-        to_send: &mut Vec<Missing>,
-    ) {
-        if to_send.len() > MAX_DIRECT_DELTAS
-            && let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer))
-            && link.admit_repair(to_send)
-        {
-            for Missing { node, above } in to_send.drain(..) {
-                link.enqueue(node, above);
-            }
-            self.flush_soon(cx);
-        }
-    }
-
-    pub(super) fn on_batch(&mut self, cx: &mut Context<'_, Self>, from: Origin, deltas: &[Delta]) {
-        if self.tree.check_at.is_some() {
-            self.postpone_check(cx.now);
-        }
-        self.apply_deltas(cx, from, deltas, false);
-    }
-
-    fn flush_soon(&mut self, cx: &mut Context<'_, Self>) {
-        if self.tree.flush_at.is_none() {
-            self.tree.flush_at = Some(self.tree.next_flush.max(cx.now));
-            self.set_deadline(cx);
-        }
-    }
-
-    pub(super) fn flush_links(&mut self, cx: &mut Context<'_, Self>) {
-        let mut links = std::mem::take(&mut self.tree.links);
-        for (peer, link) in &mut links {
-            for _ in 0..MAX_PACKETS_PER_FLUSH {
-                let deltas = self.next_batch(cx.now, link);
-                if deltas.is_empty() {
-                    break;
-                }
-                link.is_unchecked = true;
-                self.counters.relayed += deltas.len() as u64;
-                cx.send(*peer, Message::Batch { deltas });
-            }
-        }
-        self.tree.next_flush = cx.now + FLUSH_INTERVAL;
-        self.tree.flush_at =
-            links.values().any(|link| !link.queue.is_empty()).then_some(self.tree.next_flush);
-        self.tree.links = links;
-        self.postpone_check(cx.now);
-    }
-
-    /// Takes as many deltas from the queue of a link as fit into a packet. A large delta is only
-    /// offered, and the neighbour [fetches](crate::fetch) it unless it has another source.
-    fn next_batch(&self, now: Time, link: &mut Link) -> Vec<Delta> {
+    /// Takes as many deltas from the queue as fit into a packet. A large delta is only
+    /// offered, and the neighbour fetches it unless it has another source.
+    fn next_batch(&mut self, now: Time, table: &Table) -> Vec<Delta> {
         let mut batch = Vec::new();
-        let mut room = self.config.packet - BATCH_HEADER_SIZE;
-        while let Some((node, above)) = link.queue.pop_first() {
-            let Some(mut delta) = self.table.delta(node, above, now) else { continue };
+        let mut room = table.config().packet - BATCH_HEADER_SIZE;
+        while let Some((node, above)) = self.queue.pop_first() {
+            let Some(mut delta) = table.delta(node, above, now) else { continue };
             if delta_size(&delta, 0) > MAX_UNREQUESTED_SIZE {
                 delta = delta.into_offer();
             }
@@ -154,28 +75,83 @@ impl State {
                 room = left;
                 batch.push(delta);
             } else {
-                link.queue.insert(node, above);
+                self.queue.insert(node, above);
                 break;
             }
         }
         batch
     }
+}
+
+impl Tree {
+    /// Queues an update for all neighbours in the tree, except the one that it came from.
+    pub(crate) fn forward(&mut self, now: Time, update: Update) -> bool {
+        let Update { node, above, from } = update;
+        let mut is_queued = false;
+        for (peer, link) in &mut self.links {
+            if Some(*peer) == from {
+                link.queue.remove(&node);
+            } else if *peer != node {
+                link.enqueue(node, above);
+                is_queued = true;
+            }
+        }
+        is_queued && self.flush_soon(now)
+    }
+
+    /// Moves the deltas of an exchange to the queue of the link to `peer`, if there is such a link
+    /// and they are many.
+    pub(crate) fn batch(&mut self, now: Time, peer: PeerId, to_send: &mut Vec<Missing>) -> bool {
+        if to_send.len() > MAX_DIRECT_DELTAS
+            && let Some(link) = self.links.get_mut(&peer)
+            && link.admit_repair(to_send)
+        {
+            for Missing { node, above } in to_send.drain(..) {
+                link.enqueue(node, above);
+            }
+            return self.flush_soon(now);
+        }
+        false
+    }
+
+    fn flush_soon(&mut self, now: Time) -> bool {
+        let is_new = self.flush_at.is_none();
+        self.flush_at.get_or_insert(self.next_flush.max(now));
+        is_new
+    }
+
+    pub(super) fn flush_links(&mut self, cx: Cx, table: &Table, outbox: &mut Outbox) {
+        for (peer, link) in &mut self.links {
+            for _ in 0..MAX_PACKETS_PER_FLUSH {
+                let deltas = link.next_batch(cx.now, table);
+                if deltas.is_empty() {
+                    break;
+                }
+                link.is_unchecked = true;
+                outbox.send(cx, To::Peer(*peer), Message::Batch { deltas });
+            }
+        }
+        self.next_flush = cx.now + FLUSH_INTERVAL;
+        self.flush_at =
+            self.links.values().any(|link| !link.queue.is_empty()).then_some(self.next_flush);
+        self.postpone_check(cx.now);
+    }
 
     /// Schedules the check for no earlier than [`CHECK_DELAY`] after `activity`.
     pub(super) fn postpone_check(&mut self, activity: Time) {
-        self.tree.check_at = self.tree.check_at.max(Some(activity + CHECK_DELAY));
+        self.check_at = self.check_at.max(Some(activity + CHECK_DELAY));
     }
 
     /// Cancels the check of the link to a peer that has just shown an equal table.
     pub(crate) fn confirm_link(&mut self, peer: Option<PeerId>) {
-        if let Some(link) = peer.and_then(|peer| self.tree.links.get_mut(&peer)) {
+        if let Some(link) = peer.and_then(|peer| self.links.get_mut(&peer)) {
             link.is_unchecked = false;
         }
     }
 
-    pub(super) fn check_links(&mut self, cx: &mut Context<'_, Self>) {
-        let check = self.table_checksum_message(cx.now);
-        for (peer, link) in &mut self.tree.links {
+    pub(super) fn check_links(&mut self, cx: Cx, table: &Table) {
+        let check = table_checksum_message(table);
+        for (peer, link) in &mut self.links {
             if std::mem::take(&mut link.is_unchecked) {
                 cx.send(*peer, check.clone());
             }

@@ -1,14 +1,14 @@
 //! Persists the generation, so that the next process starts above it, and the shared keys that this
 //! node wrote, which are part of no other node's state.
 
-use crate::state::{State, Timer};
-use crate::value::{Key, Value};
+use super::{Action, Writer};
+use crate::{Counters, Cx, Key, Table, Timer, Value};
 use bruit_data_structures::Hlc;
-use bruit_proto::{Batch, Context, Duration, PersistError, Reader, Receipt, Restored, put_bytes};
+use bruit_proto::{Batch, Duration, PersistError, Reader, Receipt, Restored, put_bytes};
 use std::collections::BTreeSet;
 
 /// The key of the row that holds the generation, as eight big-endian bytes.
-pub(crate) const GENERATION_KEY: &[u8] = b"generation";
+const GENERATION_KEY: &[u8] = b"generation";
 /// The first byte of the row key of a shared value. The length-prefixed namespace and name follow.
 /// The row holds an 8-byte timestamp, followed by the value or by `TOMBSTONE`.
 const SHARED_PREFIX: u8 = b's';
@@ -26,34 +26,39 @@ pub(crate) struct Persistence {
     writing: Option<(Receipt, bool, BTreeSet<Key>)>,
     /// The shared values of an earlier process, which are republished at the start.
     restored: Vec<(Key, Value)>,
+    unreadable: u64,
+    unsaved: u64,
 }
 
-impl State {
-    /// Enables persistence, and loads the generation and shared keys that an earlier process left
-    /// in `restored`. Unreadable rows are counted in
-    /// [`Counters::unreadable`](crate::Counters::unreadable).
-    pub fn with_persistence(mut self, restored: &Restored) -> Self {
+impl Writer {
+    pub(crate) fn count(&self, counters: &mut Counters) {
+        counters.renewed = self.renewed;
+        counters.unreadable = self.persistence.as_ref().map_or(0, |it| it.unreadable);
+        counters.unsaved = self.persistence.as_ref().map_or(0, |it| it.unsaved);
+    }
+
+    /// Enables persistence, and loads the rows of an earlier process.
+    pub(crate) fn load(&mut self, restored: &Restored) {
         let mut persistence = Persistence::default();
         for (row, bytes) in restored.iter() {
             if row == GENERATION_KEY {
                 match bytes.try_into() {
                     Ok(bytes) => self.versions.restore(u64::from_be_bytes(bytes)),
-                    Err(_) => self.counters.unreadable += 1,
+                    Err(_) => persistence.unreadable += 1,
                 }
             } else {
                 match (decode_value(row, bytes), decode_tombstone(row, bytes)) {
                     (Some(found), _) => persistence.restored.push(found),
                     (_, Some((key, at))) => self.tombstones.restore(key, at),
-                    (None, None) => self.counters.unreadable += 1,
+                    (None, None) => persistence.unreadable += 1,
                 }
             }
         }
         self.persistence = Some(Box::new(persistence));
-        self
     }
 
     /// Returns whether all persistent state has reached the disk.
-    pub fn is_saved(&self) -> bool {
+    pub(crate) fn is_saved(&self) -> bool {
         self.persistence.as_ref().is_none_or(|persistence| {
             !persistence.generation
                 && persistence.shared.is_empty()
@@ -62,44 +67,36 @@ impl State {
     }
 
     /// Republishes the shared values of an earlier process, with their original timestamps.
-    pub(crate) fn restore_shared(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn restore_shared(&mut self, cx: Cx, table: &mut Table) -> Action {
         for at in self.tombstones.timestamps() {
             // Later writes must be ordered after the removal. A timestamp that is too far ahead is
             // ignored.
-            let _ = self.hlc.witness(at, cx.wall);
+            table.validator_mut().witness(at, cx.wall);
         }
-        let values = self
-            .persistence
-            .as_mut()
-            .map(|persistence| std::mem::take(&mut persistence.restored))
-            .unwrap_or_default();
-        self.adopt(cx, &values);
+        let values = self.persistence.as_mut().map(|it| std::mem::take(&mut it.restored));
+        self.adopt(cx, table, &values.unwrap_or_default())
     }
 
-    pub(crate) fn persist_generation(&mut self, cx: &mut Context<'_, Self>) {
+    pub(super) fn persist_generation(&mut self, cx: Cx, table: &Table) {
         if let Some(persistence) = &mut self.persistence {
             persistence.generation = true;
-            self.flush(cx);
+            self.flush(cx, table);
         }
     }
 
-    pub(crate) fn persist_shared(&mut self, cx: &mut Context<'_, Self>, key: &Key) {
+    pub(super) fn persist_shared(&mut self, cx: Cx, table: &Table, key: &Key) {
         if let Some(persistence) = &mut self.persistence
             && key.is_shared()
         {
             persistence.shared.insert(key.clone());
-            self.flush(cx);
+            self.flush(cx, table);
         }
     }
 
     /// Writes the pending changes unless a write is in flight. Changes made in the meantime are
     /// batched into the next write.
-    pub(crate) fn flush(&mut self, cx: &mut Context<'_, Self>) {
-        let own = &self
-            .table
-            .get(self.me)
-            .expect("the local node's entry is created at the start")
-            .endpoint;
+    pub(crate) fn flush(&mut self, cx: Cx, table: &Table) {
+        let own = table.own();
         let Some(persistence) =
             self.persistence.as_mut().filter(|persistence| persistence.writing.is_none())
         else {
@@ -126,9 +123,10 @@ impl State {
         }
     }
 
-    pub(crate) fn on_write_complete(
+    pub(crate) fn on_stored(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: Cx,
+        table: &Table,
         receipt: Receipt,
         outcome: Result<(), PersistError>,
     ) {
@@ -139,12 +137,12 @@ impl State {
             return;
         };
         if outcome.is_err() {
-            self.counters.unsaved += 1;
+            persistence.unsaved += 1;
             persistence.generation |= generation;
             persistence.shared.extend(shared);
             cx.set(Timer::RetryWrite, RETRY_INTERVAL);
         } else {
-            self.flush(cx);
+            self.flush(cx, table);
         }
     }
 }
@@ -189,9 +187,9 @@ fn decode_tombstone(row: &[u8], bytes: &[u8]) -> Option<(Key, Hlc)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
-    use crate::wiki::Recorder;
-    use bruit_proto::{NoPeers, PeerId, Protocol, Rng, Time, Wall};
+    use crate::wiki::{Recorder, call};
+    use crate::{Config, State};
+    use bruit_proto::{PeerId, Protocol, Time, Wall};
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
@@ -211,12 +209,8 @@ mod tests {
             node
         }
 
-        fn turn<R>(&mut self, f: impl FnOnce(&mut State, &mut Context<'_, State>) -> R) -> R {
-            let mut rng = Rng::seeded(1);
-            f(
-                &mut self.state,
-                &mut Context::new(Time(1), Wall(50_000_000), &mut rng, &NoPeers, &mut self.sink),
-            )
+        fn turn<R>(&mut self, f: impl FnOnce(&mut State, Cx) -> R) -> R {
+            call(&mut self.sink, Time(1), Wall(50_000_000), |cx| f(&mut self.state, cx))
         }
 
         /// Completes the pending disk write with `outcome`.
@@ -234,14 +228,14 @@ mod tests {
     #[test]
     fn restart_increments_generation_and_restores_shared_keys() {
         let mut node = Node::start(BTreeMap::new());
-        assert_eq!(node.state.own().heart_beat.generation, 50_000);
+        assert_eq!(node.state.endpoint(PeerId(1)).unwrap().heart_beat.generation, 50_000);
         node.turn(|state, cx| state.set_in(cx, "bucket", "w", "2").map(drop)).unwrap();
         node.turn(|state, cx| state.set(cx, "load", "1").map(drop)).unwrap();
         node.settle(Ok(()));
         node.settle(Ok(()));
         let stamp = node.state.get_in("bucket", "w").unwrap().value.stamp;
         let next = Node::start(node.rows);
-        assert_eq!(next.state.own().heart_beat.generation, 50_001);
+        assert_eq!(next.state.endpoint(PeerId(1)).unwrap().heart_beat.generation, 50_001);
         let shared = next.state.get_in("bucket", "w").unwrap();
         assert_eq!((&*shared.value.value, shared.value.stamp), ("2", stamp));
         assert_eq!(

@@ -1,14 +1,10 @@
 //! Records the last exchange that the local node initiated, for display.
 
-use crate::delta::Delta;
-use crate::digest::Digest;
-use crate::message::{Ack, Syn};
-use crate::notation::Exchange;
-use crate::state::State;
+use crate::{Ack, Delta, Digest, Exchange, Outbox};
 use bruit_proto::{PeerId, Wall};
 
 #[derive(Debug, Default)]
-pub(crate) struct Tracer {
+pub(super) struct Tracer {
     /// The exchange that waits for its ACK.
     pending: Option<Exchange>,
     finished: Option<Exchange>,
@@ -16,12 +12,12 @@ pub(crate) struct Tracer {
 }
 
 impl Tracer {
-    fn begin(&mut self, with: PeerId, syn: &[Digest]) {
+    pub(super) fn begin(&mut self, with: PeerId, syn: &[Digest]) {
         self.pending = Some(Exchange { with, syn: syn.to_vec(), ..Exchange::default() });
     }
 
     /// Completes the pending record, if the ACK is from its peer.
-    pub(crate) fn finish(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta], at: Wall) {
+    fn finish(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta], at: Wall) {
         if let Some(pending) = self.pending.take_if(|pending| Some(pending.with) == from) {
             let Ack { wants, deltas, .. } = ack;
             self.finished = Some(Exchange { wants, ack: deltas, ack2: ack2.to_vec(), ..pending });
@@ -30,28 +26,15 @@ impl Tracer {
     }
 }
 
-impl State {
-    /// Returns the last exchange that this node initiated.
-    pub fn trace(&self) -> Option<&Exchange> {
-        self.tracer.finished.as_ref()
+impl Outbox {
+    /// Records the ACK that has arrived, and the deltas with which it is answered.
+    pub(crate) fn trace_ack(&mut self, from: Option<PeerId>, ack: Ack, ack2: &[Delta], at: Wall) {
+        self.tracer.finish(from, ack, ack2, at);
     }
 
-    /// Returns when the exchange that [`trace`](State::trace) returns received its ACK.
-    pub fn traced_at(&self) -> Wall {
-        self.tracer.finished_at
-    }
-
-    /// Returns whether this node initiates exchanges in every round, even if no state differs.
-    pub fn exchanges_every_round(&self) -> bool {
-        self.config.beats()
-    }
-
-    pub(crate) fn trace_syn(&mut self, to: Option<PeerId>, syn: &Syn) {
-        if self.config.trace
-            && let Some(peer) = to
-        {
-            self.tracer.begin(peer, &syn.digests);
-        }
+    /// Returns the last recorded exchange, and when it received its ACK.
+    pub(crate) fn trace(&self) -> (Option<&Exchange>, Wall) {
+        (self.tracer.finished.as_ref(), self.tracer.finished_at)
     }
 }
 

@@ -1,12 +1,8 @@
 //! The worked example from Cassandra's architecture wiki ("ArchitectureGossip"), run on this
 //! implementation.
 
-use crate::config::{Config, Detector};
-use crate::message::Message;
-use crate::notation::Exchange;
-use crate::state::State;
-use crate::table::Table;
-use crate::value::{Key, Value};
+use crate::heartbeats::start_exchange;
+use crate::{Config, Cx, Detector, Exchange, Key, Message, State, Table, Value};
 use bruit_proto::{
     Batch, Class, Context, Duration, NoPeers, Origin, Path, PeerId, Protocol, Receipt, Record, Rng,
     Sink,
@@ -51,7 +47,7 @@ pub fn run() -> Exchange {
     two.table
         .put(PeerId(2), &Key::own("normal"), normal)
         .expect("a single value is within the limits");
-    let mut sent = turn(&mut one, |state, cx| state.send_all_syns(cx, PeerId(2)));
+    let mut sent = send_syns(&mut one, 2);
     let mut from = 1;
     let mut to = 2;
     while let Some(message) = sent.pop() {
@@ -81,22 +77,28 @@ pub(crate) fn insert_endpoint(table: &mut Table, node: PeerId, generation: u64, 
     });
 }
 
+/// Returns the SYNs that a round sends to a peer.
+pub(crate) fn send_syns(state: &mut State, to: u64) -> Vec<Message> {
+    turn(state, |state, cx| start_exchange(cx, &state.table, &mut state.outbox, PeerId(to)))
+}
+
 /// Runs one turn, and returns the messages sent in it.
-pub(crate) fn turn(
-    state: &mut State,
-    f: impl FnOnce(&mut State, &mut Context<'_, State>),
-) -> Vec<Message> {
+pub(crate) fn turn(state: &mut State, f: impl FnOnce(&mut State, Cx)) -> Vec<Message> {
     let mut sink = Recorder::default();
-    let mut rng = Rng::seeded(1);
-    f(state, &mut Context::new(Time::ZERO, Wall(0), &mut rng, &NoPeers, &mut sink));
+    call(&mut sink, Time::ZERO, Wall(0), |cx| f(state, cx));
     sink.messages
 }
 
-/// A sink that records messages and disk writes, and discards everything else.
+pub(crate) fn call<R>(sink: &mut Recorder, now: Time, wall: Wall, f: impl FnOnce(Cx) -> R) -> R {
+    f(&mut Context::new(now, wall, &mut Rng::seeded(1), &NoPeers, sink))
+}
+
+/// A sink that records messages, disk writes and rejections, and discards everything else.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
-    messages: Vec<Message>,
+    pub(crate) messages: Vec<Message>,
     pub(crate) batches: Vec<Batch>,
+    pub(crate) rejected: Vec<&'static str>,
 }
 
 impl Sink<State> for Recorder {
@@ -122,6 +124,8 @@ impl Sink<State> for Recorder {
         Receipt::default()
     }
     fn know(&mut self, _: PeerId, _: Option<&Arc<Record>>) {}
-    fn reject(&mut self, _: Origin, _: &'static str) {}
+    fn reject(&mut self, _: Origin, reason: &'static str) {
+        self.rejected.push(reason);
+    }
     fn notify(&mut self, _: <State as Protocol>::Event) {}
 }
