@@ -222,7 +222,7 @@ impl Kv {
             Some(_) => SyncState::Bootstrapping,
         };
         let mut kv = Kv {
-            follower: Follower::new(table.is_sweeping()),
+            follower: Follower::new(table.horizon.is_sweeping()),
             repair: AntiEntropy::new(Arc::clone(&config.repair), table)?,
             config,
             me,
@@ -378,7 +378,7 @@ impl Kv {
     fn select_replicas(&mut self) {
         self.replicas.accept(match self.state() {
             SyncState::CatchingUp | SyncState::Synced => Accept::All,
-            SyncState::Degraded(_) if !self.has_data() && !self.table().is_holding() => {
+            SyncState::Degraded(_) if !self.has_data() && !self.table().displaced.is_holding() => {
                 Accept::Readable
             }
             _ => Accept::WithData,

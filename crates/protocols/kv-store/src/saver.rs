@@ -144,7 +144,7 @@ impl Saver {
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
                 Some(kind @ (&HELD | &LOST)) => {
-                    match table.restore_displaced(*kind == LOST, &mut input) {
+                    match table.displaced.restore(*kind == LOST, &mut input) {
                         Ok(()) => {}
                         Err(_) => saver.damage = Damage::RepairedAt(0),
                     }
@@ -154,7 +154,9 @@ impl Saver {
                     Err(_) => saver.damage = Damage::RepairedAt(0),
                 },
                 Some(&MERGING) => saver.held_at = Some(0),
-                Some(&MERGED_AT) => table.set_merged_at(Hlc(input.u64().unwrap_or_default())),
+                Some(&MERGED_AT) => {
+                    table.displaced.set_merged_at(Hlc(input.u64().unwrap_or_default()))
+                }
                 Some(&PROTECTION) => {
                     saver.compared_at = Wall(input.u64().unwrap_or_default());
                     saver.refusals =
@@ -362,7 +364,7 @@ impl Saver {
             });
             size += 17 + value.as_ref().map_or(0, Vec::len);
             batch.push(([&[ITEM][..], &hash.0.to_be_bytes()].concat(), value));
-            while let Some((id, value)) = table.take_dirty(hash) {
+            while let Some((id, value)) = table.displaced.take_dirty(hash) {
                 size += value.as_ref().map_or(0, Vec::len);
                 batch.push((displaced_key(id), value));
                 displaced.push(id);
@@ -385,10 +387,10 @@ impl Saver {
         if std::mem::take(&mut self.metadata_changed) || self.marked_complete != is_complete {
             self.marked_complete = is_complete;
             let origin = Origin { whole: is_complete, ..origin() };
-            if let Some(stored) = table.stored_generation(origin.id) {
+            if let Some(stored) = table.horizon.stored_generation(origin.id) {
                 batch.push((vec![GENERATION_KEY], Some(encoded(Vec::new(), &stored))));
             }
-            if let Some(at) = table.merged_at() {
+            if let Some(at) = table.displaced.merged_at() {
                 batch.push((vec![MERGED_AT], Some(at.0.to_be_bytes().to_vec())));
             }
             if self.compared_at.0 > 0 || self.refusals.is_some() {
@@ -489,7 +491,7 @@ impl Saver {
             table.unsaved.add(*hash);
         }
         for id in &lost.displaced {
-            table.mark_dirty(*id);
+            table.displaced.mark_dirty(*id, &mut table.unsaved);
         }
         if lost.ends_holding || self.is_holding() {
             self.begin_holding(table);

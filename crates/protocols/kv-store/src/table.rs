@@ -5,18 +5,21 @@ mod displaced;
 mod downtime;
 mod entry;
 mod horizon;
+mod inherited;
 mod invariants;
+mod merge;
 mod mirror;
+mod purge;
 mod undated;
 
 pub(crate) use displaced::RowId;
 pub use displaced::{LossCause, LostWrite};
-pub(crate) use horizon::SCAN_STEP;
+pub(crate) use purge::SCAN_STEP;
 
 use self::displaced::Displaced;
-use self::downtime::Inherited;
 use self::entry::{Entry, TOMBSTONE_SIZE, tombstone};
 use self::horizon::Horizon;
+use self::inherited::Inherited;
 use crate::changes::{Changes, Cursor, Journal};
 use crate::clock::Clock;
 use crate::item::{Gone, Item, KeyVersion, key_version};
@@ -75,12 +78,12 @@ pub struct Table {
     duplicates: Vec<Item>,
     /// The values whose TTL may include the time that they have spent in a queue.
     pub(crate) unconfirmed: Unconfirmed,
-    displaced: Displaced,
-    inherited: Inherited,
+    pub(crate) displaced: Displaced,
+    pub(crate) inherited: Inherited,
     provisionally_expired: BTreeMap<KeyHash, Row>,
     /// The entries whose deadline depends on a downtime that no peer has verified yet.
     pub(crate) unverified: BTreeSet<KeyHash>,
-    horizon: Horizon,
+    pub(crate) horizon: Horizon,
     /// The node time at which this process wrote each value whose timestamp may be wrong.
     undated: BTreeMap<KeyHash, u64>,
 }
@@ -474,7 +477,7 @@ impl Table {
             self.refused += 1;
             return false;
         }
-        self.on_arrival(id);
+        self.horizon.on_arrival(id);
         self.save_overwritten(id.key, &entry);
         self.replace(id.key, entry);
         true
@@ -542,15 +545,15 @@ impl Set for Table {
             .entry(id.key)
             .filter(|entry| entry.version() == Version { at: id.at, by: id.by })?;
         let item = self.wire_item(id.key, self.aged_entry(id.key).as_ref().unwrap_or(entry));
-        Some(self.with_generation(item, id.at))
+        Some(self.horizon.with_generation(item, id.at))
     }
 
     fn insert(&mut self, item: Item) -> bool {
-        if self.is_receiving_copy() {
+        if self.horizon.is_receiving_copy() {
             return self.insert_copied(item);
         }
         // The TTL audit needs duplicates, whatever their generation.
-        (self.passes_horizon(&item) || self.has(item.version())) && self.store(item)
+        (self.horizon.passes_horizon(&item) || self.has(item.version())) && self.store(item)
     }
 }
 

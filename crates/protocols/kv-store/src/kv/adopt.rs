@@ -41,7 +41,7 @@ impl Kv {
             };
             let key_version = item.version();
             let table = self.table_mut();
-            if table.target_generation().covers(version.at)
+            if table.horizon.target_generation().covers(version.at)
                 && !table.has(key_version)
                 && table.row(key).is_none()
             {
@@ -77,7 +77,7 @@ impl Kv {
     /// Returns the delete that the horizon implies, unless the key may yet arrive from a donor.
     fn refuse_old_write(&mut self, write: LastWrite, item: Item) -> Option<LastWrite> {
         let may_arrive = !self.generation().covers(write.stamp.at)
-            || self.table().is_partial()
+            || self.table().horizon.is_partial()
             || self.follower.is_joining();
         if may_arrive && self.deferred_writes.len() < MAX_DEFERRED {
             if self.deferred_writes.get(&write.key).is_none_or(|known| known.stamp < write.stamp) {

@@ -360,7 +360,8 @@ impl Kv {
             _ => false,
         };
         if is_explicit_merge && !mutant("explicit merge saves nothing") {
-            self.table_mut().begin_explicit_merge();
+            let table = self.table_mut();
+            table.displaced.begin_explicit_merge(table.clock.wall());
             self.saver.save_metadata();
         }
         match decision {
@@ -387,7 +388,8 @@ impl Kv {
                     self.discovery.announce();
                 }
                 if theirs.yields_to(&self.discovery.origin) {
-                    self.table_mut().add_newcomer(peer);
+                    let table = self.table_mut();
+                    table.displaced.add_newcomer(peer, table.clock.wall());
                 }
                 Role::Unsettled
             }

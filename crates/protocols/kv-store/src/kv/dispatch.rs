@@ -295,8 +295,8 @@ impl Kv {
                 self.expiry.on_piece(stream, *at == 0, cx.now).as_millis() as u64;
         }
         let is_copy = self.follower.is_copying() && self.follower.is_verified(from.path);
-        self.table_mut().set_receiving_copy(is_copy);
+        self.table_mut().horizon.set_receiving_copy(is_copy);
         self.in_repair(cx, |repair, cx| repair.on_message(cx, from, message));
-        self.table_mut().set_receiving_copy(false);
+        self.table_mut().horizon.set_receiving_copy(false);
     }
 }

@@ -157,7 +157,7 @@ impl Kv {
         key: KeyHash,
         protected_until: Wall,
     ) {
-        let horizon = self.table().target_generation().horizon();
+        let horizon = self.table().horizon.target_generation().horizon();
         let held = self.table().version_of(key).map(|version| version.at);
         let earlier = self.saver.refusals().iter().copied();
         let refusals = [Refusal { source, horizon, key, held }].into_iter().chain(earlier);

@@ -93,8 +93,8 @@ impl Kv {
         self.detect_freeze(cx, peer, Duration::from_millis(missed));
         self.downtime.missed += missed;
         self.downtime.deducted_at = None;
-        self.table_mut().doubt_inherited(missed);
-        self.expiry.on_doubt(peer, self.repair.ledger().in_doubt().collect());
+        self.table_mut().inherited.doubt(missed);
+        self.expiry.on_doubt(peer, self.repair.ledger().inherited.in_doubt().collect());
         // Contacts that have missed the same time must learn of it before they answer the audit.
         self.discovery.announce();
         self.announce(cx);
@@ -129,7 +129,7 @@ impl Kv {
             self.discovery.announce();
         }
         if !self.is_member_missing() {
-            self.table_mut().trust_inherited();
+            self.table_mut().inherited.trust();
         }
     }
 

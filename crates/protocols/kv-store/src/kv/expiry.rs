@@ -319,7 +319,7 @@ impl Kv {
         if !audit.answered {
             self.table_mut().deduct_missed_time();
         }
-        let mut rest: BTreeSet<KeyHash> = self.table().in_doubt().collect();
+        let mut rest: BTreeSet<KeyHash> = self.table().inherited.in_doubt().collect();
         if audit.answered && !audit.is_sample {
             rest.extend(
                 self.expiry.unverified.iter().filter(|hash| self.table().is_unverified(**hash)),
@@ -454,7 +454,7 @@ impl Kv {
             return;
         }
         audit.answered = true;
-        self.table_mut().clear_doubt(version.key);
+        self.table_mut().inherited.clear_doubt(version.key);
         self.table_mut().unverified.remove(&version.key);
         let mine = self.table().remaining(version.key);
         let sent = theirs.remaining();

@@ -73,7 +73,7 @@ impl Kv {
 
     fn should_follow(&self, peer: PeerId, known: &PeerGeneration) -> bool {
         let theirs = &known.progress.generation;
-        let needs_copy = self.table().is_partial() || !self.state().is_readable();
+        let needs_copy = self.table().horizon.is_partial() || !self.state().is_readable();
         let is_wanted = theirs.rank() > self.generation().rank()
             || (needs_copy && theirs.is_purged() && theirs.id() == self.generation().id());
         let is_offered = known.join.is_some()
@@ -120,7 +120,7 @@ impl Kv {
         let mine = Part { origin: &own_origin, generation: self.generation() };
         let is_merged = target.is_merged_from(mine);
         let has_all_purges = offer.source() == self.source() || is_merged;
-        let mut keeps_all = has_all_purges && !self.table().is_partial();
+        let mut keeps_all = has_all_purges && !self.table().horizon.is_partial();
         let mut origin = own_origin.clone();
         match offer.join {
             Some(Join::Adopt) => origin.adopt(&offer.origin),
@@ -139,7 +139,8 @@ impl Kv {
         } else if is_merged && self.state().is_readable() {
             // Another node has reunited the parts.
             self.discovery.end_merge_request();
-            self.table_mut().begin_explicit_merge();
+            let table = self.table_mut();
+            table.displaced.begin_explicit_merge(table.clock.wall());
         }
         self.table_mut().begin_transition(target, keeps_all);
         self.end_transfers(cx);
@@ -178,7 +179,7 @@ impl Kv {
                 self.on_scanned(rest);
             }
             Action::EndSweep => {
-                self.table_mut().end_sweep();
+                self.table_mut().horizon.end_sweep();
                 self.saver.save_generation();
                 self.await_disk();
             }
@@ -197,7 +198,7 @@ impl Kv {
             && !self.follower.is_dropping_copies()
         {
             let has_heard_members = self.has_heard_members(cx.now, self.follower.started());
-            let target = self.table().target_generation();
+            let target = self.table().horizon.target_generation();
             match self.divergence(cx.now).decide(target, has_heard_members) {
                 Decision::Refuse { protected_until } => {
                     return self.refuse(cx, source, key, protected_until);
@@ -218,7 +219,7 @@ impl Kv {
     /// Leaves the doomed copies to a second scan, if they are [no reason](crate::protection) to
     /// refuse `source`. A replica that refuses it for another key thus keeps them.
     fn defer_copies(&mut self, now: Time, source: Source, doomed: &mut Vec<KeyHash>) {
-        let horizon = self.table().target_generation().horizon();
+        let horizon = self.table().horizon.target_generation().horizon();
         if self.follower.is_dropping_copies()
             || !self.divergence(now).has_protected_peer(source, horizon)
             || mutant("late copy makes replicas diverge")
@@ -244,13 +245,13 @@ impl Kv {
         let Some(donor) = Sorted(&self.donors()).one(cx.rng, &|_| false) else {
             return self.abandon_following(cx);
         };
-        let target = self.table().target_generation();
+        let target = self.table().horizon.target_generation();
         let survey = Message::Survey { id: target.id(), horizon: target.horizon() };
         self.tunnels.send(cx, donor, survey);
     }
 
     pub(super) fn on_donor_report(&mut self, now: Time, report: &Report) {
-        let target = self.table().target_generation();
+        let target = self.table().horizon.target_generation();
         let is_awaited = self.follower.source() == Some(report.source) && report.id == target.id();
         if !is_awaited || self.follower.is_copying() {
             return;
@@ -320,7 +321,7 @@ impl Kv {
     }
 
     fn end_following(&mut self) {
-        self.table_mut().end_transition();
+        self.table_mut().horizon.end_transition();
         self.repair.resume_full_rate();
         self.discovery.announce();
     }
@@ -329,8 +330,9 @@ impl Kv {
     /// because the sweep makes room for the next attempt.
     pub(super) fn on_copied(&mut self, cx: Cx<'_, '_>) {
         let is_incomplete_merge = self.follower.is_joining() && self.copier.has_overflowed();
-        if let Some((source, key)) = self.follower.source().zip(self.table().revived_key()) {
-            let horizon = self.table().target_generation().horizon();
+        if let Some((source, key)) = self.follower.source().zip(self.table().horizon.revived_key())
+        {
+            let horizon = self.table().horizon.target_generation().horizon();
             self.refuse(cx, source, key, self.divergence(cx.now).protection_to_store(horizon));
         } else if is_incomplete_merge {
             self.abandon_following(cx);
@@ -342,14 +344,14 @@ impl Kv {
     fn commit_generation(&mut self, cx: Cx<'_, '_>, has_copied: bool, database: Option<Origin>) {
         let is_partial = has_copied && self.copier.has_overflowed();
         let own = Part { origin: &self.own_origin(cx.now), generation: self.generation() };
-        let target = self.table().target_generation();
+        let target = self.table().horizon.target_generation();
         let (is_merge, entered) = (target.is_merged_from(own), target.id());
         self.change_rivals(|rivals| match is_merge {
             true => *rivals = Rivals::default(),
             false => rivals.remove_side(entered),
         });
-        self.table_mut().commit_transition();
-        self.table_mut().set_partial(is_partial);
+        self.table_mut().horizon.commit_transition();
+        self.table_mut().horizon.set_partial(is_partial);
         if let Some(origin) = database {
             self.discovery.end_merge_request();
             self.set_origin(cx.now, origin);
@@ -409,14 +411,14 @@ impl Kv {
         peer: Option<PeerId>,
         message: &Repair,
     ) -> bool {
-        if self.generations.is_empty() && !self.table().target_generation().is_purged() {
+        if self.generations.is_empty() && !self.table().horizon.target_generation().is_purged() {
             return true;
         }
         match message {
             Repair::TransferProgress { .. } => {
                 let is_open = path.stream().is_some_and(|stream| self.repair.has_stream(stream));
                 let is_verified = self.follower.is_verified(path)
-                    || !self.table().target_generation().is_purged();
+                    || !self.table().horizon.target_generation().is_purged();
                 if !is_verified && path.stream().is_some_and(|it| self.repair.is_fetching_on(it)) {
                     self.reject_donor(cx, peer);
                 }

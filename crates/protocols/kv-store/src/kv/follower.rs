@@ -226,8 +226,16 @@ impl Follower {
             self.phase,
             Some(Phase::Survey(..) | Phase::Copy(_) | Phase::Drop(..) | Phase::Commit { .. })
         );
-        assert_eq!(table.is_in_transition(), self.phase.is_some(), "a follower has a transition");
-        assert_eq!(table.is_sweeping(), is_sweeping, "the table records an unfinished sweep");
+        assert_eq!(
+            table.horizon.is_in_transition(),
+            self.phase.is_some(),
+            "a follower has a transition"
+        );
+        assert_eq!(
+            table.horizon.is_sweeping(),
+            is_sweeping,
+            "the table records an unfinished sweep"
+        );
         assert!(is_uncommitted || !self.is_joining(), "the commit joins the other database");
     }
 

@@ -23,7 +23,7 @@ impl Kv {
         if mutant("write below the horizon") {
             Hlc::default()
         } else {
-            self.table().target_generation().horizon()
+            self.table().horizon.target_generation().horizon()
         }
     }
 
@@ -38,7 +38,7 @@ impl Kv {
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        !self.is_following() && !self.table().is_partial()
+        !self.is_following() && !self.table().horizon.is_partial()
     }
 
     /// Returns `true` if this node and `peer` have settled in the same generation.

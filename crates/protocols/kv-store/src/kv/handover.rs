@@ -208,7 +208,7 @@ impl Kv {
             return None;
         }
         // No peer has the entries that a merge holds back.
-        let is_holding = self.table().is_holding();
+        let is_holding = self.table().displaced.is_holding();
         let is_unnecessary = !is_holding && self.has_nothing_to_hand_over();
         let handover = self.handover.as_mut()?;
         if handover.proof.confirmed.is_all() && !is_holding {

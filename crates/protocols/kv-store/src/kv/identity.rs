@@ -51,7 +51,7 @@ impl Kv {
         is_complete
             && !self.admission().is_replicated
             && !self.has_values()
-            && !self.table().target_generation().is_purged()
+            && !self.table().horizon.target_generation().is_purged()
     }
 
     /// Stops serving a vacant database, and searches for that of the cluster.

@@ -22,20 +22,21 @@ impl Kv {
     /// Returns the local writes that an operator's [merge](Kv::merge) has overwritten. They are kept
     /// and forgotten like the [lost](Kv::lost) ones.
     pub fn overwritten(&self) -> impl ExactSizeIterator<Item = LostWrite> {
-        self.table().overwritten()
+        self.table().displaced.overwritten()
     }
 
     /// Returns the number of writes that this process has [lost](Kv::lost) or restored as lost,
     /// forgotten ones included.
     pub fn lost_total(&self) -> u64 {
-        self.table().lost_total()
+        self.table().displaced.lost_total()
     }
 
     /// Removes [lost](Kv::lost) writes, given by key and version, once the application has saved
     /// them.
     pub fn forget_lost(&mut self, cx: &mut Context<'_, Self>, writes: &[(String, Version)]) {
         for (key, version) in writes {
-            self.table_mut().forget_lost(key, *version);
+            let table = self.table_mut();
+            table.displaced.forget_lost(key, *version, &mut table.unsaved);
         }
         self.poll(cx);
     }
@@ -54,7 +55,7 @@ impl Kv {
     /// Ends the merge, if one is running. The replica must have a complete copy of the established
     /// database.
     pub(super) fn release_entries(&mut self) {
-        if self.table().is_holding() {
+        if self.table().displaced.is_holding() {
             self.table_mut().release_held();
             self.saver.set_unreplicated_writes(true);
             self.restart_handover();
@@ -65,7 +66,7 @@ impl Kv {
     /// that its donor lacked, and a local value that one of them overwrites is recorded as lost.
     pub(super) fn detect_newcomer(&mut self, peer: PeerId, mine: &Origin, theirs: &Origin) {
         let is_newcomer = match self.replicas.role(peer) {
-            Some(Role::Unsettled) => self.table().is_newcomer(peer),
+            Some(Role::Unsettled) => self.table().displaced.is_newcomer(peer),
             // The peer may have switched on the first handshake, without ever reporting its own
             // database.
             None | Some(Role::New) => {
@@ -77,7 +78,8 @@ impl Kv {
             _ => false,
         };
         if is_newcomer {
-            self.table_mut().add_newcomer(peer);
+            let table = self.table_mut();
+            table.displaced.add_newcomer(peer, table.clock.wall());
         }
     }
 }

@@ -164,7 +164,7 @@ impl Kv {
             return Some(due);
         }
         let mut purger = self.purger.take()?;
-        if self.table_mut().take_old_arrival(purger.plan().generation.horizon()) {
+        if self.table_mut().horizon.take_old_arrival(purger.plan().generation.horizon()) {
             purger.restart_checks(cx.now);
         }
         let action = purger.run_round(cx.now, self.purge_evidence(cx, &purger.plan().generation));
@@ -204,7 +204,8 @@ impl Kv {
                 !known.progress.is_settled || known.progress.generation.rank() < generation.rank()
             })
         };
-        let is_sweeping = self.is_following() && self.table().target_generation() == generation;
+        let is_sweeping =
+            self.is_following() && self.table().horizon.target_generation() == generation;
         let outlook = self.replicas.outlook();
         Evidence {
             source: self.check_can_purge().map(|()| self.source()),

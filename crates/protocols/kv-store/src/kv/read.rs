@@ -23,7 +23,9 @@ impl Kv {
     /// # Errors
     /// [`Refused::ReplicaUnavailable`] if the replica is not readable.
     pub fn get(&self, key: &str) -> Result<Option<&Row>, Refused> {
-        if !(mutant("yielding replica serves during its copy") && self.table().is_holding()) {
+        if !(mutant("yielding replica serves during its copy")
+            && self.table().displaced.is_holding())
+        {
             self.check_readable()?;
         }
         if mutant("stray replica refuses reads")
@@ -107,7 +109,7 @@ impl Kv {
     pub fn needs_outlook(&self) -> bool {
         self.is_deciding()
             || self.is_admission_open()
-            || self.table().has_inherited()
+            || !self.table().inherited.is_empty()
             || self.purge_status().is_some_and(|status| !status.is_finished())
     }
 

@@ -1,4 +1,4 @@
-//! The entries that an automatic merge or a purge takes out of the [`Table`].
+//! The entries that an automatic merge or a purge takes out of the [`Table`](super::Table).
 //!
 //! A node of the younger database *holds* its entries outside the table, where no peer can get
 //! them, while it copies the established database. Then it puts back those whose keys are free. The
@@ -8,14 +8,13 @@
 //! In the operator's merge the last write wins. The values that lose are kept in the same way, but
 //! as *overwritten*: that was asked for, and is no fault.
 
-use super::{Entry, Table};
-use crate::generation::PURGE_WRITER;
+use super::Entry;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, Row};
-use crate::shared::SHARED_PREFIX;
+use crate::unsaved::Unsaved;
 use crate::version::Version;
-use bruit_data_structures::{Hlc, Ledger, Order, Span};
+use bruit_data_structures::Hlc;
 use bruit_proto::{Duration, Malformed, PeerId, Reader, Wall, Wire};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,8 +66,9 @@ struct Lost {
     cause: LossCause,
 }
 
+/// The held, lost and overwritten entries.
 #[derive(Debug, Default)]
-pub(super) struct Displaced {
+pub(crate) struct Displaced {
     held: BTreeMap<KeyHash, Entry>,
     lost: BTreeMap<(KeyHash, Version), Lost>,
     /// The number of lost writes that this process has recorded or restored.
@@ -84,6 +84,179 @@ pub(super) struct Displaced {
 }
 
 impl Displaced {
+    pub(crate) fn overwritten(&self) -> impl ExactSizeIterator<Item = LostWrite> {
+        self.overwritten.values().map(Lost::to_write)
+    }
+
+    pub(crate) fn begin_explicit_merge(&mut self, now: Wall) {
+        self.set_merged_at(Hlc::at(now));
+    }
+
+    pub(crate) fn set_merged_at(&mut self, at: Hlc) {
+        self.merged_at = Some(at);
+    }
+
+    pub(crate) fn merged_at(&self) -> Option<Hlc> {
+        self.merged_at
+    }
+
+    pub(crate) fn lost_total(&self) -> u64 {
+        self.lost_total
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub(crate) fn forget_lost(&mut self, key: &str, version: Version, unsaved: &mut Unsaved) {
+        let hash = KeyHash::of(key);
+        let Displaced { lost, overwritten, .. } = self;
+        if lost.remove(&(hash, version)).or(overwritten.remove(&(hash, version))).is_some() {
+            self.mark_dirty((hash, Some(version)), unsaved);
+        }
+    }
+
+    /// Records `loser` as lost, unless `winner` has the same effect or it has expired.
+    pub(super) fn record_loss(
+        &mut self,
+        hash: KeyHash,
+        loser: &Entry,
+        winner: &Entry,
+        cause: LossCause,
+        now: u64,
+        unsaved: &mut Unsaved,
+    ) {
+        let version = loser.version();
+        if version == winner.version()
+            || loser.row().map(Row::value) == winner.row().map(Row::value)
+        {
+            return;
+        }
+        let lost = match (loser, winner) {
+            (Entry::Value(row), _) if remaining_ttl(row, now) != Some(0) => {
+                let lifetime = remaining_ttl(row, now).map(|until| Lifetime { until, horizon: 0 });
+                Lost { row: row.with_lifetime(lifetime), is_delete: false, cause }
+            }
+            (Entry::Tombstone(_), Entry::Value(row)) => {
+                Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true, cause }
+            }
+            _ => return,
+        };
+        self.add_lost(hash, lost);
+        self.mark_dirty((hash, Some(version)), unsaved);
+    }
+
+    /// Records that the writes that `writer` has made so far may belong to a younger database.
+    pub(crate) fn add_newcomer(&mut self, writer: PeerId, now: Wall) {
+        if self.newcomers.len() < MAX_NEWCOMERS || self.is_newcomer(writer) {
+            self.newcomers.insert(writer, Hlc::at(Wall(now.0 + 1)));
+        }
+    }
+
+    pub(crate) fn is_newcomer(&self, writer: PeerId) -> bool {
+        self.newcomers.contains_key(&writer)
+    }
+
+    /// Queues a row for the disk.
+    pub(crate) fn mark_dirty(&mut self, id: RowId, unsaved: &mut Unsaved) {
+        self.dirty.insert(id);
+        unsaved.add(id.0);
+    }
+
+    /// Takes the next changed row of a key, with its contents or `None` if it must be deleted.
+    pub(crate) fn take_dirty(&mut self, hash: KeyHash) -> Option<(RowId, Option<Vec<u8>>)> {
+        let id = *self.dirty.range((hash, None)..).next().filter(|id| id.0 == hash)?;
+        self.dirty.remove(&id);
+        let encode = |item: Item, is_delete: bool| {
+            let mut out = vec![u8::from(is_delete)];
+            item.encode(&mut out);
+            out
+        };
+        let contents = match id.1 {
+            None => self.held.get(&hash).map(|entry| encode(entry.to_disk(hash), false)),
+            Some(version) => self.get((hash, version)).map(|lost| {
+                let mut out = encode(Item::Value(lost.row.clone()), lost.is_delete);
+                out.extend((lost.cause == LossCause::Purge).then_some(PURGED));
+                out.extend((lost.cause == LossCause::ExplicitMerge).then_some(OVERWRITTEN));
+                out
+            }),
+        };
+        Some((id, contents))
+    }
+
+    /// Loads a row that [`take_dirty`](Displaced::take_dirty) has produced.
+    pub(crate) fn restore(
+        &mut self,
+        is_lost: bool,
+        input: &mut Reader<'_>,
+    ) -> Result<(), Malformed> {
+        let is_delete = input.u8()? != 0;
+        let item = Item::decode(input)?;
+        let hash = item.version().key;
+        let cause = match input.u8() {
+            Ok(PURGED) => LossCause::Purge,
+            Ok(OVERWRITTEN) => LossCause::ExplicitMerge,
+            _ => LossCause::Merge,
+        };
+        match item {
+            Item::Value(row) if is_lost => self.add_lost(hash, Lost { row, is_delete, cause }),
+            Item::Gone(..) if is_lost => return Err(Malformed("lost write without a key")),
+            item => _ = self.held.insert(hash, Entry::from_disk(item)),
+        }
+        Ok(())
+    }
+
+    /// Returns the writes that automatic merges and purges have discarded on this node.
+    pub(crate) fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
+        self.lost.values().map(Lost::to_write)
+    }
+
+    /// Records a value that a horizon has dropped as lost, unless it has expired.
+    pub(super) fn save_purged(&mut self, row: &Row, now: u64, unsaved: &mut Unsaved) {
+        let hash = row.key_hash();
+        let ttl = remaining_ttl(row, now);
+        if ttl == Some(0) || self.lost.contains_key(&(hash, row.version())) {
+            return;
+        }
+        self.mark_dirty((hash, Some(row.version())), unsaved);
+        let row = row.with_lifetime(ttl.map(|until| Lifetime { until, horizon: 0 }));
+        self.add_lost(hash, Lost { row, is_delete: false, cause: LossCause::Purge });
+    }
+
+    pub(super) fn held(&self, hash: KeyHash) -> Option<&Entry> {
+        self.held.get(&hash)
+    }
+
+    pub(super) fn hold(&mut self, hash: KeyHash, entry: Entry, unsaved: &mut Unsaved) {
+        self.held.insert(hash, entry);
+        self.mark_dirty((hash, None), unsaved);
+    }
+
+    pub(super) fn take_held(&mut self) -> BTreeMap<KeyHash, Entry> {
+        std::mem::take(&mut self.held)
+    }
+
+    pub(super) fn forget_newcomers(&mut self) {
+        self.newcomers.clear();
+    }
+
+    /// Returns why the value of a key must be saved before `version` replaces it, if it must.
+    pub(super) fn cause_to_save(&self, hash: KeyHash, version: Version) -> Option<LossCause> {
+        let Version { at, by } = version;
+        let (cause, saved) = if self.newcomers.get(&by).is_some_and(|joined| at < *joined) {
+            (LossCause::Merge, &self.lost)
+        } else if Some(at) < self.merged_at {
+            (LossCause::ExplicitMerge, &self.overwritten)
+        } else {
+            return None;
+        };
+        // Only the first value was that of the local database, which also bounds what a peer can
+        // cause to be kept.
+        let is_first =
+            saved.range((hash, Version::default())..).next().is_none_or(|(id, _)| id.0 != hash);
+        is_first.then_some(cause)
+    }
+
     fn add_lost(&mut self, hash: KeyHash, lost: Lost) {
         if lost.cause == LossCause::ExplicitMerge {
             self.overwritten.insert((hash, lost.row.version()), lost);
@@ -111,229 +284,6 @@ impl Lost {
     }
 }
 
-fn is_shared(entry: &Entry) -> bool {
-    entry.row().is_some_and(|row| row.key().starts_with(SHARED_PREFIX))
-}
-
-impl Table {
-    /// Returns the writes that automatic merges and purges have discarded on this node.
-    pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
-        self.displaced.lost.values().map(Lost::to_write)
-    }
-
-    pub(crate) fn overwritten(&self) -> impl ExactSizeIterator<Item = LostWrite> {
-        self.displaced.overwritten.values().map(Lost::to_write)
-    }
-
-    pub(crate) fn begin_explicit_merge(&mut self) {
-        self.set_merged_at(Hlc::at(self.clock.wall()));
-    }
-
-    pub(crate) fn set_merged_at(&mut self, at: Hlc) {
-        self.displaced.merged_at = Some(at);
-    }
-
-    pub(crate) fn merged_at(&self) -> Option<Hlc> {
-        self.displaced.merged_at
-    }
-
-    /// Returns the version of a key that a running merge holds back.
-    pub fn held_version(&self, key: &str) -> Option<Version> {
-        self.displaced.held.get(&KeyHash::of(key)).map(Entry::version)
-    }
-
-    pub(crate) fn lost_total(&self) -> u64 {
-        self.displaced.lost_total
-    }
-
-    pub(crate) fn is_holding(&self) -> bool {
-        !self.displaced.held.is_empty()
-    }
-
-    pub(crate) fn forget_lost(&mut self, key: &str, version: Version) {
-        let hash = KeyHash::of(key);
-        let Displaced { lost, overwritten, .. } = &mut self.displaced;
-        if lost.remove(&(hash, version)).or(overwritten.remove(&(hash, version))).is_some() {
-            self.mark_dirty((hash, Some(version)));
-        }
-    }
-
-    /// Takes all entries out of the table. Shared keys stay, because endpoint state merges them
-    /// anyway.
-    pub(crate) fn hold_all(&mut self) {
-        self.release_held();
-        self.displaced.newcomers.clear();
-        let hashes: Vec<KeyHash> =
-            self.versions(Order::KeyHash, Span::ALL).map(|version| version.key).collect();
-        for hash in hashes {
-            if let Some(entry) = self.entry(hash).filter(|entry| !is_shared(entry)).cloned() {
-                self.set(hash, None);
-                self.displaced.held.insert(hash, entry);
-                self.mark_dirty((hash, None));
-            }
-        }
-        // The keys have not been deleted, so watches must read them again instead.
-        self.journal.invalidate();
-    }
-
-    /// Removes all tombstones. They leave the disk in one batch.
-    pub(crate) fn drop_tombstones(&mut self) {
-        let mut hashes: Vec<KeyHash> =
-            self.versions(Order::KeyHash, Span::ALL).map(|version| version.key).collect();
-        hashes.retain(|hash| self.entry(*hash).is_some_and(|entry| entry.row().is_none()));
-        for hash in &hashes {
-            self.set(*hash, None);
-            self.unsaved.add(*hash);
-        }
-        self.unsaved.tie(hashes.iter().copied());
-    }
-
-    /// Puts back the held entries whose keys the table does not have, and records the others as
-    /// lost.
-    pub(crate) fn release_held(&mut self) {
-        for (hash, held) in std::mem::take(&mut self.displaced.held) {
-            self.mark_dirty((hash, None));
-            match self.entry(hash).cloned() {
-                None if self.target_generation().covers(held.version().at) => {
-                    if let Some(row) = held.row() {
-                        self.save_purged(row);
-                    }
-                }
-                None => self.set(hash, Some(held)),
-                // A tombstone does not reveal that its key is shared.
-                Some(kept) if is_shared(&kept) => {
-                    if held.version() > kept.version() {
-                        self.set(hash, Some(held));
-                    }
-                }
-                Some(kept) => self.record_loss(hash, &held, &kept, LossCause::Merge),
-            }
-        }
-    }
-
-    /// Records `loser` as lost, unless `winner` has the same effect or it has expired.
-    fn record_loss(&mut self, hash: KeyHash, loser: &Entry, winner: &Entry, cause: LossCause) {
-        let version = loser.version();
-        if version == winner.version()
-            || loser.row().map(Row::value) == winner.row().map(Row::value)
-        {
-            return;
-        }
-        let lost = match (loser, winner) {
-            (Entry::Value(row), _) if self.remaining_ttl(row) != Some(0) => {
-                let lifetime = self.remaining_ttl(row).map(|until| Lifetime { until, horizon: 0 });
-                Lost { row: row.with_lifetime(lifetime), is_delete: false, cause }
-            }
-            (Entry::Tombstone(_), Entry::Value(row)) => {
-                Lost { row: Row::new(version, None, row.key(), &[]), is_delete: true, cause }
-            }
-            _ => return,
-        };
-        self.displaced.add_lost(hash, lost);
-        self.mark_dirty((hash, Some(version)));
-    }
-
-    /// Records a value that a horizon has dropped as lost, unless it has expired.
-    pub(crate) fn save_purged(&mut self, row: &Row) {
-        let hash = row.key_hash();
-        let ttl = self.remaining_ttl(row);
-        if ttl == Some(0) || self.displaced.lost.contains_key(&(hash, row.version())) {
-            return;
-        }
-        self.mark_dirty((hash, Some(row.version())));
-        let row = row.with_lifetime(ttl.map(|until| Lifetime { until, horizon: 0 }));
-        self.displaced.add_lost(hash, Lost { row, is_delete: false, cause: LossCause::Purge });
-    }
-
-    /// Records that the writes that `writer` has made so far may belong to a younger database.
-    pub(crate) fn add_newcomer(&mut self, writer: PeerId) {
-        if self.displaced.newcomers.len() < MAX_NEWCOMERS || self.is_newcomer(writer) {
-            self.displaced.newcomers.insert(writer, Hlc::at(Wall(self.clock.wall().0 + 1)));
-        }
-    }
-
-    pub(crate) fn is_newcomer(&self, writer: PeerId) -> bool {
-        self.displaced.newcomers.contains_key(&writer)
-    }
-
-    /// Records a key's value as lost if `entry`, which is about to replace it, was written in
-    /// another database or stands for a horizon.
-    pub(super) fn save_overwritten(&mut self, hash: KeyHash, entry: &Entry) {
-        let Version { at, by } = entry.version();
-        if by == PURGE_WRITER {
-            // An expiring tombstone replaces only what a client has overwritten.
-            if let Entry::Tombstone(_) = entry
-                && let Some(row) = self.entry(hash).and_then(Entry::row).cloned()
-            {
-                self.save_purged(&row);
-            }
-            return;
-        }
-        let Displaced { newcomers, merged_at, lost, overwritten, .. } = &self.displaced;
-        let (cause, saved) = if newcomers.get(&by).is_some_and(|joined| at < *joined) {
-            (LossCause::Merge, lost)
-        } else if Some(at) < *merged_at {
-            (LossCause::ExplicitMerge, overwritten)
-        } else {
-            return;
-        };
-        // Only the first value was that of the local database, which also bounds what a peer can
-        // cause to be kept.
-        let is_first =
-            saved.range((hash, Version::default())..).next().is_none_or(|(id, _)| id.0 != hash);
-        if let Some(old) = self.entry(hash).filter(|old| is_first && !is_shared(old)).cloned() {
-            self.record_loss(hash, &old, entry, cause);
-        }
-    }
-
-    /// Queues a row for the disk.
-    pub(crate) fn mark_dirty(&mut self, id: RowId) {
-        self.displaced.dirty.insert(id);
-        self.unsaved.add(id.0);
-    }
-
-    /// Takes the next changed row of a key, with its contents or `None` if it must be deleted.
-    pub(crate) fn take_dirty(&mut self, hash: KeyHash) -> Option<(RowId, Option<Vec<u8>>)> {
-        let id = *self.displaced.dirty.range((hash, None)..).next().filter(|id| id.0 == hash)?;
-        self.displaced.dirty.remove(&id);
-        let encode = |item: Item, is_delete: bool| {
-            let mut out = vec![u8::from(is_delete)];
-            item.encode(&mut out);
-            out
-        };
-        let contents = match id.1 {
-            None => self.displaced.held.get(&hash).map(|entry| encode(entry.to_disk(hash), false)),
-            Some(version) => self.displaced.get((hash, version)).map(|lost| {
-                let mut out = encode(Item::Value(lost.row.clone()), lost.is_delete);
-                out.extend((lost.cause == LossCause::Purge).then_some(PURGED));
-                out.extend((lost.cause == LossCause::ExplicitMerge).then_some(OVERWRITTEN));
-                out
-            }),
-        };
-        Some((id, contents))
-    }
-
-    /// Loads a row that [`take_dirty`](Table::take_dirty) has produced.
-    pub(crate) fn restore_displaced(
-        &mut self,
-        is_lost: bool,
-        input: &mut Reader<'_>,
-    ) -> Result<(), Malformed> {
-        let is_delete = input.u8()? != 0;
-        let item = Item::decode(input)?;
-        let hash = item.version().key;
-        let cause = match input.u8() {
-            Ok(PURGED) => LossCause::Purge,
-            Ok(OVERWRITTEN) => LossCause::ExplicitMerge,
-            _ => LossCause::Merge,
-        };
-        match item {
-            Item::Value(row) if is_lost => {
-                self.displaced.add_lost(hash, Lost { row, is_delete, cause })
-            }
-            Item::Gone(..) if is_lost => return Err(Malformed("lost write without a key")),
-            item => _ = self.displaced.held.insert(hash, Entry::from_disk(item)),
-        }
-        Ok(())
-    }
+fn remaining_ttl(row: &Row, now: u64) -> Option<u64> {
+    row.lifetime().map(|lifetime| lifetime.until.saturating_sub(now))
 }

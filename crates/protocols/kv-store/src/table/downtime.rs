@@ -3,27 +3,6 @@
 use super::{Entry, Table, tombstone};
 use crate::key_hash::KeyHash;
 use crate::row::{Lifetime, NEVER, Row};
-use std::collections::BTreeMap;
-
-/// The values with a TTL that may be older than their deadlines suggest: those from the disk and
-/// from anti-entropy.
-#[derive(Debug)]
-pub(super) struct Inherited {
-    /// The milliseconds that each value may have missed. A value is *in doubt* unless that is zero.
-    missed: BTreeMap<KeyHash, u64>,
-    /// Whether values are still added.
-    is_open: bool,
-}
-
-impl Inherited {
-    pub(super) fn new() -> Inherited {
-        Inherited { missed: BTreeMap::new(), is_open: true }
-    }
-
-    pub(super) fn remove(&mut self, hash: KeyHash) {
-        self.missed.remove(&hash);
-    }
-}
 
 impl Table {
     /// Keeps `downtime`, by which node time has just advanced, from counting towards the collection
@@ -86,55 +65,22 @@ impl Table {
 
     /// Records a key's entry as inherited, if it is a value with a TTL.
     pub(super) fn inherit(&mut self, hash: KeyHash) {
-        if self.inherited.is_open && self.has_ttl(hash) {
-            self.inherited.missed.insert(hash, 0);
+        if self.inherited.is_open() && self.has_ttl(hash) {
+            self.inherited.add(hash);
         }
     }
 
     /// Treats all values with a TTL as inherited again, as after a restart.
     pub(crate) fn inherit_all(&mut self) {
-        self.inherited.is_open = true;
-        for hash in self.expiring().collect::<Vec<_>>() {
-            self.inherited.missed.entry(hash).or_default();
-        }
-    }
-
-    pub(crate) fn has_inherited(&self) -> bool {
-        !self.inherited.missed.is_empty()
-    }
-
-    /// Exempts all values, present and future, from [`doubt_inherited`](Table::doubt_inherited).
-    /// None may be in doubt.
-    pub(crate) fn trust_inherited(&mut self) {
-        self.inherited = Inherited { missed: BTreeMap::new(), is_open: false };
-    }
-
-    /// Puts the inherited values in doubt: peers receive them with `missed` milliseconds less to
-    /// live.
-    pub(crate) fn doubt_inherited(&mut self, missed: u64) {
-        for total in self.inherited.missed.values_mut() {
-            *total = total.saturating_add(missed);
-        }
-    }
-
-    /// Returns the keys whose values are in doubt.
-    pub(crate) fn in_doubt(&self) -> impl Iterator<Item = KeyHash> {
-        self.inherited.missed.iter().filter(|(_, missed)| **missed > 0).map(|(hash, _)| *hash)
-    }
-
-    /// Ends the doubt about a value, because a peer has supplied its deadline.
-    pub(crate) fn clear_doubt(&mut self, hash: KeyHash) {
-        if let Some(missed) = self.inherited.missed.get_mut(&hash) {
-            *missed = 0;
-        }
+        self.inherited.reopen(self.expiring().collect());
     }
 
     /// Deducts the missed time from the values that are still in doubt.
     pub(crate) fn deduct_missed_time(&mut self) {
-        let hashes: Vec<KeyHash> = self.in_doubt().collect();
+        let hashes: Vec<KeyHash> = self.inherited.in_doubt().collect();
         for hash in hashes {
             if let Some(entry) = self.aged_entry(hash) {
-                self.clear_doubt(hash);
+                self.inherited.clear_doubt(hash);
                 self.set(hash, Some(entry));
                 self.unsaved.add(hash);
             }
@@ -144,7 +90,7 @@ impl Table {
     /// Returns what a value in doubt becomes once its missed time is deducted, or `None` if the key
     /// is not in doubt.
     pub(super) fn aged_entry(&self, hash: KeyHash) -> Option<Entry> {
-        let missed = *self.inherited.missed.get(&hash).filter(|missed| **missed > 0)?;
+        let missed = self.inherited.missed(hash)?;
         let entry = self.entry(hash)?;
         let row = entry.row()?;
         let until = row.lifetime()?.until.saturating_sub(missed);

@@ -23,7 +23,8 @@ impl Table {
     /// `wall` is the current time. Returns whether the value is now above the target's horizon.
     pub(crate) fn restamp(&mut self, hash: KeyHash, wall: Wall) -> bool {
         let Some(age) = self.undated.get(&hash).map(|at| self.now - at) else { return false };
-        let horizon_age = wall.0.saturating_sub(self.target_generation().horizon().wall().0);
+        let horizon_age =
+            wall.0.saturating_sub(self.horizon.target_generation().horizon().wall().0);
         let is_fresh = age < MIN_AGE_MS && MIN_AGE_MS <= horizon_age;
         let row = self.entry(hash).and_then(Entry::row);
         let Some(row) = row.filter(|_| is_fresh) else {

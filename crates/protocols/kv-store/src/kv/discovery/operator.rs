@@ -68,7 +68,7 @@ impl Kv {
                     self.abandon_following(cx);
                 }
                 self.create_if_missing(cx);
-                self.table_mut().set_partial(false);
+                self.table_mut().horizon.set_partial(false);
                 self.apply(cx, Input::OperatorAccepted);
                 self.flush(cx);
             }
