@@ -167,7 +167,7 @@ impl Protocols {
 
     /// Returns whether the store has diverged from `peer`.
     fn has_diverged_from(&self, peer: PeerId) -> bool {
-        self.kv().is_some_and(|kv| kv.diverged_members().contains(&peer))
+        self.kv().is_some_and(|kv| kv.store().diverged_members().contains(&peer))
     }
 
     fn last_entry_about(&self, name: &str) -> Option<&Entry> {

@@ -186,7 +186,7 @@ impl Listing {
         limit: usize,
         max_bytes: usize,
     ) -> Result<Listing, Refused> {
-        kv.check_readable()?;
+        kv.store().check_readable()?;
         let mut entries = Vec::new();
         let mut bytes = 0;
         for row in kv.table().scan(prefix, after) {
@@ -251,19 +251,19 @@ impl Status {
 
     pub(crate) fn of(kv: &Kv) -> Status {
         let table = kv.table();
-        let (unsaved, failing) = kv.unsaved();
+        let (unsaved, failing) = kv.store().unsaved();
         Status {
             state: kv.state(),
             id: kv.id(),
             keys: table.len(),
             deleted: table.tombstones(),
             bytes: table.bytes(),
-            max: kv.max(),
+            max: kv.store().max(),
             sum: table.checksum(),
             unsaved,
             failing,
             with: kv.replicas().to_vec(),
-            apart: kv.conflicting_peers().collect(),
+            apart: kv.links().conflicting_peers().collect(),
             fast_clock: table
                 .fast_clock()
                 .map(|(peer, ahead)| (peer, Duration::from_millis(ahead))),
@@ -348,7 +348,7 @@ impl Database<'_> {
     pub async fn hand_over(&self, timeout: Duration) -> Result<(), CallError> {
         self.handle.command(move |stack, cx| stack.hand_over_kv(cx, timeout)).await?;
         match self
-            .wait_for(|kv| kv.handover().filter(|state| *state != HandoverState::Running))
+            .wait_for(|kv| kv.handover().state().filter(|state| *state != HandoverState::Running))
             .await?
         {
             HandoverState::Complete => Ok(()),

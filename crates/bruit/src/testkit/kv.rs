@@ -169,7 +169,7 @@ impl SimDatabase<'_> {
     /// # Errors
     /// Fails like [`Database::lost`](crate::kv::Database::lost).
     pub fn lost(&self) -> Result<Vec<LostWrite>, CallError> {
-        Ok(self.replica()?.lost().collect())
+        Ok(self.replica()?.table().lost().collect())
     }
 
     /// Returns the size, health and counters of the replica.

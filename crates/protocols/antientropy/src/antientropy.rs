@@ -1,17 +1,11 @@
 use crate::config::Config;
-use crate::fetch::FetchState;
 use crate::message::Message;
-use crate::outbox::{Destination, Outbox};
-use crate::pace::Pace;
-use crate::part::Part;
-use crate::session::Session;
-use crate::sketching::PartialSketch;
-use bruit_data_structures::{Invalid, Ledger, Transfers};
+use crate::reconciler::Reconciler;
+use bruit_data_structures::{Invalid, Ledger};
 use bruit_proto::{
     Change, Context, Origin, Outlet, PeerId, Protocol, Room, StreamEvent, StreamId, Wire,
 };
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The timers of [`AntiEntropy`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +23,7 @@ pub enum Timer {
 pub enum Event<Item> {
     /// A new item was received from a peer, or a dormant death certificate was reactivated.
     NewItem(Item),
-    /// A [full transfer](AntiEntropy::fetch) has made progress.
+    /// A [full transfer](Reconciler::fetch) has made progress.
     Progress {
         /// The number of items received so far, including duplicates.
         items: u64,
@@ -93,49 +87,20 @@ pub struct Counters {
     pub crowded: u64,
 }
 
-/// Anti-entropy over the items of `L`.
+/// Anti-entropy as a protocol of its own: a [`Reconciler`] and the items of `L`.
 #[derive(Debug)]
 pub struct AntiEntropy<L: Ledger> {
-    pub(crate) config: Arc<Config>,
-    pub(crate) ledger: L,
-    /// The bytes sent in datagrams during this cycle.
-    cycle_bytes: u64,
-    pub(crate) pace: Pace,
-    pub(crate) partial_sketches: Vec<PartialSketch>,
-    pub(crate) sessions: Vec<Session<L>>,
-    pub(crate) fetching: Option<FetchState>,
-    pub(crate) is_busy_elsewhere: bool,
-    pub(crate) transfers: Transfers,
-    pub(crate) counters: Counters,
+    reconciler: Reconciler<L>,
+    ledger: L,
 }
 
-impl<L: Ledger> AntiEntropy<L>
-where
-    L::Key: Wire,
-    L::Item: Wire,
-{
+impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
     /// Creates the protocol for a node whose data is `ledger`.
     ///
     /// # Errors
     /// Returns [`Invalid`] if a setting in `config` is out of range.
     pub fn new(config: Arc<Config>, ledger: L) -> Result<Self, Invalid> {
-        config.check()?;
-        let partial_sketches = Vec::new();
-        let sessions = Vec::new();
-        let fetching = None;
-        let counters = Counters::default();
-        Ok(AntiEntropy {
-            config,
-            ledger,
-            cycle_bytes: 0,
-            pace: Pace::default(),
-            partial_sketches,
-            sessions,
-            fetching,
-            is_busy_elsewhere: false,
-            transfers: Transfers::default(),
-            counters,
-        })
+        Ok(AntiEntropy { reconciler: Reconciler::new(config)?, ledger })
     }
 
     /// Returns the local data.
@@ -150,116 +115,64 @@ where
 
     /// Returns the protocol's counters.
     pub fn counters(&self) -> Counters {
-        self.counters
+        self.reconciler.counters()
     }
 
-    /// Returns the number of messages and items queued on streams: at most about 16,000 for each of
-    /// the [`Config::streams`] in each direction.
-    pub fn queued(&self) -> usize {
-        self.sessions.iter().map(Session::queued).sum()
+    /// Returns the state of the exchanges and streams.
+    pub fn reconciler(&self) -> &Reconciler<L> {
+        &self.reconciler
     }
 
-    /// Runs an exchange in each of the next few cycles, even if the data is unchanged and has
-    /// matched a peer's.
-    pub fn resume_full_rate(&mut self) {
-        self.pace.resume();
+    /// Returns that state for a command, such as [`Reconciler::fetch`].
+    pub fn reconciler_mut(&mut self) -> &mut Reconciler<L> {
+        &mut self.reconciler
     }
 
-    /// Runs `f` within the send budgets of the turn and the cycle, counts what it sent, and queues
-    /// the remainder on a stream.
-    pub(crate) fn with_outbox(
-        &mut self,
-        cx: &mut Context<'_, Self>,
-        to: Destination,
-        f: impl FnOnce(&mut Self, &mut Outbox<'_, '_, L>),
-    ) {
-        let left = usize::try_from(self.config.most - self.cycle_bytes).unwrap_or(usize::MAX);
-        let mut out = Outbox::new(cx, to, left.min(self.config.burst));
-        f(self, &mut out);
-        self.counters.cut += u64::from(!out.fits(self.config.packet) && left < self.config.burst);
-        self.counters.messages += u64::from(out.messages);
-        self.counters.bytes += out.bytes;
-        self.counters.longest = self.counters.longest.max(out.longest as u64);
-        self.cycle_bytes += out.bytes;
-        let output = out.output;
-        let lacks_most = out.lacks_most;
-        self.queue_on_stream(cx, to, output);
-        if let (true, None, Destination::Peer(peer) | Destination::Path(_, Some(peer))) =
-            (lacks_most, self.fetching, to)
-        {
-            self.fetch(cx, peer);
-        }
+    /// Starts an exchange with a peer immediately, outside the regular cycle.
+    pub fn begin(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.reconciler.begin(cx, &self.ledger, peer);
+    }
+
+    /// Starts [a cycle's exchange](Reconciler::compare) with a peer.
+    pub fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.reconciler.compare(cx, &self.ledger, peer);
+    }
+
+    /// Starts to fetch what `peer` has, unless a pull from it is running.
+    pub fn pull(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+        self.reconciler.pull(cx, &self.ledger, peer);
     }
 }
 
-impl<L: Ledger> Protocol for AntiEntropy<L>
-where
-    L::Key: Wire,
-    L::Item: Wire,
-{
+impl<L: Ledger<Key: Wire, Item: Wire>> Protocol for AntiEntropy<L> {
     type Message = Message<L::Key, L::Item>;
     type Timer = Timer;
     type Event = Event<L::Item>;
 
-    /// Staggers the first cycle, so that nodes that start together do not all begin an exchange at
-    /// once.
     fn on_start(&mut self, cx: &mut Context<'_, Self>) {
-        let first = cx.rng.between(Duration::ZERO, self.config.every);
-        cx.set(Timer::Cycle, first);
+        self.reconciler.on_start(cx);
     }
 
     fn on_message(&mut self, cx: &mut Context<'_, Self>, from: Origin, message: Self::Message) {
-        match (message, from.path.stream()) {
-            (Message::Item(item), _) => self.on_item(cx, item),
-            (message, Some(stream)) => {
-                self.on_stream_message(cx, from, stream, message);
-                self.update_transfers(cx);
-            }
-            (message, None) => self.on_packet(cx, from, message),
-        }
+        self.reconciler.on_message(cx, &mut self.ledger, from, message);
     }
 
     fn on_timer(&mut self, cx: &mut Context<'_, Self>, timer: Timer) {
-        match timer {
-            Timer::Cycle => {
-                self.cycle_bytes = 0;
-                self.update_transfers(cx);
-                self.ledger.expire(cx.wall);
-                cx.set(Timer::Cycle, self.config.every);
-                if self.pace.next(self.checksum_of(Part::ALL), self.config.rest) {
-                    self.on_cycle(cx);
-                }
-            }
-            Timer::Close => self.close_done(cx),
-            Timer::Fetch => self.resume_fetch(cx),
-        }
+        self.reconciler.on_timer(cx, &mut self.ledger, timer);
     }
 
     fn on_peer(&mut self, _: &mut Context<'_, Self>, _: PeerId, change: Change) {
-        if change == Change::Up {
-            self.pace.wake();
-        }
+        self.reconciler.on_peer(change);
     }
 
     fn on_stream(&mut self, cx: &mut Context<'_, Self>, stream: StreamId, event: StreamEvent) {
-        match event {
-            StreamEvent::Opened => {
-                for session in self.sessions.iter_mut().filter(|session| session.stream == stream) {
-                    session.opened();
-                }
-                cx.wake(stream);
-            }
-            StreamEvent::Closed(reason) => {
-                self.transfers.on_closed(stream, reason);
-                self.sessions.retain(|session| session.stream != stream);
-                self.on_transfer_interrupted(cx, stream);
-            }
-        }
+        self.reconciler.on_stream(cx, stream, event);
     }
 
     fn fill(&mut self, cx: &mut Context<'_, Self>, to: Outlet, room: &mut Room<'_, Self::Message>) {
-        if let Outlet::Stream(stream) = to {
-            self.fill_stream(cx, stream, room);
-        }
+        self.reconciler.fill(cx, &self.ledger, to, room);
     }
 }
+
+/// The context in which a [`Reconciler`] sends messages and sets timers.
+pub type RepairContext<'a, L> = Context<'a, AntiEntropy<L>>;

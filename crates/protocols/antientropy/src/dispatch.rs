@@ -1,58 +1,67 @@
 //! Starts an exchange by the configured method, and passes each of its messages to its handler.
 
-use crate::antientropy::{AntiEntropy, Event};
+use crate::antientropy::{Event, RepairContext};
 use crate::config::Compare;
 use crate::message::{Flow, Message, Method, NextStep};
 use crate::outbox::{Destination, Outbox};
 use crate::part::Part;
+use crate::reconciler::Reconciler;
+use crate::spans::{checksum_of, checksums_of_children};
 use bruit_data_structures::{Ledger, MergeOutcome, Order, Span};
-use bruit_proto::{Context, Duration, Origin, PeerId, Wire};
+use bruit_proto::{Duration, Origin, PeerId, Wire};
 
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Starts an exchange with a peer immediately, outside the regular cycle.
-    pub fn begin(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub fn begin(&mut self, cx: &mut RepairContext<'_, L>, ledger: &L, peer: PeerId) {
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.with_outbox(cx, Destination::Peer(peer), |this, out| match this.config.compare {
-            Compare::Full => this.begin_full_exchange(out, flow),
-            Compare::Recent { .. } => this.begin_recent_list(out, flow),
-            Compare::Merkle => this.begin_merkle(out, flow),
-            Compare::PeelBack => this.send_checksum(out, flow, Method::PeelBack),
-            Compare::Sketch => this.begin_with_sketch(out, flow),
+        self.with_outbox(cx, ledger, Destination::Peer(peer), |this, out| {
+            match this.config.compare {
+                Compare::Full => this.begin_full_exchange(out, flow),
+                Compare::Recent { .. } => this.begin_recent_list(out, flow),
+                Compare::Merkle => this.begin_merkle(out, flow),
+                Compare::PeelBack => this.send_checksum(out, flow, Method::PeelBack),
+                Compare::Sketch => this.begin_with_sketch(out, flow),
+            }
         });
     }
 
     /// Starts a cycle's exchange. If exchanges are frequent and rarely find a difference, a
     /// checksum precedes the larger sketch.
-    pub fn compare(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub fn compare(&mut self, cx: &mut RepairContext<'_, L>, ledger: &L, peer: PeerId) {
         if self.config.rest == 1 || self.config.compare != Compare::Sketch {
-            return self.begin(cx, peer);
+            return self.begin(cx, ledger, peer);
         }
         self.counters.begun += 1;
         let flow = Flow::of(self.config.exchange);
-        self.with_outbox(cx, Destination::Peer(peer), |this, out| {
+        self.with_outbox(cx, ledger, Destination::Peer(peer), |this, out| {
             this.send_checksum(out, flow, Method::Sketch)
         });
     }
 
     /// Starts a cycle's exchange, unless it would overlap a slow one.
-    pub(crate) fn begin_periodic_exchange(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub(crate) fn begin_periodic_exchange(
+        &mut self,
+        cx: &mut RepairContext<'_, L>,
+        ledger: &L,
+        peer: PeerId,
+    ) {
         // Arriving bulk data fills the queue sooner than a probe shows it.
         let is_busy = self.is_busy_beside(Destination::Peer(peer));
         let least = if is_busy { self.config.every } else { Duration::ZERO };
         if self.pace.admit(cx.now, cx.peers.round_trip(peer).max(least), self.config.every) {
-            self.compare(cx, peer);
+            self.compare(cx, ledger, peer);
         }
     }
 
     /// Sends the checksum of all versions. If the peer's differs, it continues with `method`.
     pub(crate) fn send_checksum(&self, out: &mut Outbox<'_, '_, L>, flow: Flow, method: Method) {
-        out.send(Message::Checksum { flow, method, checksum: self.checksum_of(Part::ALL) });
+        out.send(Message::Checksum { flow, method, checksum: checksum_of(out.ledger, Part::ALL) });
     }
 
     /// Compares a peer's total checksum with the local one. A match slows the cycles down.
-    pub(crate) fn differs_from(&mut self, peer_checksum: u64) -> bool {
-        let differs = self.checksum_of(Part::ALL) != peer_checksum;
+    pub(crate) fn differs_from(&mut self, ledger: &L, peer_checksum: u64) -> bool {
+        let differs = checksum_of(ledger, Part::ALL) != peer_checksum;
         if !differs {
             self.counters.equal += 1;
             self.pace.agreed(peer_checksum);
@@ -63,13 +72,14 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
     /// Handles a self-contained message, which may arrive in a datagram or on a stream.
     pub(crate) fn on_packet(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
+        ledger: &L,
         from: Origin,
         message: Message<L::Key, L::Item>,
     ) {
         let to =
             from.path.stream().map_or(Destination::Path(from.path, from.peer), Destination::Stream);
-        self.with_outbox(cx, to, |this, out| {
+        self.with_outbox(cx, ledger, to, |this, out| {
             out.output.is_requested = to.stream().is_some() && message.is_request();
             this.dispatch(out, from, message);
         });
@@ -92,7 +102,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
             }
             // A pull must not end without any version of a key that has just been written again.
             Message::ItemRequest { version }
-                if self.is_answering(out.to) && self.ledger.get(version).is_none() =>
+                if self.is_answering(out.to) && out.ledger.get(version).is_none() =>
             {
                 self.on_keys_request(out, &[L::key_hash(version.key)])
             }
@@ -110,7 +120,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
                 self.on_child_checksums(out, flow.reversed(), parent, &checksums)
             }
             Message::RangeChecksumsRequest { .. } => {
-                let checksums = self.checksums_of_children(Part::ALL);
+                let checksums = checksums_of_children(out.ledger, Part::ALL);
                 out.send(Message::RangeChecksums { checksums });
             }
             Message::Sketch { flow, checksum, counts, cells } => {
@@ -156,7 +166,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
     /// Counts a received item, and reports it to the application if it has changed the data.
     pub(crate) fn report_merge(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
         item: L::Item,
         outcome: MergeOutcome<L::Item>,
     ) {

@@ -3,13 +3,14 @@
 //! A donor streams all its items in key hash order. An interrupted transfer resumes with the same
 //! donor or another. The position advances only over items whose checksum matches the donor's.
 
-use crate::antientropy::{AntiEntropy, Event, Timer};
+use crate::antientropy::{Event, RepairContext, Timer};
 use crate::message::Message;
 use crate::outbox::StreamOutput;
+use crate::reconciler::Reconciler;
 use crate::session::Purpose;
 use crate::sketching::total_checksum;
 use bruit_data_structures::{Ledger, Position, Span};
-use bruit_proto::{Context, Duration, PeerId, StreamId, Wire};
+use bruit_proto::{Duration, PeerId, StreamId, Wire};
 
 /// The delay before a refused or stalled transfer is retried. Donors stay busy for seconds.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,7 +36,7 @@ pub(crate) struct FetchState {
     items: u64,
 }
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -46,7 +47,7 @@ where
     /// [`Event::Progress`] reports progress and [`Event::FetchComplete`] completion. Until then the
     /// node tries other peers if the donor refuses or stalls, and does not act as a donor itself. A
     /// call during a transfer resumes it with `donor`.
-    pub fn fetch(&mut self, cx: &mut Context<'_, Self>, donor: PeerId) {
+    pub fn fetch(&mut self, cx: &mut RepairContext<'_, L>, donor: PeerId) {
         let new = FetchState {
             donor,
             stream: None,
@@ -98,7 +99,8 @@ where
     /// checksum of the items that arrived.
     pub(crate) fn on_transfer_progress(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
+        ledger: &L,
         stream: StreamId,
         upto: Position,
         sum: u64,
@@ -128,7 +130,7 @@ where
         let is_complete = ends
             && (fetching.wrapped
                 || fetching.since == Position::EDGE
-                || sum == total_checksum(&self.ledger).prints);
+                || sum == total_checksum(ledger).prints);
         fetching.wrapped |= ends;
         cx.notify(Event::Progress { items: fetching.items, permille: fetching.permille() });
         if is_complete {
@@ -146,7 +148,11 @@ where
     }
 
     /// Schedules the transfer to resume if this stream was carrying it.
-    pub(crate) fn on_transfer_interrupted(&mut self, cx: &mut Context<'_, Self>, stream: StreamId) {
+    pub(crate) fn on_transfer_interrupted(
+        &mut self,
+        cx: &mut RepairContext<'_, L>,
+        stream: StreamId,
+    ) {
         if let Some(fetching) =
             self.fetching.as_mut().filter(|fetching| fetching.stream == Some(stream))
         {
@@ -168,7 +174,7 @@ where
 
     /// Resumes with the last supplier if possible. Another donor has to send the earlier ranges
     /// again, unless the data turns out to be equal.
-    pub(crate) fn resume_fetch(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn resume_fetch(&mut self, cx: &mut RepairContext<'_, L>) {
         let Some(fetching) = self.fetching.as_mut().filter(|it| it.stream.is_none()) else {
             return;
         };

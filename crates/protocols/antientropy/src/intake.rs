@@ -15,12 +15,13 @@
 //!
 //! An offer is an ordinary list of versions.
 
-use crate::antientropy::AntiEntropy;
+use crate::antientropy::RepairContext;
 use crate::message::{Flow, Message, NextStep};
 use crate::outbox::{Destination, Outbox};
+use crate::reconciler::Reconciler;
 use crate::session::Session;
 use bruit_data_structures::{Ledger, Order, Span, Transfers, Version};
-use bruit_proto::{Context, Duration, PeerId, Wire};
+use bruit_proto::{Duration, PeerId, Wire};
 
 /// The number of versions in an offer.
 const SAMPLE_SIZE: usize = 8;
@@ -85,7 +86,7 @@ impl<K, Item> Message<K, Item> {
     }
 }
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -105,7 +106,7 @@ where
         &mut self.transfers
     }
 
-    pub(crate) fn update_transfers(&mut self, cx: &Context<'_, Self>) {
+    pub(crate) fn update_transfers(&mut self, cx: &RepairContext<'_, L>) {
         self.transfers.update(cx.now, |stream| cx.moved(stream));
     }
 

@@ -20,7 +20,8 @@
 //!
 //! The application supplies the data as a [`Ledger`](bruit_data_structures::Ledger). [`Database`]
 //! is an in-memory ledger with death certificates. Items are ordered and divided into ranges by the
-//! 64-bit hash of their key.
+//! 64-bit hash of their key. [`AntiEntropy`] owns its ledger. A protocol that owns the data itself
+//! embeds a [`Reconciler`], which borrows it.
 //!
 //! **Messages are self-contained.** Each fits in a packet and identifies the range that it covers.
 //! The responder therefore keeps no state, messages may be lost, duplicated or delayed, and both
@@ -31,7 +32,7 @@
 //!
 //! **Streams** carry the data that does not suit packets: items larger than a packet, large
 //! differences found by a sketch, and full transfers to a node that lacks most items
-//! ([`AntiEntropy::fetch`]).
+//! ([`Reconciler::fetch`]).
 
 mod antientropy;
 mod config;
@@ -48,13 +49,14 @@ mod part;
 mod peel;
 mod pull;
 mod reconcile;
+mod reconciler;
 mod session;
 mod sketching;
 mod spans;
 mod streams;
 mod wire;
 
-pub use antientropy::{AntiEntropy, Counters, Event, Timer};
+pub use antientropy::{AntiEntropy, Counters, Event, RepairContext, Timer};
 pub use bruit_data_structures::Invalid;
 pub use config::{Compare, Config, Exchange};
 pub use database::{Database, Retention};
@@ -62,5 +64,6 @@ pub use entry::{Body, Entry, Key};
 pub use intake::Source;
 pub use message::{Flow, Message, Method, NextStep};
 pub use part::Part;
+pub use reconciler::Reconciler;
 pub use streams::IDLE_TIMEOUT;
 pub use wire::PIECE_SIZE;

@@ -1,16 +1,16 @@
 //! Fits the lists and items of an [exchange](crate::reconcile) into packets and into the budget of
 //! a turn. The last message of a turn tells the peer how to continue.
 
-use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, NextStep};
 use crate::outbox::Outbox;
+use crate::reconciler::Reconciler;
 use crate::wire::LIST_OVERHEAD;
 use bruit_data_structures::{Ledger, Order, Position, Span, Version};
 use bruit_proto::Wire;
 
 const START_OF_TIME: Position = Span::ALL.from;
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -27,7 +27,7 @@ where
         // A span that passes the highest key hash and continues at the lowest is listed as two.
         for mut rest in split_at_edge(whole) {
             loop {
-                let (versions, packet_end) = self.first_packet(order, rest);
+                let (versions, packet_end) = self.first_packet(out.ledger, order, rest);
                 let span = Span { from: rest.from, upto: packet_end };
                 let ends_rest = packet_end == rest.upto;
                 let ends_list = ends_rest && rest.upto == whole.upto;
@@ -56,11 +56,16 @@ where
 
     /// Returns the first versions of a span that fit in one message, and their end. Versions at one
     /// position are never split.
-    fn first_packet(&self, order: Order, span: Span) -> (Vec<Version<L::Key>>, Position) {
+    fn first_packet(
+        &self,
+        ledger: &L,
+        order: Order,
+        span: Span,
+    ) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.from;
-        for version in self.ledger.versions(order, span) {
+        for version in ledger.versions(order, span) {
             let size = version.size();
             let position = L::position(order, &version);
             if size > room && position != last && !versions.is_empty() {
@@ -85,7 +90,7 @@ where
     ) {
         let mut upto = range.upto;
         loop {
-            let (versions, from) = self.newest_packet(Span { upto, ..range });
+            let (versions, from) = self.newest_packet(out.ledger, Span { upto, ..range });
             let span = Span { from, upto };
             bytes = bytes.saturating_sub(self.config.packet);
             let is_last = from == range.from
@@ -103,11 +108,11 @@ where
 
     /// Returns the last versions of a time span that fit in one message, and the position at which
     /// they start.
-    fn newest_packet(&self, span: Span) -> (Vec<Version<L::Key>>, Position) {
+    fn newest_packet(&self, ledger: &L, span: Span) -> (Vec<Version<L::Key>>, Position) {
         let mut versions = Vec::new();
         let mut room = self.config.packet - LIST_OVERHEAD;
         let mut last = span.upto;
-        for version in self.ledger.versions(Order::Time, span).rev() {
+        for version in ledger.versions(Order::Time, span).rev() {
             let size = version.size();
             let position = L::position(Order::Time, &version);
             if size > room && position != last && !versions.is_empty() {
@@ -131,7 +136,7 @@ where
         versions: Vec<Version<L::Key>>,
     ) {
         for version in versions {
-            let Some(item) = self.ledger.get(version) else { continue };
+            let Some(item) = out.ledger.get(version) else { continue };
             if !out.fits(self.config.packet) {
                 let span = Span { from: L::position(order, &version), ..span };
                 out.send(Message::ListRequest { flow, order, span });

@@ -51,6 +51,8 @@ where
     L::Item: Wire,
 {
     pub(crate) cx: &'a mut Context<'b, AntiEntropy<L>>,
+    /// The local data, which the messages describe.
+    pub(crate) ledger: &'a L,
     pub(crate) to: Destination,
     /// Whether further messages are sent on a stream.
     streams: bool,
@@ -73,6 +75,7 @@ where
 {
     pub(crate) fn new(
         cx: &'a mut Context<'b, AntiEntropy<L>>,
+        ledger: &'a L,
         to: Destination,
         left: usize,
     ) -> Self {
@@ -80,6 +83,7 @@ where
         let left = if streams { MAX_STREAM_BYTES } else { left };
         Outbox {
             cx,
+            ledger,
             to,
             streams,
             output: StreamOutput::default(),

@@ -1,17 +1,17 @@
 //! Peel-back, a method of [reconciliation](crate::reconcile): the nodes take turns to list their
 //! versions, newest first, until the checksums of the rest match.
 
-use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, NextStep};
 use crate::outbox::Outbox;
-use crate::spans::all_before;
+use crate::reconciler::Reconciler;
+use crate::spans::{all_before, checksum_before};
 use bruit_data_structures::{Ledger, Position, Span};
 use bruit_proto::Wire;
 
 /// The cap on peel-back doublings. It exceeds what any permitted burst size allows.
 const MAX_DOUBLINGS: u8 = 20;
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -23,7 +23,7 @@ where
         flow: Flow,
         peer_sum: u64,
     ) {
-        if self.differs_from(peer_sum) {
+        if self.differs_from(out.ledger, peer_sum) {
             self.peel(out, flow, Span::ALL, 0);
         }
     }
@@ -33,7 +33,7 @@ where
     fn peel(&self, out: &mut Outbox<'_, '_, L>, flow: Flow, period: Span, step: u8) {
         let bytes = (self.config.packet << step.min(MAX_DOUBLINGS)).min(self.config.burst);
         self.send_newest_first(out, flow, period, bytes, |listed_since| NextStep::Peel {
-            checksum: self.checksum_before(listed_since),
+            checksum: checksum_before(out.ledger, listed_since),
             step,
         });
     }
@@ -48,7 +48,7 @@ where
         peer_sum: u64,
         step: u8,
     ) {
-        if self.checksum_before(upto) == peer_sum {
+        if checksum_before(out.ledger, upto) == peer_sum {
             self.counters.equal += 1;
         } else {
             self.peel(out, flow, all_before(upto), step.saturating_add(1));

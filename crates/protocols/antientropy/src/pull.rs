@@ -3,12 +3,13 @@
 //! It is a sketch exchange on a stream of its own, in which the peer only gives. The peer therefore
 //! answers it even while it is [busy](crate::intake), and says so if it has nothing to give.
 
-use crate::antientropy::AntiEntropy;
+use crate::antientropy::RepairContext;
 use crate::message::{Flow, Message, NextStep};
 use crate::outbox::{Destination, Outbox};
+use crate::reconciler::Reconciler;
 use crate::session::Purpose;
 use bruit_data_structures::{Ledger, Order, Span};
-use bruit_proto::{CloseReason, Context, PeerId, StreamId, Wire, mutant};
+use bruit_proto::{CloseReason, PeerId, StreamId, Wire, mutant};
 
 /// The maximum number of pulls that a node answers at once. Those over a broken path last until they
 /// time out. Each holds at most 2 MiB: a sketch, the versions to send and one large item.
@@ -39,9 +40,9 @@ impl<K, Item> Message<K, Item> {
     }
 }
 
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Starts to fetch what `peer` has, unless a pull from it is running.
-    pub fn pull(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) {
+    pub fn pull(&mut self, cx: &mut RepairContext<'_, L>, ledger: &L, peer: PeerId) {
         let mut pulls = self.sessions.iter().filter(|it| matches!(it.purpose, Purpose::Pull(_)));
         if pulls.any(|it| it.peer == Some(peer)) {
             return;
@@ -53,7 +54,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         self.counters.begun += 1;
         let flow = Flow { pushes: false, pulls: true };
         let to = Destination::Stream(self.sessions[at].stream);
-        self.with_outbox(cx, to, |this, out| this.send_sketch(out, flow));
+        self.with_outbox(cx, ledger, to, |this, out| this.send_sketch(out, flow));
     }
 
     /// Returns the peer if closing for `reason` completes a [pull](Self::pull). Call it before the

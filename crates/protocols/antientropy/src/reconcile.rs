@@ -8,23 +8,26 @@
 //! 3. A **Merkle tree** finds the ranges of keys that differ, and lists only those.
 //!
 //! A node keeps no state about an exchange. Each `on_` function handles one message: it reads the
-//! local data in `ledger`, and sends its replies to the peer through `out`.
+//! local data in `out.ledger`, and sends its replies to the peer through `out`.
 
-use crate::antientropy::AntiEntropy;
+use crate::antientropy::RepairContext;
 use crate::message::{Flow, Message, Method, NextStep};
 use crate::outbox::Outbox;
 use crate::part::Part;
-use crate::spans::{all_hashes_from, all_since};
+use crate::reconciler::Reconciler;
+use crate::spans::{
+    all_hashes_from, all_since, checksum_before, checksum_of, checksums_of_children,
+};
 use bruit_data_structures::{Ledger, Order, Position, Span, Version};
-use bruit_proto::{Context, Wire};
+use bruit_proto::Wire;
 
 // Every cycle, each node compares its data with that of one random peer.
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Chooses the peer, and calls the `begin_` function of the configured method.
-    pub(crate) fn on_cycle(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn on_cycle(&mut self, cx: &mut RepairContext<'_, L>, ledger: &L) {
         let skip_none = |_| false;
         if let Some(peer) = cx.pick_one(&skip_none) {
-            self.begin_periodic_exchange(cx, peer);
+            self.begin_periodic_exchange(cx, ledger, peer);
         }
     }
 }
@@ -34,7 +37,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
 //   A -> B  List         all of A's versions
 //   B -> A  ItemRequest  for each item that B lacks, which A then sends
 //   B -> A  Item         each item that A lacks
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Lists all versions, in the order of their key hashes. The list starts at a random hash and
     /// wraps around, so that exchanges that are cut short still cover all keys evenly.
     pub(crate) fn begin_full_exchange(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
@@ -55,14 +58,14 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         if flow.pulls {
             for version in &listed {
                 // `has` is also true if the local version is a later one.
-                if !self.ledger.has(*version) {
+                if !out.ledger.has(*version) {
                     out.send(Message::ItemRequest { version: *version });
                 }
             }
         }
         if flow.pushes {
             listed.sort_unstable_by_key(|version| version.key);
-            let local = self.ledger.versions(order, span);
+            let local = out.ledger.versions(order, span);
             let lacking = local.filter(|version| peer_lacks(&listed, version));
             let lacking = lacking.take(MAX_ITEMS_PER_LIST).collect();
             self.send_items(out, flow, order, span, lacking);
@@ -75,14 +78,14 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         out: &mut Outbox<'_, '_, L>,
         version: Version<L::Key>,
     ) {
-        if let Some(item) = self.ledger.get(version) {
+        if let Some(item) = out.ledger.get(version) {
             self.send_item(out, item);
         }
     }
 
     /// Stores an item from the peer, unless the local version is the same or a later one.
-    pub(crate) fn on_item(&mut self, cx: &mut Context<'_, Self>, item: L::Item) {
-        let outcome = self.ledger.merge(item.clone(), cx.wall);
+    pub(crate) fn on_item(&mut self, cx: &mut RepairContext<'_, L>, ledger: &mut L, item: L::Item) {
+        let outcome = ledger.merge(item.clone(), cx.wall);
         self.report_merge(cx, item, outcome);
     }
 }
@@ -107,7 +110,7 @@ fn peer_lacks<K: Copy + Ord>(listed: &[Version<K>], local: &Version<K>) -> bool 
 //   A -> B  List           the recent versions, newest first, which B handles as above
 //   B -> A  ListAck        how far back the list has reached; A continues it if it was cut short
 //   A -> B  OlderChecksum  if B's own differs, B begins a full exchange
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Lists the versions that are recent by the configured age.
     pub(crate) fn begin_recent_list(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
         if let Some(start) = self.start_of_recent(out.cx.wall) {
@@ -127,7 +130,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
                 self.list_recent(out, flow, Span { from: start, upto: since });
             }
             _ => {
-                let checksum = self.checksum_before(since);
+                let checksum = checksum_before(out.ledger, since);
                 out.send(Message::OlderChecksum { flow, before: since, checksum });
             }
         }
@@ -141,7 +144,7 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         before: Position,
         peer_checksum: u64,
     ) {
-        if self.checksum_before(before) == peer_checksum {
+        if checksum_before(out.ledger, before) == peer_checksum {
             self.counters.equal += 1;
         } else {
             self.counters.full += 1;
@@ -157,10 +160,10 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
 //   B -> A  ChildChecksums  of the root's children
 //   A -> B  ChildChecksums  of the children of each that differs, and so on in turns
 //           List            of each range that differs and is small, handled as above
-impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
+impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
     /// Sends the checksum of the root, which covers all versions.
     pub(crate) fn begin_merkle(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
-        let checksum = self.checksum_of(Part::ALL);
+        let checksum = checksum_of(out.ledger, Part::ALL);
         out.send(Message::Checksum { flow, method: Method::Merkle, checksum });
     }
 
@@ -171,14 +174,14 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         flow: Flow,
         peer_checksum: u64,
     ) {
-        if self.differs_from(peer_checksum) {
+        if self.differs_from(out.ledger, peer_checksum) {
             self.descend(out, flow, Part::ALL);
         }
     }
 
     /// Sends the checksums of the children of `parent`.
     pub(crate) fn descend(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow, parent: Part) {
-        let checksums = self.checksums_of_children(parent);
+        let checksums = checksums_of_children(out.ledger, parent);
         out.send(Message::ChildChecksums { flow, parent, checksums });
     }
 
@@ -191,13 +194,13 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
         peer_checksums: &[u64],
     ) {
         for (child, &peer_checksum) in parent.children().zip(peer_checksums) {
-            if self.checksum_of(child) == peer_checksum {
+            if checksum_of(out.ledger, child) == peer_checksum {
                 continue;
             }
             if peer_checksum == EMPTY_CHECKSUM {
                 // The peer has nothing in this range, so its list would be empty.
                 self.on_list(out, flow, Order::KeyHash, child.span(), Vec::new());
-            } else if self.is_leaf(child) {
+            } else if self.is_leaf(out.ledger, child) {
                 self.send_list(out, flow, Order::KeyHash, child.span());
             } else {
                 self.descend(out, flow, child);
@@ -206,8 +209,8 @@ impl<L: Ledger<Key: Wire, Item: Wire>> AntiEntropy<L> {
     }
 
     /// Returns `true` if a range has few versions, or is one key hash and cannot be split.
-    fn is_leaf(&self, part: Part) -> bool {
-        let versions = self.ledger.checksum(Order::KeyHash, part.span()).count;
+    fn is_leaf(&self, ledger: &L, part: Part) -> bool {
+        let versions = ledger.checksum(Order::KeyHash, part.span()).count;
         versions <= u64::from(self.config.leaf) || part.is_single()
     }
 }

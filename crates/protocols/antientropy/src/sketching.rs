@@ -4,10 +4,10 @@
 //! from them, or replies with enough of its own cells for the initiator to decode it. Each side is
 //! then sent the items that it lacks.
 
-use crate::antientropy::AntiEntropy;
 use crate::message::{Flow, Message, Method, NextStep};
 use crate::outbox::Outbox;
 use crate::part::Part;
+use crate::reconciler::Reconciler;
 use crate::wire::{CELLS_OVERHEAD, PIECE_SIZE, SKETCH_OVERHEAD};
 use bruit_data_structures::{Checksum, Ledger, Order, RatelessIblt, Span, Version};
 use bruit_proto::{PeerId, Wire};
@@ -45,7 +45,7 @@ struct Difference<K> {
     conflicting: Vec<u64>,
 }
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -66,7 +66,7 @@ where
         flow: Flow,
         theirs: u64,
     ) {
-        if self.differs_from(theirs) && !self.decline_if_busy(out) {
+        if self.differs_from(out.ledger, theirs) && !self.decline_if_busy(out) {
             self.send_sketch(out, flow);
         }
     }
@@ -74,13 +74,13 @@ where
     /// Sends the opening message of a sketch exchange, or starts a Merkle exchange if the ledger
     /// keeps no sketch.
     pub(crate) fn send_sketch(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow) {
-        let Some(sketch) = self.ledger.iblt() else {
+        let Some(sketch) = out.ledger.iblt() else {
             return self.begin_merkle(out, flow);
         };
         let cells = INITIAL_CELLS.min((self.config.packet - SKETCH_OVERHEAD) / 16);
         let counts = Box::new(*sketch.counts());
         let cells = sketch.cells()[..cells].to_vec();
-        out.send(Message::Sketch { flow, checksum: total_checksum(&self.ledger), counts, cells });
+        out.send(Message::Sketch { flow, checksum: total_checksum(out.ledger), counts, cells });
     }
 
     /// Handles the opening message of a peer's sketch.
@@ -92,17 +92,17 @@ where
         counts: &[u8; RatelessIblt::COUNTED],
         cells: &[u128],
     ) {
-        let mine = total_checksum(&self.ledger);
+        let mine = total_checksum(out.ledger);
         if mine == theirs {
             self.counters.equal += 1;
             self.pace.agreed(theirs.prints);
             return self.on_located(out);
         }
-        let Some(sketch) = self.ledger.iblt() else {
+        let Some(sketch) = out.ledger.iblt() else {
             return self.descend(out, flow, Part::ALL);
         };
         let received: Vec<_> = cells.iter().copied().map(Some).collect();
-        if let Some(difference) = self.decode_difference(theirs, &received) {
+        if let Some(difference) = self.decode_difference(out.ledger, theirs, &received) {
             return self.reconcile_difference(out, flow, difference);
         }
         if self.decline_if_busy(out) {
@@ -129,7 +129,7 @@ where
     /// loss is rare. More goes by stream with 25% extra cells, because another round trip costs
     /// more there than the extra bytes.
     fn send_cells(&mut self, out: &mut Outbox<'_, '_, L>, flow: Flow, first: usize, upto: usize) {
-        let Some(sketch) = self.ledger.iblt() else { return };
+        let Some(sketch) = out.ledger.iblt() else { return };
         let mut upto = upto.min(RatelessIblt::CELLS);
         let mut per_message = (self.config.packet - CELLS_OVERHEAD) / 16;
         if out.is_by_stream() || 16 * (upto - first) > MAX_DATAGRAMS * self.config.packet {
@@ -140,7 +140,7 @@ where
             upto = (upto + upto / 4).min(RatelessIblt::CELLS);
             per_message = PIECE_SIZE / 16;
         }
-        let checksum = total_checksum(&self.ledger);
+        let checksum = total_checksum(out.ledger);
         for (cells, at) in
             sketch.cells()[first..upto].chunks(per_message).zip((first..).step_by(per_message))
         {
@@ -162,7 +162,7 @@ where
         checksum: Checksum,
         (first, upto): (u16, u16),
     ) {
-        let first = if checksum == total_checksum(&self.ledger) { usize::from(first) } else { 0 };
+        let first = if checksum == total_checksum(out.ledger) { usize::from(first) } else { 0 };
         if first < usize::from(upto) && usize::from(upto) <= RatelessIblt::CELLS {
             self.send_cells(out, flow, first, upto.into());
         }
@@ -185,7 +185,7 @@ where
         if cells.is_empty() || end > upto || upto > RatelessIblt::CELLS {
             return;
         }
-        if total_checksum(&self.ledger) == checksum || self.decline_if_busy(out) {
+        if total_checksum(out.ledger) == checksum || self.decline_if_busy(out) {
             return;
         }
         let at = self.partial_sketches.iter().position(|partial| partial.peer == peer);
@@ -207,7 +207,7 @@ where
         // cells whatever a peer sends.
         if end == upto && cells > known.tried + known.tried / 8 {
             known.tried = cells;
-            if let Some(difference) = self.decode_difference(checksum, &known.cells) {
+            if let Some(difference) = self.decode_difference(out.ledger, checksum, &known.cells) {
                 self.counters.told += 1;
                 return self.reconcile_difference(out, flow, difference);
             }
@@ -231,20 +231,21 @@ where
     /// checksums do not confirm the result.
     fn decode_difference(
         &self,
+        ledger: &L,
         theirs: Checksum,
         cells: &[Option<u128>],
     ) -> Option<Difference<L::Key>> {
-        let mut symbols = self.ledger.iblt()?.difference(cells)?;
+        let mut symbols = ledger.iblt()?.difference(cells)?;
         symbols.sort_unstable();
         let mut difference = Difference {
             missing_here: Vec::new(),
             missing_there: Vec::new(),
             conflicting: Vec::new(),
         };
-        let mut checksum = total_checksum(&self.ledger);
+        let mut checksum = total_checksum(ledger);
         for here in symbols.chunk_by(|one, other| one.key_hash == other.key_hash) {
             let key_hash = here[0].key_hash;
-            let versions = self.ledger.versions(Order::KeyHash, Span::of_key_hash(key_hash));
+            let versions = ledger.versions(Order::KeyHash, Span::of_key_hash(key_hash));
             let mine: Vec<_> = versions
                 .filter(|version| here.contains(&L::symbol(version)))
                 .take(here.len())
@@ -300,7 +301,7 @@ where
             if listed == MAX_DATAGRAM_CONFLICTS || !out.fits(self.config.packet) {
                 out.by_stream();
             }
-            let versions = self.ledger.versions(order, span).take(per_message / 8).collect();
+            let versions = out.ledger.versions(order, span).take(per_message / 8).collect();
             out.send(Message::List { flow, order, span, versions, then: NextStep::Stop });
         }
         if flow.pushes {
@@ -313,11 +314,8 @@ where
     /// Sends the items with the requested key hashes.
     pub(crate) fn on_keys_request(&mut self, out: &mut Outbox<'_, '_, L>, key_hashes: &[u64]) {
         for key_hash in key_hashes {
-            let versions: Vec<_> = self
-                .ledger
-                .versions(Order::KeyHash, Span::of_key_hash(*key_hash))
-                .take(2)
-                .collect();
+            let versions: Vec<_> =
+                out.ledger.versions(Order::KeyHash, Span::of_key_hash(*key_hash)).take(2).collect();
             for version in versions {
                 self.send_version(out, version);
             }
@@ -332,7 +330,7 @@ where
         }
         if out.is_by_stream() {
             out.output.items.push(version);
-        } else if let Some(item) = self.ledger.get(version) {
+        } else if let Some(item) = out.ledger.get(version) {
             self.send_item(out, item);
         }
     }

@@ -1,9 +1,9 @@
 //! The spans of time and of key hashes that an [exchange](crate::reconcile) compares, and their
 //! checksums.
 
-use crate::antientropy::AntiEntropy;
 use crate::config::Compare;
 use crate::part::{FANOUT, Part};
+use crate::reconciler::Reconciler;
 use bruit_data_structures::{Hlc, Ledger, Order, Position, Span};
 use bruit_proto::Wall;
 
@@ -22,7 +22,7 @@ pub(crate) fn all_hashes_from(key_hash: u64) -> Span {
     Span { from: Position(key_hash, 0), upto: Position(key_hash, 0) }
 }
 
-impl<L: Ledger> AntiEntropy<L> {
+impl<L: Ledger> Reconciler<L> {
     /// Returns the position in time order at which the recent versions start, or `None` if the
     /// configured method has no recent-update list.
     pub(crate) fn start_of_recent(&self, now: Wall) -> Option<Position> {
@@ -30,21 +30,21 @@ impl<L: Ledger> AntiEntropy<L> {
         let age = u64::try_from(within.as_millis()).unwrap_or(u64::MAX);
         Some(Position(Hlc::at(Wall(now.0.saturating_sub(age))).0, 0))
     }
+}
 
-    /// Returns the checksum of the versions that are older than `end`.
-    pub(crate) fn checksum_before(&self, end: Position) -> u64 {
-        self.ledger.checksum(Order::Time, all_before(end)).prints
-    }
+/// Returns the checksum of the versions that are older than `end`.
+pub(crate) fn checksum_before(ledger: &impl Ledger, end: Position) -> u64 {
+    ledger.checksum(Order::Time, all_before(end)).prints
+}
 
-    pub(crate) fn checksum_of(&self, part: Part) -> u64 {
-        self.ledger.checksum(Order::KeyHash, part.span()).prints
-    }
+pub(crate) fn checksum_of(ledger: &impl Ledger, part: Part) -> u64 {
+    ledger.checksum(Order::KeyHash, part.span()).prints
+}
 
-    pub(crate) fn checksums_of_children(&self, parent: Part) -> [u64; FANOUT] {
-        let mut checksums = [0; FANOUT];
-        for (checksum, child) in checksums.iter_mut().zip(parent.children()) {
-            *checksum = self.checksum_of(child);
-        }
-        checksums
+pub(crate) fn checksums_of_children(ledger: &impl Ledger, parent: Part) -> [u64; FANOUT] {
+    let mut checksums = [0; FANOUT];
+    for (checksum, child) in checksums.iter_mut().zip(parent.children()) {
+        *checksum = checksum_of(ledger, child);
     }
+    checksums
 }

@@ -1,13 +1,14 @@
 //! Stream handling. Streams carry data that exceeds a packet or a burst of packets: large items,
 //! large parts of a sketch, and full transfers.
 
-use crate::antientropy::{AntiEntropy, Timer};
+use crate::antientropy::{RepairContext, Timer};
 use crate::message::Message;
 use crate::outbox::{Destination, StreamOutput};
 use crate::pull::MAX_ANSWERED_PULLS;
+use crate::reconciler::Reconciler;
 use crate::session::{Purpose, Session};
 use bruit_data_structures::{Ledger, StallCause, Version};
-use bruit_proto::{Class, CloseReason, Context, Duration, Origin, PeerId, Room, StreamId, Wire};
+use bruit_proto::{Class, CloseReason, Duration, Origin, PeerId, Room, StreamId, Wire};
 use std::mem::discriminant;
 
 /// The idle timeout of a stream. Peers reply immediately, and the node allows for a slow link.
@@ -16,7 +17,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// minutes, and an interrupted transfer resumes.
 const MAX_SESSION_AGE: Duration = Duration::from_secs(600);
 
-impl<L: Ledger> AntiEntropy<L>
+impl<L: Ledger> Reconciler<L>
 where
     L::Key: Wire,
     L::Item: Wire,
@@ -25,7 +26,7 @@ where
     /// streams are busy.
     pub fn push(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
         peer: PeerId,
         versions: impl IntoIterator<Item = Version<L::Key>>,
     ) -> bool {
@@ -60,7 +61,7 @@ where
 
     /// Ends all sessions, and drops what they have queued. Use it when the ledger is replaced by
     /// unrelated data.
-    pub fn end_sessions(&mut self, cx: &mut Context<'_, Self>) {
+    pub fn end_sessions(&mut self, cx: &mut RepairContext<'_, L>) {
         for session in std::mem::take(&mut self.sessions) {
             _ = cx.write(session.stream, Message::EndOfStream);
             cx.close(session.stream);
@@ -71,7 +72,7 @@ where
     /// the peer.
     pub(crate) fn queue_on_stream(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
         to: Destination,
         mut output: StreamOutput<L>,
     ) {
@@ -101,7 +102,11 @@ where
 
     /// Returns a session that can send to this peer now, opening one if necessary and within the
     /// stream limit.
-    fn session_to(&mut self, cx: &mut Context<'_, Self>, peer: PeerId) -> Option<&mut Session<L>> {
+    fn session_to(
+        &mut self,
+        cx: &mut RepairContext<'_, L>,
+        peer: PeerId,
+    ) -> Option<&mut Session<L>> {
         let at = self
             .sessions
             .iter()
@@ -113,7 +118,7 @@ where
     /// Opens a stream and returns the index of its session, or `None` at the stream limit.
     pub(crate) fn open(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
         peer: PeerId,
         purpose: Purpose,
     ) -> Option<usize> {
@@ -152,7 +157,7 @@ where
     /// Returns `true` if the stream has a session, admitting a new inbound one if there is room.
     fn admit_stream(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
         from: Origin,
         stream: StreamId,
         purpose: Purpose,
@@ -182,7 +187,8 @@ where
     /// Handles a message that arrived on a stream.
     pub(crate) fn on_stream_message(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
+        ledger: &mut L,
         from: Origin,
         stream: StreamId,
         message: Message<L::Key, L::Item>,
@@ -215,7 +221,7 @@ where
                 self.transfers.on_item(stream);
                 self.count_fetched(stream, items.len() as u64);
                 for item in items {
-                    self.on_item(cx, item);
+                    self.on_item(cx, ledger, item);
                 }
             }
             Message::Piece { at, size, bytes } => {
@@ -226,7 +232,7 @@ where
                         self.counters.long += 1;
                         self.transfers.on_item(stream);
                         self.count_fetched(stream, 1);
-                        self.on_item(cx, item);
+                        self.on_item(cx, ledger, item);
                     }
                     Err(reason) => cx.reject(from, reason),
                 }
@@ -245,21 +251,22 @@ where
             }
             Message::TransferProgress { upto, checksum } => {
                 let received = session.received();
-                self.on_transfer_progress(cx, stream, upto, checksum, received);
+                self.on_transfer_progress(cx, ledger, stream, upto, checksum, received);
             }
             Message::EndOfTurn | Message::EndOfStream => {
                 session.on_turn_end(matches!(message, Message::EndOfTurn));
                 cx.wake(stream);
             }
             Message::Busy => {}
-            message => self.on_packet(cx, from, message),
+            message => self.on_packet(cx, ledger, from, message),
         }
     }
 
     /// Writes queued data to a stream that has flow-control credit.
     pub(crate) fn fill_stream(
         &mut self,
-        cx: &mut Context<'_, Self>,
+        cx: &mut RepairContext<'_, L>,
+        ledger: &L,
         stream: StreamId,
         room: &mut Room<'_, Message<L::Key, L::Item>>,
     ) {
@@ -271,7 +278,7 @@ where
         if is_busy && !session.awaits_items {
             session.withdraw_requests();
         }
-        let stats = session.fill(&self.ledger, &self.config, room);
+        let stats = session.fill(ledger, &self.config, room);
         self.counters.given += stats.items;
         self.counters.streamed += stats.bytes;
         self.counters.too_long += stats.too_long;
@@ -281,7 +288,7 @@ where
     }
 
     /// Closes the local side of the streams whose sessions have finished.
-    pub(crate) fn close_done(&mut self, cx: &mut Context<'_, Self>) {
+    pub(crate) fn close_done(&mut self, cx: &mut RepairContext<'_, L>) {
         for session in self.sessions.iter_mut().filter(|session| session.is_done()) {
             session.on_closed();
             cx.close(session.stream);

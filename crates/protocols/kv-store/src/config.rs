@@ -1,5 +1,8 @@
-use bruit_antientropy::{self as antientropy, Compare};
+use crate::item::Item;
+use crate::message::{PIECE_OVERHEAD, UPDATE_OVERHEAD};
+use bruit_antientropy::{self as antientropy, Compare, PIECE_SIZE};
 use bruit_data_structures::Invalid;
+use bruit_proto::Wire;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,5 +63,14 @@ impl Config {
             "the fan-out of the key-value store must be between 2 and 64",
         )?;
         self.repair.check()
+    }
+
+    /// Returns the size of the largest update that can be sent without splitting it.
+    pub(crate) fn max_update_size(&self) -> usize {
+        self.repair.packet.min(PIECE_SIZE / 4) - PIECE_OVERHEAD
+    }
+
+    pub(crate) fn fits_in_packet(&self, item: &Item) -> bool {
+        item.size() + UPDATE_OVERHEAD <= self.max_update_size()
     }
 }

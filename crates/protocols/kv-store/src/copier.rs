@@ -7,7 +7,7 @@
 //! * No replica fetches what is already on its way, through its [zone's fetcher](zone) or down the
 //!   [broadcast tree](inflow).
 //!
-//! [`Copier`] takes [`Evidence`] and returns [`Action`]s, which `kv/transfer.rs` carries out.
+//! [`Copier`] takes [`Evidence`] and returns [`Action`]s, which `repairer/transfer.rs` carries out.
 
 mod inflow;
 #[cfg(test)]
@@ -52,8 +52,6 @@ pub(crate) struct Evidence<'a> {
     pub(crate) source: Option<Source>,
     /// Whether a full transfer is running, with or without a stream.
     pub(crate) is_fetching: bool,
-    /// Whether that transfer brings a later generation.
-    pub(crate) is_following: bool,
 }
 
 /// What the replica has to do.
@@ -313,9 +311,15 @@ impl Copier {
         Some(Action::NotifyZone)
     }
 
-    /// Returns what is due each second.
-    pub(crate) fn on_tick(&mut self, evidence: &Evidence<'_>, rng: &mut Rng) -> Vec<Action> {
-        let mut actions = Vec::from_iter(self.abort_if_stalled(evidence));
+    /// Returns what is due each second. `is_following` says whether the running transfer brings a
+    /// later generation.
+    pub(crate) fn on_tick(
+        &mut self,
+        evidence: &Evidence<'_>,
+        is_following: bool,
+        rng: &mut Rng,
+    ) -> Vec<Action> {
+        let mut actions = Vec::from_iter(self.abort_if_stalled(evidence, is_following));
         if !self.holds_back(evidence.now) {
             return actions;
         }
@@ -330,9 +334,9 @@ impl Copier {
         actions
     }
 
-    fn abort_if_stalled(&mut self, evidence: &Evidence<'_>) -> Option<Action> {
+    fn abort_if_stalled(&mut self, evidence: &Evidence<'_>, is_following: bool) -> Option<Action> {
         // A follower cannot donate in any case, so it keeps its position however slow the link is.
-        if !evidence.is_fetching || evidence.is_following {
+        if !evidence.is_fetching || is_following {
             self.active_at = evidence.now;
         }
         let is_stalled = evidence.state.is_readable()

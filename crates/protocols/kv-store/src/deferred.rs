@@ -31,6 +31,8 @@ pub(crate) enum Pending {
 pub(crate) struct Deferred {
     peers: BTreeMap<PeerId, Waiting>,
     bytes: usize,
+    /// The number of outbound messages without room, and of all that have timed out.
+    dropped: u64,
 }
 
 #[derive(Debug)]
@@ -75,6 +77,18 @@ impl Deferred {
         true
     }
 
+    pub(crate) fn add_outbound(&mut self, peer: PeerId, now: Time, message: Message) {
+        self.dropped += u64::from(!self.add(peer, now, Pending::Outbound(message)));
+    }
+
+    pub(crate) fn clear(&mut self) {
+        *self = Deferred { dropped: self.dropped, ..Deferred::default() };
+    }
+
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
     pub(crate) fn count(&self, peer: PeerId) -> usize {
         self.peers.get(&peer).map_or(0, |waiting| waiting.messages.len())
     }
@@ -86,15 +100,17 @@ impl Deferred {
         waiting.messages
     }
 
-    /// Ends the waits that have timed out. Returns the number of messages dropped.
-    pub(crate) fn expire(&mut self, now: Time) -> u64 {
+    /// Ends the waits that have timed out.
+    pub(crate) fn expire(&mut self, now: Time) {
         let expired: Vec<PeerId> = self
             .peers
             .iter()
             .filter(|(_, waiting)| waiting.deadline <= now)
             .map(|(peer, _)| *peer)
             .collect();
-        expired.into_iter().map(|peer| self.take(peer).len() as u64).sum()
+        for peer in expired {
+            self.dropped += self.take(peer).len() as u64;
+        }
     }
 
     /// Returns the peers to send a handshake to now. While an update waits, the handshake is

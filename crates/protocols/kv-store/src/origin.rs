@@ -83,6 +83,12 @@ impl Origin {
         std::mem::replace(&mut self.id, NO_DATABASE_ID)
     }
 
+    /// Returns the on-disk form, which has the id of a database that is `set_aside`, and the node
+    /// time of its creation in place of the age.
+    pub(crate) fn to_stored(&self, set_aside: Option<u64>, created_at: u64) -> Origin {
+        Origin { id: set_aside.unwrap_or(self.id), age: created_at, ..self.clone() }
+    }
+
     /// Turns the answer to a handshake into a refusal to donate the database.
     pub(crate) fn decline(&mut self) {
         self.id = NO_DATABASE_ID;

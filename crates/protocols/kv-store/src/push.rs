@@ -35,6 +35,13 @@ pub(crate) struct Push {
     pub(crate) version: KeyVersion,
 }
 
+impl Push {
+    /// Returns the delivery of a local write, whose subtree has all replicas.
+    pub(crate) fn to_all(root: Root, version: KeyVersion) -> Push {
+        Push { root, segment: Segment::ALL, version }
+    }
+}
+
 /// The outbound streams and their queues.
 #[derive(Debug, Default)]
 pub(crate) struct PushStreams {

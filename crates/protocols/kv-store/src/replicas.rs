@@ -104,6 +104,8 @@ pub(crate) struct Replicas {
     presumable: BTreeSet<PeerId>,
     /// The active and the presumed replicas, sorted.
     all: Vec<PeerId>,
+    /// Whether this node has a database. Without one, no peer is presumed to be a replica.
+    has_database: bool,
     /// The number of live peers that run the store.
     peer_count: usize,
     outlook: Outlook,
@@ -198,10 +200,13 @@ impl Replicas {
         self.all.sort_unstable();
     }
 
-    /// Returns the active and the presumed replicas of the local `database`, sorted by id. Without
-    /// a database, none is presumed.
-    pub(crate) fn all(&self, database: u64) -> &[PeerId] {
-        if database == 0 { &self.active } else { &self.all }
+    pub(crate) fn set_has_database(&mut self, has_database: bool) {
+        self.has_database = has_database;
+    }
+
+    /// Returns the active and the presumed replicas, sorted by id.
+    pub(crate) fn all(&self) -> &[PeerId] {
+        if self.has_database { &self.all } else { &self.active }
     }
 
     /// Returns the replicas that this node exchanges data with, sorted by id.

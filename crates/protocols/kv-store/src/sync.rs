@@ -65,7 +65,7 @@ pub enum Awaiting {
     /// A replica that has followed the last purge. The reachable ones may still hold deleted keys.
     PurgedDonor,
     /// The operator. The complete replicas have diverged, and an empty or damaged one
-    /// copies neither [side](crate::Kv::diverged_sides).
+    /// copies neither [side](crate::Links::diverged_sides).
     EndOfDivergence,
 }
 

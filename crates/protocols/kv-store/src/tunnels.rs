@@ -69,7 +69,7 @@ enum Stage {
 }
 
 impl Tunnel {
-    fn end(&mut self, cx: Cx<'_, '_>, stream: StreamId) {
+    fn end(&mut self, cx: Cx, stream: StreamId) {
         if std::mem::replace(&mut self.stage, Stage::Closing) != Stage::Closing {
             // If the buffer is full, the peer closes its side at the idle timeout.
             _ = cx.write(stream, END);
@@ -96,7 +96,7 @@ impl Tunnels {
 
     /// Sends a message by datagram, or in the peer's tunnel. A tunnel whose buffer is full drops
     /// it, as the network would.
-    pub(crate) fn send(&self, cx: Cx<'_, '_>, peer: PeerId, message: Message) {
+    pub(crate) fn send(&self, cx: Cx, peer: PeerId, message: Message) {
         match self.stream_to(peer) {
             Some(stream) => _ = cx.write(stream, message),
             None => cx.send(peer, message),
@@ -127,7 +127,7 @@ impl Tunnels {
 
     /// Records the arrival of a handshake. On a stream, it makes that stream a tunnel. An answer by
     /// datagram ends the tunnels to its sender.
-    pub(crate) fn on_handshake(&mut self, cx: Cx<'_, '_>, from: Origin, is_request: bool) {
+    pub(crate) fn on_handshake(&mut self, cx: Cx, from: Origin, is_request: bool) {
         let Some(peer) = from.peer else { return };
         // A request does not prove that datagrams reach the peer, but the peer tests that itself.
         self.unanswered.remove(&peer);
@@ -139,7 +139,7 @@ impl Tunnels {
     }
 
     /// Closes a tunnel that the peer has ended.
-    pub(crate) fn on_end(&mut self, cx: Cx<'_, '_>, stream: StreamId) {
+    pub(crate) fn on_end(&mut self, cx: Cx, stream: StreamId) {
         if let Some(tunnel) = self.streams.get_mut(&stream) {
             tunnel.stage = Stage::Closing;
             cx.close(stream);
@@ -158,7 +158,7 @@ impl Tunnels {
     }
 
     /// Ends the tunnels to a peer that is gone or no longer needs them.
-    pub(crate) fn remove(&mut self, cx: Cx<'_, '_>, peer: PeerId) {
+    pub(crate) fn remove(&mut self, cx: Cx, peer: PeerId) {
         self.unanswered.remove(&peer);
         for (stream, tunnel) in self.streams.iter_mut().filter(|(_, tunnel)| tunnel.peer == peer) {
             tunnel.end(cx, *stream);
@@ -183,7 +183,7 @@ impl Tunnels {
 
     /// Opens streams for the handshakes that have timed out, and ends those that are unanswered or
     /// in excess. Returns the tunnels that are due for a handshake.
-    pub(crate) fn tick(&mut self, cx: Cx<'_, '_>) -> Vec<(StreamId, PeerId)> {
+    pub(crate) fn tick(&mut self, cx: Cx) -> Vec<(StreamId, PeerId)> {
         let open = self.streams.values().filter(|tunnel| tunnel.stage == Stage::Open).count();
         let oldest = self.streams.iter_mut().filter(|(_, tunnel)| tunnel.stage == Stage::Open);
         for (stream, tunnel) in oldest.take(open.saturating_sub(MAX_TUNNELS)) {
@@ -204,7 +204,7 @@ impl Tunnels {
         due
     }
 
-    fn open_overdue(&mut self, cx: Cx<'_, '_>) {
+    fn open_overdue(&mut self, cx: Cx) {
         if self.is_network_slow {
             self.unanswered.retain(|_, unanswered| unanswered.is_suspected);
         }

@@ -318,11 +318,11 @@ impl Departing {
 
 /// Returns the state of the store's handover. A node without the store has no data to hand over.
 fn data_handover(protocols: &Protocols) -> HandoverState {
-    protocols.kv().and_then(Kv::handover).unwrap_or(HandoverState::Complete)
+    protocols.kv().and_then(|kv| kv.handover().state()).unwrap_or(HandoverState::Complete)
 }
 
 fn is_last_replica(protocols: &Protocols, now: Time) -> bool {
-    protocols.kv().is_some_and(|kv| kv.identity().is_some())
+    protocols.kv().is_some_and(|kv| kv.store().identity().is_some())
         && !protocols.lifecycle().is_searching()
         && protocols.kv.peers.is_empty()
         && protocols.members_awaited_by_kv(now).is_empty()

@@ -114,11 +114,11 @@ impl Protocols {
         let Some(kv) = self.kv.get_mut() else { return };
         let lifecycle = &mut self.lifecycle;
         let is_manual = lifecycle.is_manual();
-        let database = kv.identity().filter(|_| !lifecycle.init.is_storing());
+        let database = kv.store().identity().filter(|_| !lifecycle.init.is_storing());
         if database.is_some() || !is_manual {
             lifecycle.identity.set(database);
         }
-        lifecycle.is_offered_database = kv.has_offer();
+        lifecycle.is_offered_database = kv.links().has_offer();
         let has_chosen = is_manual
             && lifecycle.cluster_id().is_none()
             && lifecycle
@@ -150,13 +150,13 @@ impl Protocols {
         } else if lifecycle.status.phase.is_departing() {
             Some(InitRefusal::Leaving)
         } else {
-            kv.is_some_and(|kv| kv.unsaved().1).then_some(InitRefusal::Disk)
+            kv.is_some_and(|kv| kv.store().unsaved().1).then_some(InitRefusal::Disk)
         };
         let evidence = Evidence {
             seeds: &lifecycle.seeds,
             obstacle,
             is_listening: lifecycle.listening.reasons(cx.now).has(Reason::Callers),
-            is_stored: kv.is_none_or(Kv::is_identity_stored),
+            is_stored: kv.is_none_or(|kv| kv.store().is_identity_stored()),
         };
         match lifecycle.init.next(cx.now, evidence)? {
             Action::AskSeeds => self.ask_seeds(cx),

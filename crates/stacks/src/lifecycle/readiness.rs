@@ -62,7 +62,10 @@ impl Stack {
         let reasons = [
             (Unready::Searching, phase == Phase::Searching),
             (Unready::CutOff, phase == Phase::CutOff && self.is_fault_local()),
-            (Unready::Leaving, phase.is_departing() || self.kv().is_some_and(|kv| kv.is_leaving())),
+            (
+                Unready::Leaving,
+                phase.is_departing() || self.kv().is_some_and(|kv| kv.handover().is_leaving()),
+            ),
             (Unready::Store, self.kv().is_some_and(|kv| !is_store_ready(kv))),
             (
                 Unready::Catalog,

@@ -49,7 +49,7 @@ impl Protocols {
             .into_iter()
             .filter_map(|protocol| self.participants(protocol).capability().cloned())
             .collect();
-        if self.kv().is_some_and(|kv| kv.has_disk()) {
+        if self.kv().is_some_and(|kv| kv.links().disks().has_disk()) {
             // Ahead of the store, so that no peer takes this node for a replica without a disk.
             capabilities.insert(0, (DISK_KEY, "1".into()));
         }
@@ -109,19 +109,19 @@ impl Protocols {
         if (has_disk || is_removed || announces(KV_KEY) || self.knows_capabilities(peer))
             && let Some(kv) = self.kv.get_mut()
         {
-            kv.set_has_disk(peer, has_disk);
+            kv.links_mut().disks_mut().set_has_disk(peer, has_disk);
         }
     }
 
     /// Tells the store which members are listed as dead or left, if its next write depends on that.
     pub(super) fn list_stopped_members(&mut self, now: Time) {
-        if !self.kv().is_some_and(|kv| kv.needs_stopped_members(now)) {
+        if !self.kv().is_some_and(|kv| kv.links().disks().needs_stopped_members(now)) {
             return;
         }
         let left = self.left_members().into_iter().map(|name| PeerId::named(&name));
         let stopped = self.swim.missing().iter().map(|member| member.id()).chain(left).collect();
         if let Some(kv) = self.kv.get_mut() {
-            kv.set_stopped_members(now, &stopped);
+            kv.links_mut().disks_mut().set_stopped_members(now, &stopped);
         }
     }
 

@@ -254,7 +254,7 @@ impl Stack {
         };
         let Some(kv) = self.kv() else { return Ok(()) };
         match kv.check_write(&[mutation]) {
-            Err(kv::Refused::ReplicaUnavailable) if !kv.is_leaving() => Ok(()),
+            Err(kv::Refused::ReplicaUnavailable) if !kv.handover().is_leaving() => Ok(()),
             Err(kv::Refused::Key(_) | kv::Refused::TooLarge(_) | kv::Refused::Unknown(_)) => Ok(()),
             outcome => outcome,
         }

@@ -1,7 +1,6 @@
 //! Connects the key-value store to the stack at the end of each turn.
 
 use super::{Cx, Protocols};
-use bruit_kv::Kv;
 use bruit_proto::{Change, Duration, Peers, Protocol, Time};
 use bruit_swim::Unreachable;
 
@@ -28,9 +27,10 @@ impl Protocols {
         }
         self.next_datagram_test = cx.now + DATAGRAM_TEST_INTERVAL;
         if let Some(kv) = self.kv.get_mut() {
-            kv.set_network_slow(self.swim.diagnostics().slowdown() > 1.0);
+            kv.links_mut().set_network_slow(self.swim.diagnostics().slowdown() > 1.0);
         }
-        let silent: Vec<_> = self.kv.get().into_iter().flat_map(Kv::unanswered_peers).collect();
+        let silent: Vec<_> =
+            self.kv.get().into_iter().flat_map(|kv| kv.links().unanswered_peers()).collect();
         if !silent.is_empty() {
             let turn = cx.now.since(Time::ZERO).as_secs() as usize;
             self.query_state(cx, silent[turn % silent.len()]);
@@ -47,7 +47,7 @@ impl Protocols {
     /// Adds a member that has contacted the store to its peers, even if that member has no endpoint
     /// state to announce the store in.
     fn admit_unlisted(&mut self, cx: Cx<'_, '_>) {
-        if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.take_unlisted())
+        if let Some(peer) = self.kv.get_mut().and_then(|kv| kv.links_mut().take_unlisted())
             && self.swim.contains(peer)
             && self.kv.peers.add(peer)
         {

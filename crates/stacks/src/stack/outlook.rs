@@ -24,7 +24,7 @@ impl Protocols {
     pub(crate) fn start_kv_handover(&mut self, cx: Cx<'_, '_>, timeout: Duration) {
         let outlook = self.outlook();
         self.call_kv(cx, |kv, cx| {
-            kv.set_outlook(outlook);
+            kv.links_mut().set_outlook(outlook);
             kv.hand_over(cx, timeout);
         });
     }
@@ -93,23 +93,25 @@ impl Protocols {
         let Some(kv) = self.kv.get() else { return Vec::new() };
         let unlisted =
             self.possible_replicas().map(|(peer, status)| (peer, status == Status::Dead));
-        kv.unanswered_peers().map(|peer| (peer, false)).chain(unlisted).collect()
+        kv.links().unanswered_peers().map(|peer| (peer, false)).chain(unlisted).collect()
     }
 
     /// Marks the outlook as outdated. Called before the store is notified of a change in its peers.
     pub(super) fn invalidate_outlook(&mut self) {
         if let Some(kv) = self.kv.get_mut() {
-            let mut outlook = kv.outlook();
+            let mut outlook = kv.links().outlook();
             outlook.unknown_members = true;
             outlook.members = self.swim.len();
-            kv.set_outlook(outlook);
+            kv.links_mut().set_outlook(outlook);
         }
     }
 
     /// Keeps the outlook current while the store depends on it. Returns whether the store was
     /// polled.
     pub(super) fn refresh_outlook(&mut self, cx: Cx<'_, '_>) -> bool {
-        let Some(old) = self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.outlook()) else {
+        let Some(old) =
+            self.kv.get().filter(|kv| kv.needs_outlook()).map(|kv| kv.links().outlook())
+        else {
             return false;
         };
         if self.swim.len() > SMALL_CLUSTER && cx.now < self.next_outlook {
@@ -119,7 +121,7 @@ impl Protocols {
         let outlook = self.outlook();
         if outlook != old {
             self.call_kv(cx, |kv, cx| {
-                kv.set_outlook(outlook);
+                kv.links_mut().set_outlook(outlook);
                 kv.poll(cx);
             });
         }
@@ -131,7 +133,7 @@ impl Protocols {
         if self.kv.get().is_some() {
             let outlook = self.outlook();
             self.call_kv(cx, |kv, cx| {
-                kv.set_outlook(outlook);
+                kv.links_mut().set_outlook(outlook);
                 kv.on_joined(cx);
             });
         }

@@ -24,7 +24,7 @@ impl Stack {
             return Some(Err(error));
         }
         let published = self.published_shared_keys();
-        self.in_kv(cx, |kv, cx| kv.purge_except(cx, options, &published))
+        self.in_kv(cx, |kv, cx| kv.purge(cx, options, &published))
     }
 }
 

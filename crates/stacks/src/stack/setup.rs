@@ -190,7 +190,7 @@ impl Stack {
     #[must_use]
     pub(crate) fn with_kv(mut self, mut kv: Kv, watcher: Watcher) -> Stack {
         if !self.swim.persistence().is_some_and(Persistence::has_members) {
-            kv.set_no_stored_members();
+            kv.store_mut().set_no_stored_members();
         }
         self.protocols.kv.peers = Participants::new((KV_KEY, "1".into()));
         self.protocols.kv.install(kv, watcher);

@@ -81,7 +81,7 @@ impl Protocols {
     /// Passes the store's purge horizon to endpoint state. Call this after the store's last work in
     /// a turn, because the next turn may begin with a write.
     pub(super) fn share_horizon(&mut self) {
-        let horizon = self.kv.get().map(Kv::version_floor);
+        let horizon = self.kv.get().map(|kv| kv.store().version_floor());
         if let Some((state, horizon)) = self.state.as_mut().zip(horizon) {
             state.set_store_horizon(horizon);
         }
@@ -100,10 +100,15 @@ impl Protocols {
         if stable_for < MIRROR_DELAY {
             without.clear();
         }
-        let settled =
-            kv.state().is_readable() && kv.unsaved() == (0, false) && stable_for >= SETTLE_DELAY;
-        let status =
-            StoreStatus { without, mark: KV_KEY, full: kv.table().bytes() >= kv.max(), settled };
+        let settled = kv.state().is_readable()
+            && kv.store().unsaved() == (0, false)
+            && stable_for >= SETTLE_DELAY;
+        let status = StoreStatus {
+            without,
+            mark: KV_KEY,
+            full: kv.table().bytes() >= kv.store().max(),
+            settled,
+        };
         self.call_state(cx, |state, cx| state.set_store_status(cx, status));
     }
 }
@@ -131,7 +136,7 @@ impl SharedKeySync {
             stamp: row.version(),
             value: Some(row.value().into()),
         };
-        let page = kv.changes(self.cursor, SHARED_PREFIX, MAX_CHANGES_PER_TURN);
+        let page = kv.table().changes(self.cursor, SHARED_PREFIX, MAX_CHANGES_PER_TURN);
         let is_reload = page.gap || self.change_count.is_none();
         if is_reload || !page.more {
             self.change_count = changes;

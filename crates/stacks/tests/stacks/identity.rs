@@ -222,8 +222,12 @@ fn explicit_merge_keeps_the_values_that_it_overwrites() {
         start(cluster, &[0, 1, 2], &[3]);
         cluster.run(10 * SECOND);
         for node in 0..3 {
-            let saved: Vec<_> = cluster.kv(node).overwritten().map(|write| write.value).collect();
-            assert_eq!((saved, cluster.kv(node).lost_total()), (vec![Some(b"real".to_vec())], 0));
+            let saved: Vec<_> =
+                cluster.kv(node).store().overwritten().map(|write| write.value).collect();
+            assert_eq!(
+                (saved, cluster.kv(node).store().lost_total()),
+                (vec![Some(b"real".to_vec())], 0)
+            );
         }
     });
 }

@@ -134,7 +134,7 @@ fn the_last_disk_leaves_only_after_a_signal() {
     let mut cluster = with_disks(4, 1, 5);
     put(&mut cluster, 0, 1);
     assert!(!hand_over(&mut cluster, 0, Leave::Command).0);
-    assert!(cluster.kv(0).is_last_disk());
+    assert!(cluster.kv(0).links().is_last_disk());
 
     let mut cluster = with_disks(4, 1, 5);
     put(&mut cluster, 0, 1);

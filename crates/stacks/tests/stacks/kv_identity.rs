@@ -123,7 +123,7 @@ fn a_rolling_replacement_from_an_image_without_values_keeps_the_database() {
             }
             cluster.run(10 * SECOND);
             assert!((3..6).all(|node| cluster.get(node, "k") == Some("precious")
-                && cluster.kv(node).lost().len() == 0));
+                && cluster.kv(node).table().lost().len() == 0));
         }
     }
 }

@@ -105,7 +105,7 @@ fn a_cold_start_and_a_join_cost_a_few_handshakes_per_node() {
             );
         });
         assert!(start < 2500 * u64::from(n) && join < 6000, "{start} and {join} bytes");
-        assert_eq!(cluster.kv(n).repairs().opened, 1);
+        assert_eq!(cluster.kv(n).repair().counters().opened, 1);
     }
 }
 
@@ -226,8 +226,8 @@ fn independent_databases_stay_separate_until_they_are_merged() {
         );
         cluster.run(5 * MS);
     }
-    cluster.until(0..28, 20 * SECOND, replica(|kv| kv.conflicting_peers().count() == 4));
-    cluster.until(28..32, 20 * SECOND, replica(|kv| kv.conflicting_peers().count() == 28));
+    cluster.until(0..28, 20 * SECOND, replica(|kv| kv.links().conflicting_peers().count() == 4));
+    cluster.until(28..32, 20 * SECOND, replica(|kv| kv.links().conflicting_peers().count() == 28));
     cluster.run(10 * SECOND);
     assert!((0..32).all(|i| cluster.kv(i).table().len() == 3));
     cluster.command(5, |stack, cx| stack.in_kv(cx, |kv, cx| kv.merge(cx)));
@@ -243,7 +243,11 @@ fn a_handover_finds_the_only_node_that_stays() {
     cluster.run(100 * MS);
     cluster.heal();
     (1..24).for_each(|i| cluster.command(i, |stack, cx| stack.hand_over_kv(cx, 20 * SECOND)));
-    cluster.until(1..24, 20 * SECOND, replica(|kv| kv.handover() == Some(HandoverState::Complete)));
+    cluster.until(
+        1..24,
+        20 * SECOND,
+        replica(|kv| kv.handover().state() == Some(HandoverState::Complete)),
+    );
     assert!(has("key")(cluster.kv(0)));
 }
 
@@ -289,7 +293,7 @@ fn a_replica_whose_udp_is_blocked_later_keeps_up_and_hands_over() {
         cluster.until(
             1..2,
             8 * SECOND,
-            replica(|kv| kv.handover() == Some(HandoverState::Complete)),
+            replica(|kv| kv.handover().state() == Some(HandoverState::Complete)),
         );
         cluster.until(0..n, 10 * SECOND, replica(has("last")));
     }
@@ -327,10 +331,8 @@ fn a_young_cluster_keeps_its_values_when_a_younger_one_joins() {
             replica(|kv| is_established(kv) && has("only/1")(kv) && has("only/2")(kv)),
         );
         until_synced(&mut cluster, 0..16, 20 * SECOND);
-        assert!(
-            (0..16).all(|i| is_established(cluster.kv(i))
-                && cluster.kv(i).lost().len() == usize::from(i >= 12))
-        );
+        assert!((0..16).all(|i| is_established(cluster.kv(i))
+            && cluster.kv(i).table().lost().len() == usize::from(i >= 12)));
     }
 }
 

@@ -20,7 +20,7 @@ fn start_purge(cluster: &mut Cluster, force: bool) {
 
 fn finish_purge(cluster: &mut Cluster) {
     cluster.run(30 * SECOND);
-    assert_eq!(cluster.kv(0).purge_status().unwrap().stage, PurgeStage::Done);
+    assert_eq!(cluster.kv(0).lineage().purge_status().unwrap().stage, PurgeStage::Done);
 }
 
 /// Returns whether a key that only node 2 has deleted returns there, after a purge without it.
@@ -199,7 +199,7 @@ fn with_auto_an_empty_agent_waits_too() {
 #[test]
 fn an_empty_agent_refuses_a_merge_and_relays_no_write() {
     let mut cluster = with_waiting_agent();
-    let mut sides = cluster.kv(1).diverged_sides();
+    let mut sides = cluster.kv(1).links().diverged_sides();
     sides.sort_by_key(Vec::len);
     assert!(sides[0] == [id(0)] && sides[1].len() == 2, "{sides:?}");
     assert_eq!(cluster.kv(1).merge_effect(cluster.monotonic(1)), MergeEffect::RefusedWhileDiverged);
@@ -264,7 +264,7 @@ fn neither_a_restart_nor_a_new_agent_picks_the_side_that_still_runs() {
     cluster.start_with(4, [1]);
     assert_waits(&mut cluster, 1);
     assert_waits(&mut cluster, 4);
-    assert_eq!(cluster.kv(2).diverged_members(), [id(0)]);
+    assert_eq!(cluster.kv(2).store().diverged_members(), [id(0)]);
     cluster.force_leave(3, 0, false);
     assert_serve(&mut cluster, &[1, 2, 3, 4], &["deleted"]);
 }

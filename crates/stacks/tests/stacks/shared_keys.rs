@@ -285,7 +285,7 @@ fn independently_created_databases_agree_on_shared_keys() {
     cluster.heal();
     cluster.join(4, &[1]);
     cluster.run(15 * SECOND);
-    assert_eq!(cluster.site(4).kv().unwrap().conflicting_peers().count(), 3);
+    assert_eq!(cluster.site(4).kv().unwrap().links().conflicting_peers().count(), 3);
     assert_eq!(cluster.values("n_val"), one("9"));
     cluster.set(1, "n_val", "8").unwrap();
     cluster.run(10 * SECOND);

@@ -119,7 +119,7 @@ impl Database<'_> {
             let prefix = prefix.clone().unwrap_or_default();
             let size = MAX_CHANGES.min(limit - *deleted);
             let scan = move |kv: &Kv| {
-                kv.check_readable()?;
+                kv.store().check_readable()?;
                 let mut rows = kv
                     .table()
                     .scan(&prefix, after.as_deref())

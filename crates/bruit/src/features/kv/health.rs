@@ -22,11 +22,11 @@ impl Verdicts {
         let kv = stack.kv()?;
         Some(Verdicts {
             kv_synced: kv.sync_status(now).ready,
-            space: has_space(kv.table().bytes(), kv.max()),
-            no_split_brain: kv.conflicting_peers().next().is_none()
-                && kv.diverged_members().is_empty()
-                && kv.outdated_peers().next().is_none()
-                && kv.lost().len() == 0,
+            space: has_space(kv.table().bytes(), kv.store().max()),
+            no_split_brain: kv.links().conflicting_peers().next().is_none()
+                && kv.store().diverged_members().is_empty()
+                && kv.links().outdated_peers().next().is_none()
+                && kv.table().lost().len() == 0,
         })
     }
 }

@@ -101,7 +101,7 @@ impl State {
     fn scan(&mut self, kv: &Kv) {
         let end = kv.table().cursor();
         while self.scanned != end && !self.by_prefix.is_empty() {
-            let found = kv.changes(self.scanned, "", 1);
+            let found = kv.table().changes(self.scanned, "", 1);
             if found.gap {
                 let all = std::mem::take(&mut self.by_prefix);
                 self.wake(all.into_values().flatten());

@@ -27,7 +27,7 @@ impl Database<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn lost(&self) -> Result<Vec<LostWrite>, CallError> {
-        self.inspect(|kv| kv.lost().collect()).await
+        self.inspect(|kv| kv.table().lost().collect()).await
     }
 
     /// Returns the writes that a [`merge`](Database::merge) has overwritten on this node. They are
@@ -39,7 +39,7 @@ impl Database<'_> {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn overwritten(&self) -> Result<Vec<LostWrite>, CallError> {
-        self.inspect(|kv| kv.overwritten().collect()).await
+        self.inspect(|kv| kv.store().overwritten().collect()).await
     }
 
     /// Removes writes that [`lost`](Database::lost) or [`overwritten`](Database::overwritten) has
@@ -68,7 +68,7 @@ pub(super) fn warn_of_losses(node: &Node) -> impl Future<Output = ()> + Send + '
         let Some(mut changed) = changed else { return };
         let mut reported = 0;
         while let Ok(Some(total)) =
-            commands.call(|node, _| node.protocol().kv().map(|kv| kv.lost_total())).await
+            commands.call(|node, _| node.protocol().kv().map(|kv| kv.store().lost_total())).await
         {
             if total > reported {
                 let writes = total - reported;

@@ -75,7 +75,7 @@ pub struct PurgeProgress {
 
 impl PurgeProgress {
     pub(crate) fn of(stack: &Stack) -> Result<Option<PurgeProgress>, CallError> {
-        let status = stack.kv().ok_or(CallError::NoKv)?.purge_status();
+        let status = stack.kv().ok_or(CallError::NoKv)?.lineage().purge_status();
         Ok(status.map(|status| PurgeProgress {
             status: status.clone(),
             waiting_for: names(stack, &status.waiting_for),
@@ -120,9 +120,9 @@ impl Tombstones {
             bytes: kv.table().tombstone_bytes(),
             horizon: generation.is_purged().then(|| generation.horizon().wall()),
             generation: generation.id(),
-            following: kv.is_following(),
-            outdated_peers: kv.outdated_peers().collect(),
-            diverged_peers: kv.diverged_members(),
+            following: kv.store().is_following(),
+            outdated_peers: kv.links().outdated_peers().collect(),
+            diverged_peers: kv.store().diverged_members(),
         }
     }
 }
@@ -139,7 +139,7 @@ pub(crate) fn start(
 }
 
 pub(crate) fn has_ended(kv: &Kv, id: u32) -> bool {
-    kv.purge_status().is_none_or(|status| status.id != id || status.is_finished())
+    kv.lineage().purge_status().is_none_or(|status| status.id != id || status.is_finished())
 }
 
 /// Returns the progress of the purge `id`, or its refusal as an error.

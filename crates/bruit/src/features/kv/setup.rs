@@ -80,7 +80,7 @@ impl Feature for Setup {
     fn restore(&mut self, me: PeerId, restored: &mut Restored) {
         let rows = Stack::take_kv(restored);
         let mut replica = KvPart::restore(me, self.config.clone(), self.has_seeds, rows).replica;
-        replica.limit_memory(memory::cap(self.memory_limit));
+        replica.store_mut().limit_memory(memory::cap(self.memory_limit));
         self.replica = Some(replica);
     }
 

@@ -253,7 +253,7 @@ impl Stream for Watch {
 impl Position {
     /// Reads one page, or nothing if the node is not synced.
     fn read(self, kv: &Kv, selection: &Selection, syncs: u64) -> Option<Page> {
-        kv.check_readable().ok()?;
+        kv.store().check_readable().ok()?;
         Some(match self {
             Position::Journal(from) => {
                 read_journal(kv, selection, from).unwrap_or_else(|| Snapshot::begin(kv, syncs))
@@ -290,7 +290,7 @@ fn read_journal(kv: &Kv, selection: &Selection, mut cursor: Cursor) -> Option<Pa
     let mut more = true;
     while more && selection.has_room(events.len(), bytes) {
         // One at a time, to learn the cursor of each.
-        let found = kv.changes(cursor, &selection.prefix, 1);
+        let found = kv.table().changes(cursor, &selection.prefix, 1);
         if found.gap {
             return None;
         }

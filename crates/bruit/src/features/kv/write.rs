@@ -231,7 +231,7 @@ fn apply(
     ack: Option<Ack>,
 ) -> Result<Option<Accepted>, CallError> {
     let kv = stack.kv().ok_or(CallError::NoKv)?;
-    kv.check_readable()?;
+    kv.store().check_readable()?;
     if !(1..=MAX_CHANGES).contains(&changes.len()) {
         return Err(Refused::TooMany(changes.len()).into());
     }

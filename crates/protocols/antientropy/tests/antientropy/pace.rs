@@ -33,7 +33,7 @@ fn exchanges_slow_down_while_in_sync_and_unchanged() {
     write(&mut net, 1, [item(8)]);
     assert_eq!(exchanges(&mut net), 60);
     confirm(&mut net, 8);
-    net.turn(1, |node, _| node.resume_full_rate());
+    net.turn(1, |node, _| node.reconciler_mut().resume_full_rate());
     assert_eq!(exchanges(&mut net), 6);
     net.turn(1, |node, cx| node.on_peer(cx, PeerId(2), Change::Up));
     assert_eq!(exchanges(&mut net), 60);

@@ -66,7 +66,7 @@ fn large_items_arrive_after_small_ones() {
         );
         assert!(net.site(2).counters().long >= 3 && net.site(1).counters().too_long == 0);
         net.run(5 * SECOND);
-        assert_eq!((net.site(1).queued(), net.site(1).counters().crowded), (0, 0));
+        assert_eq!((net.site(1).reconciler().queued(), net.site(1).counters().crowded), (0, 0));
     }
 }
 
@@ -98,8 +98,8 @@ fn filled(n: u32, config: &Config) -> Harness<Node> {
 #[test]
 fn empty_node_fetches_everything_and_reports_progress() {
     let mut net = filled(2, &Config { every: 1000 * SECOND, ..Config::default() });
-    net.turn(2, |node, cx| node.fetch(cx, PeerId(1)));
-    let took = net.run_until(9 * SECOND, |net| !net.site(2).is_fetching());
+    net.turn(2, |node, cx| node.reconciler_mut().fetch(cx, PeerId(1)));
+    let took = net.run_until(9 * SECOND, |net| !net.site(2).reconciler().is_fetching());
     assert!(took.is_some() && equal(&net, 2), "{:?}", sum(&net, 2));
     let (seen, whole) = progress(&mut net, 2);
     assert!(seen.len() > 5 && seen.is_sorted() && seen.last() == Some(&1000), "{seen:?}");
@@ -115,11 +115,11 @@ fn empty_node_fetches_everything_and_reports_progress() {
 #[test]
 fn interrupted_transfer_resumes_with_another_donor() {
     let mut net = filled(3, &Config { every: 1000 * SECOND, ..Config::default() });
-    net.turn(3, |node, cx| node.fetch(cx, PeerId(1)));
+    net.turn(3, |node, cx| node.reconciler_mut().fetch(cx, PeerId(1)));
     let half = net.run_until(9 * SECOND, |net| net.site(3).ledger().len() as u64 > MANY / 3);
     assert!(half.is_some());
     net.kill(1);
-    let took = net.run_until(60 * SECOND, |net| !net.site(3).is_fetching());
+    let took = net.run_until(60 * SECOND, |net| !net.site(3).reconciler().is_fetching());
     assert!(took.is_some() && sum(&net, 3) == sum(&net, 2), "{:?}", sum(&net, 3));
     assert_eq!(progress(&mut net, 3).1, 1);
     let given = net.site(2).counters().given;
@@ -140,7 +140,7 @@ fn transfers_beyond_the_stream_limit_are_refused_and_retried() {
     const N: u32 = 9;
     let mut net = cluster(N, 1, &Config { every: 1000 * SECOND, streams: 2, ..Config::default() });
     write(&mut net, 1, (0..MANY).map(item));
-    (2..=N).for_each(|site| net.turn(site, |node, cx| node.fetch(cx, PeerId(1))));
+    (2..=N).for_each(|site| net.turn(site, |node, cx| node.reconciler_mut().fetch(cx, PeerId(1))));
     let took = net.run_until(100 * SECOND, |net| equal(net, N));
     assert!(took.is_some(), "{:?}", (1..=N).map(|i| sum(&net, i).count).collect::<Vec<_>>());
     assert!(net.site(1).counters().refused > 0);
@@ -151,8 +151,8 @@ fn stuck_peers_leave_streams_for_the_others() {
     let mut net = cluster(6, 1, &config_for(Compare::Sketch));
     net.turn(1, |node, cx| {
         for peer in (2..=5).map(PeerId) {
-            node.transfers_mut().watch(StreamId(u64::MAX), peer);
-            node.transfers_mut().on_closed(StreamId(u64::MAX), CloseReason::Late);
+            node.reconciler_mut().transfers_mut().watch(StreamId(u64::MAX), peer);
+            node.reconciler_mut().transfers_mut().on_closed(StreamId(u64::MAX), CloseReason::Late);
             node.pull(cx, peer);
         }
         assert_eq!(node.counters().opened, 2);
@@ -165,9 +165,9 @@ fn stuck_peers_leave_streams_for_the_others() {
 fn stream_without_progress_is_not_announced_as_arriving_data() {
     let mut net = cluster(3, 1, &config_for(Compare::Sketch));
     net.turn(1, |node, cx| {
-        node.fetch(cx, PeerId(2));
+        node.reconciler_mut().fetch(cx, PeerId(2));
         for (is_arriving, replies) in [(false, 0), (true, 1)] {
-            node.set_busy(is_arriving);
+            node.reconciler_mut().set_busy(is_arriving);
             let from = Origin { peer: Some(PeerId(3)), path: Path::new(3, None) };
             let flow = Flow { pushes: true, pulls: true };
             let method = Method::Sketch;
@@ -185,7 +185,7 @@ fn pull_is_complete_unless_the_node_that_fetches_is_busy() {
         let mut net = texts(2, &Config { every: 100_000 * SECOND, ..config_for(Compare::Sketch) });
         for (site, count) in [(1, 1_000), (2, 1_000 + missing)] {
             net.turn(site, |node, _| {
-                node.set_busy(busy_site == Some(site));
+                node.reconciler_mut().set_busy(busy_site == Some(site));
                 for i in 0..count {
                     assert!(node.ledger_mut().insert(text(i, 9)));
                 }
@@ -195,10 +195,10 @@ fn pull_is_complete_unless_the_node_that_fetches_is_busy() {
         let stream = StreamId(1);
         let mut repaired = None;
         for _ in 0..100_000 {
-            if !net.site(1).has_stream(stream) {
+            if !net.site(1).reconciler().has_stream(stream) {
                 break;
             }
-            repaired = net.site(1).pulled_from(stream, CloseReason::Done);
+            repaired = net.site(1).reconciler().pulled_from(stream, CloseReason::Done);
             net.run(Duration::from_micros(50));
         }
         assert_eq!(repaired.is_some(), busy_site != Some(1), "{busy_site:?}, {missing}");

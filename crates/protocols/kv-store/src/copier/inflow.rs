@@ -1,7 +1,8 @@
 //! Keeps anti-entropy from fetching the updates that the broadcast tree is still delivering.
 //!
 //! A child sees an update begin on its stream. The replicas behind it learn of a slow one from its
-//! *notices* (`kv/notices.rs`). Otherwise each would fetch a copy of its own over the same link.
+//! *notices* (`broadcast/notices.rs`). Otherwise each would fetch a copy of its own over the same
+//! link.
 
 use bruit_proto::{Duration, Time};
 

@@ -42,7 +42,6 @@ fn answer(me: u64, state: SyncState, story: &str) -> String {
         state_since: Time::ZERO,
         source: None,
         is_fetching: false,
-        is_following: false,
     };
     let rng = &mut Rng::seeded(1);
     let mut copier = Copier::default();
@@ -66,7 +65,7 @@ fn answer(me: u64, state: SyncState, story: &str) -> String {
             "closes" => evidence.source = None,
             "stuck" => actions.extend(Copier::on_peer_stuck(&evidence, peer, rng)),
             "fetches" => evidence.is_fetching = true,
-            "tick" => actions = copier.on_tick(&evidence, rng),
+            "tick" => actions = copier.on_tick(&evidence, false, rng),
             "lags" => actions = copier.catch_up_with(&evidence, peer, rng),
             "donors" => {
                 let donors = digits.bytes().map(|digit| PeerId((digit - b'0').into())).collect();

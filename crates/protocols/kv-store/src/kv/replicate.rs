@@ -1,110 +1,134 @@
 //! Replication of the key-value store: how a write reaches every replica.
 //!
-//! 1. The writer gives the write a version, and applies it to its own replica.
-//! 2. It sends the update to its children in a broadcast tree.
+//! 1. The writer gives the write a version, and applies it to its own replica (`store/write.rs`).
+//! 2. At the end of the turn (`turn.rs`), it hands the write to its disk, and sends the update to
+//!    its children in a broadcast tree (`broadcast.rs`).
 //! 3. Each replica stores the update unless it has a later version of the key, and relays it to its
 //!    own children.
-//! 4. Anti-entropy with random peers repairs what the tree has missed, for example during a
+//! 4. The writer answers its client once its disk has the write, and enough replicas have
+//!    acknowledged it (`acks.rs`).
+//! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
 //!    partition.
 
-use super::{Accepted, Ack, Cx, Kv, Mutation};
-use crate::item::{Item, KeyVersion};
+use super::{Cx, Kv};
+use crate::item::KeyVersion;
 use crate::push::Push;
-use crate::refused::Refused;
-use crate::tree::{Root, Tree};
-use crate::version::Version;
-use bruit_antientropy as antientropy;
-use bruit_data_structures::{Segment, Set};
-use bruit_proto::{PeerId, Protocol};
+use crate::store::LocalWrite;
+use crate::{Accepted, Ack, Item, Mutation, Refused, Root};
+use bruit_antientropy::Timer;
+use bruit_data_structures::Set;
+use bruit_proto::{PeerId, Time};
 
-// 1. The writer applies the write.
+// The writer applies the write.
 impl Kv {
-    /// Applies a client's puts and deletes to the local replica, and starts to replicate them.
-    pub(super) fn accept(
+    /// Applies the mutations atomically to the local replica. Other replicas apply them
+    /// individually.
+    ///
+    /// # Errors
+    /// Returns [`Refused`] if the write is invalid, a precondition fails or the replica cannot
+    /// accept it. Nothing is written.
+    pub fn write(
         &mut self,
-        cx: Cx<'_, '_>,
+        cx: Cx,
+        mutations: &[Mutation],
+        ack: Option<Ack>,
+    ) -> Result<Accepted, Refused> {
+        self.store.expire(cx);
+        let accepted = self.accept(cx, mutations, ack);
+        // Flush even after a refusal, to report the entries that have just expired.
+        self.flush(cx);
+        accepted
+    }
+
+    /// Applies a client's puts and deletes to the local replica, and starts to replicate them.
+    fn accept(
+        &mut self,
+        cx: Cx,
         mutations: &[Mutation],
         ack: Option<Ack>,
     ) -> Result<Accepted, Refused> {
         self.check_write(mutations)?;
-        // The hybrid logical clock returns a later time than that of every version replaced.
-        let replaced = self.latest_replaced(mutations);
-        let version = Version { at: self.table_mut().clock.next(replaced), by: self.me };
-        let mut write = self.begin_write(cx, mutations.iter().map(Mutation::size).sum());
+        let version = self.store.next_version(mutations);
+        let root = self.links.root_for_write(cx.peers, mutations.iter().map(Mutation::size).sum());
+        let mut write = self.store.begin_write(self.links.has_met_replica());
         for mutation in mutations {
-            let stored = self.store_value_or_tombstone(&mut write, version, mutation);
-            // The writer's subtree has all replicas.
-            self.publish(cx, write.root, Segment::ALL, stored);
+            let stored = self.store.store_value_or_tombstone(&mut write, version, mutation);
+
+            self.broadcast.publish(cx, &self.store, &mut self.links, Push::to_all(root, stored));
         }
         // The client's answer waits until as many replicas as `ack` asks for have stored a copy.
-        let id = self.await_acks(cx.now, write, ack);
+        let id = self.await_acks(cx.now, &write, ack);
         Ok(Accepted { id, stamp: version })
     }
-}
 
-// 2. The update goes down a tree.
-//
-// The replicas form a ring in the order of their ids, which starts at `root`, normally the writer.
-// A subtree is a segment of that ring. Each node cuts its segment into `fan_out` equal parts. The
-// first replica of each part is a child, and the rest of that part is the child's subtree.
-impl Kv {
-    /// Queues a stored version for the replicas in this node's `subtree`.
-    pub(super) fn publish(
-        &mut self,
-        cx: Cx<'_, '_>,
-        root: Root,
-        subtree: Segment,
-        version: KeyVersion,
-    ) {
-        // If a later write has replaced this version, only that write is sent.
-        let Some(item) = self.table().get(version) else { return };
-        if self.fits_in_packet(&item) {
-            // The outbox collects small updates for `send_updates`. If full, it drops the oldest.
-            self.counters.dropped += self.dissemination.outbox.add(root, subtree, item);
-        } else {
-            self.push_large(cx, self.me, Push { root, segment: subtree, version });
-        }
+    /// Ends a write, which then waits for the disk and for acknowledgements. Returns its id.
+    pub(super) fn await_acks(&mut self, now: Time, write: &LocalWrite, ack: Option<Ack>) -> u32 {
+        self.counters.written += write.stored().len() as u64;
+        self.store.end_write(write);
+        self.acks.add(&self.store, &mut self.links, now, write, ack)
     }
 
-    /// Sends the outbox to this node's children. Each `Message::Update` has a packet's worth of
-    /// items, and names the subtree to which the child must relay them.
-    pub(super) fn send_updates(&mut self, cx: Cx<'_, '_>) {
-        let replicas = self.replicas.all(self.id());
-        let me = self.me;
-        let fan_out = self.config.fan_out;
-        let children_of = |root, subtree| {
-            Tree { replicas, members: cx.peers, me, root, fan_out }.children(subtree, me)
-        };
-        let max_size = self.max_update_size();
-        let updates = self.dissemination.outbox.take(cx.now, max_size, children_of);
-        self.send_batch(cx, updates);
+    /// Checks whether [`write`](Kv::write) would accept the mutations now.
+    ///
+    /// # Errors
+    /// Returns the reason for which the write would be refused.
+    pub fn check_write(&self, mutations: &[Mutation]) -> Result<(), Refused> {
+        self.check_writable()?;
+        self.store.check_mutations(mutations)?;
+        self.check_backlog()
+    }
+
+    pub(super) fn check_writable(&self) -> Result<(), Refused> {
+        self.store.check_readable()?;
+        if self.handover.is_leaving() { Err(Refused::ReplicaUnavailable) } else { Ok(()) }
+    }
+
+    pub(super) fn check_backlog(&self) -> Result<(), Refused> {
+        let is_busy = self.store.is_backlogged() || self.acks.is_full();
+        if is_busy { Err(Refused::Busy) } else { Ok(()) }
     }
 }
 
-// 3. Each replica applies the update and relays it.
+// Each replica applies the update and relays it.
 impl Kv {
     /// Handles a `Message::Update`. This node's subtree reaches from itself to the id `last`.
-    pub(super) fn on_updates(
-        &mut self,
-        cx: Cx<'_, '_>,
-        root: Root,
-        last: PeerId,
-        items: Vec<Item>,
-    ) {
-        let subtree = self.subtree(root, last);
+    pub(super) fn on_updates(&mut self, cx: Cx, root: Root, last: PeerId, items: Vec<Item>) {
+        let subtree = self.links.subtree(root, last);
         for item in items {
             let version = item.version();
             let stored = self.table().version_of(version.key);
-            if stored.is_none_or(|stored| wins_over(version, stored)) {
-                self.store_update(cx, item);
+            if item.has_ttl() && self.expiry.is_backlog(version, cx.now, cx.wall) {
+                // The TTL is out of date, because the update was queued while this process was
+                // suspended. Anti-entropy fetches it again.
+                self.repair.early_sync_mut().request_with_any();
+            } else if stored.is_none_or(|stored| wins_over(version, stored)) {
+                self.store_update(item);
             } else {
-                self.discard_update(cx, item);
+                // A duplicate or superseded update is dropped, unless an audit is waiting for it.
+                self.store.table_mut().offer_to_audit(item);
+                self.counters.known += 1;
             }
             // A leaf has no subtree. Others relay even a duplicate, since the subtree may lack it.
             // `publish` sends nothing if the update has lost, because it is then not in the table.
-            if let Some(subtree) = subtree {
-                self.publish(cx, root, subtree, version);
+            if let Some(segment) = subtree {
+                let push = Push { root, segment, version };
+                self.broadcast.publish(cx, &self.store, &mut self.links, push);
             }
+        }
+    }
+
+    /// Stores an update that is later than the local version of its key.
+    fn store_update(&mut self, item: Item) {
+        let version = item.version();
+        let has_ttl = item.has_ttl();
+        // The table may still refuse the update, for example if it is full.
+        if !self.store.table_mut().insert(item) {
+            self.counters.known += 1;
+            return;
+        }
+        self.counters.heard += 1;
+        if has_ttl {
+            self.expiry.audit_if_late(&mut self.store, version);
         }
     }
 }
@@ -115,7 +139,7 @@ pub(crate) fn wins_over(update: KeyVersion, stored: KeyVersion) -> bool {
     (update.at, update.by) > (stored.at, stored.by)
 }
 
-// 4. Anti-entropy repairs what the tree has missed.
+// Anti-entropy repairs what the tree has missed.
 //
 // The tree does not keep an update for a replica that is down or cut off. Anti-entropy needs no
 // record of what was lost: two replicas compare their tables, and exchange the entries that differ.
@@ -124,10 +148,7 @@ impl Kv {
     /// Starts the periodic comparison with a random replica. The entries that it brings enter the
     /// table by the same rule, `wins_over`. They are not relayed: the other replicas get them from
     /// their own comparisons.
-    pub(super) fn on_repair_cycle(&mut self, cx: Cx<'_, '_>) {
-        let live_replicas = self.repair_candidates();
-        self.in_repair_among(cx, live_replicas, |anti_entropy, cx| {
-            anti_entropy.on_timer(cx, antientropy::Timer::Cycle);
-        });
+    pub(super) fn on_repair_cycle(&mut self, cx: Cx) {
+        self.repair.on_timer(cx, &mut self.store, &self.links, Timer::Cycle, Vec::new());
     }
 }

@@ -8,52 +8,101 @@
 //!    that they know. Sending to a presumed replica requests a handshake, so the contacts follow.
 //! 4. **Report** to the peers that await acknowledgements and to the application.
 
-use super::{Cx, Event, Kv, PartEvent, Reported, TICK, Timer};
-use crate::sync::{Input, SyncState};
-use bruit_antientropy as antientropy;
+use super::{Cx, Event, Kv, TICK, Timer};
+use crate::links::ESCALATION_DELAY;
+use crate::repairer::CatchUpStep;
+use crate::sync::Input;
+use crate::{Cursor, HandoverState, PurgeStage, SyncState};
 use bruit_proto::{Duration, Time, mutant};
-use std::mem::discriminant;
+use std::mem::{Discriminant, discriminant};
+
+/// When the next turn is due, and what the earlier ones have reported.
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    last_tick: Time,
+    /// When [`Timer::Wake`] fires.
+    armed: Option<Time>,
+    /// The state that was last reported to the application.
+    reported: Reported,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Reported {
+    cursor: Cursor,
+    status: Option<(SyncState, bool, Option<HandoverState>)>,
+    purge: Option<(u32, Discriminant<PurgeStage>)>,
+    is_following: bool,
+    lost: u64,
+}
+
+impl Schedule {
+    pub(super) fn new(now: Time, cursor: Cursor) -> Schedule {
+        let reported = Reported { cursor, ..Reported::default() };
+        Schedule { last_tick: now, armed: None, reported }
+    }
+
+    pub(super) fn on_wake(&mut self) {
+        self.armed = None;
+    }
+}
 
 impl Kv {
+    /// Runs a turn without input.
+    pub fn poll(&mut self, cx: Cx) {
+        self.store.expire(cx);
+        self.flush(cx);
+    }
+
     /// Runs everything that is due, emits the resulting messages, batches and events, and sets the
     /// timer. Every turn ends here.
-    pub(super) fn flush(&mut self, cx: Cx<'_, '_>) {
-        self.replicas.set_peer_count(cx.peers.len() as usize);
-        self.repair.transfers_mut().update(cx.now, |stream| cx.moved(stream));
-        self.note_transfers(cx);
+    pub(super) fn flush(&mut self, cx: Cx) {
+        self.links.set_peer_count(cx.peers.len() as usize);
+
+        self.repair.note_transfers(cx, &self.store);
         self.handle_repair_events(cx);
         if cx.now.since(self.schedule.last_tick) >= TICK {
             self.tick(cx);
         }
 
-        self.advance_admission();
-        let purge = self.advance_purge(cx);
+        self.lineage.advance_admission(&mut self.store, &mut self.links);
+        let is_leaving = self.handover.is_leaving();
+        let purge = self.lineage.advance_purge(cx, &mut self.store, &mut self.links, is_leaving);
+        self.carry_out(cx, purge.request);
         let following = self.advance_following(cx);
-        let sync = if self.is_following() { None } else { self.advance_sync(cx) };
-        let handover = self.advance_handover(cx);
-        let audit = self.audit_expiry(cx);
+        let sync = if self.store.is_following() { None } else { self.advance_sync(cx) };
+        if let Some(peer) = self.handover.run(cx, &mut self.store, &mut self.links) {
+            self.repair.begin(cx, &self.store, &self.links, peer);
+        }
+        let is_receiving = self.repair.reconciler().source().is_some();
+        let audit = self.expiry.advance(cx, &mut self.store, &self.links, is_receiving);
 
-        self.announce(cx);
-        self.save(cx);
-        self.disseminate(cx);
-        let notice = self.advance_notices(cx);
-        self.advance_writes(cx);
+        self.links.send_announcement(cx, &self.store);
+        if let Some(position) = self.store.save(cx)
+            && mutant("write acknowledged before the disk has it")
+        {
+            self.acks.on_persisted(position, self.store.config().disk);
+        }
+        self.broadcast.disseminate(cx, &self.store, &mut self.links);
+        let transfers = self.repair.reconciler().transfers();
+        let notice = self.broadcast.advance_notices(cx, &mut self.links, transfers);
+        self.repair.await_tree(&self.store, cx.now, self.broadcast.arrival(transfers));
+        self.acks.advance_writes(cx, &self.store, &mut self.links);
         let contacts = self.advance_contacts(cx);
-        let requested_sync = self.run_requested_sync(cx);
+        let requested_sync = self.repair.run_early_sync(cx, &self.store, &self.links);
 
-        self.answer_requests(cx);
+        self.acks.answer_requests(cx, &self.store, &self.links);
         self.report(cx);
         let expiry = self.table().next_expiry().map(|after| cx.now + Duration::from_millis(after));
         let deadlines = [
-            purge,
+            purge.deadline,
             following,
             sync,
-            handover,
+            self.handover.next_timeout(),
             audit,
             notice,
             contacts,
             requested_sync,
-            self.dissemination.next_send(),
+            self.broadcast.next_send(),
             self.acks.next_timeout(),
             expiry,
         ];
@@ -63,73 +112,119 @@ impl Kv {
         }
     }
 
-    fn handle_repair_events(&mut self, cx: Cx<'_, '_>) {
+    fn handle_repair_events(&mut self, cx: Cx) {
         // Check this before accepting the end of a transfer, whose last entries may not have
         // fitted.
-        if self.table_mut().take_overflow() {
-            self.on_out_of_room(cx);
+        if self.store.table_mut().take_overflow() {
+            self.repair.on_out_of_room(cx, &self.store, &mut self.links);
+            self.apply(cx, Input::OutOfRoom);
         }
-        while let Some(PartEvent::Repair(event)) = self.wiring.next_event() {
-            match event {
-                antientropy::Event::NewItem(item) => self.on_repaired(&item),
-                antientropy::Event::Progress { permille, .. } => self.copier.on_progress(permille),
-                antientropy::Event::FetchComplete => self.on_transferred(cx),
+        while self.repair.take_finished_transfer(&self.store, cx.now) {
+            if self.store.is_following() {
+                let has_overflowed = self.repair.copier().has_overflowed();
+                let request =
+                    self.lineage.on_copied(&mut self.store, &self.links, cx.now, has_overflowed);
+                self.carry_out(cx, request);
+            } else if self.repair.on_copied(&self.store)
+                && self.repair.accept_copy(&self.store, cx.now)
+            {
+                self.apply(cx, Input::TransferVerified);
             }
         }
     }
 
     /// Runs the step that the current sync state requires. Returns the next deadline.
-    fn advance_sync(&mut self, cx: Cx<'_, '_>) -> Option<Time> {
+    fn advance_sync(&mut self, cx: Cx) -> Option<Time> {
         // Anti-entropy starts a transfer automatically when a peer holds more than twice as many
         // entries.
-        if self.repair.is_fetching() {
+        if self.repair.reconciler().is_fetching() {
             self.apply(cx, Input::FellBehind);
         }
         match self.state() {
             SyncState::Discovering => return self.discover(cx),
-            SyncState::CatchingUp => return self.advance_catch_up(cx),
-            SyncState::Bootstrapping | SyncState::Degraded(_) => self.find_donor(cx),
+            SyncState::CatchingUp => {
+                let is_verifying = self.expiry.expects_verification();
+                match self.repair.advance_catch_up(cx, &self.store, &mut self.links, is_verifying) {
+                    CatchUpStep::Done => self.apply(cx, Input::CaughtUp),
+                    CatchUpStep::Wait(deadline) => return deadline,
+                }
+            }
+            SyncState::Bootstrapping | SyncState::Degraded(_) => {
+                self.repair.find_donor(cx, &self.store, &mut self.links)
+            }
             SyncState::Synced => {}
         }
         None
     }
 
-    fn tick(&mut self, cx: Cx<'_, '_>) {
-        self.schedule.last_tick = cx.now;
-        self.saver.resume();
-        self.follower.request_review();
-        if self.saver.detect_clock_step(self.repair.ledger()) {
-            self.expiry.on_clock_step();
+    /// Feeds the sync state machine and carries out the consequences of a transition.
+    pub(super) fn apply(&mut self, cx: Cx, input: Input) {
+        let Some(old) = self.store.change_state(input, cx.now) else { return };
+        let is_readable = self.state().is_readable();
+        self.repair.reset_catch_up();
+        self.links.select_replicas(&self.store);
+        self.review_sides(cx);
+        if self.state() == SyncState::Synced {
+            self.repair.abort_transfer();
         }
-        self.expiry.retain_streams(|stream| self.repair.has_stream(stream));
-        self.advance_downtime(cx.now);
-        self.absences.on_tick(cx.now);
-        self.retry_handshakes(cx);
-        self.maintain_tunnels(cx);
-        let actions = self.copier.on_tick(&self.evidence(cx), cx.rng);
-        self.carry_out(cx, actions);
-        self.review_differences(cx);
-        self.renew_protection(cx);
+        if is_readable == old.is_readable() {
+            return;
+        }
+        if is_readable {
+            self.release_entries();
+        }
+        self.store.save_completeness(input);
+        self.links.announce_change();
+        if is_readable {
+            cx.notify(Event::Whole);
+        }
     }
 
-    fn save(&mut self, cx: Cx<'_, '_>) {
-        while let Some((batch, pending)) =
-            self.saver.next_batch(self.repair.ledger_mut(), || self.discovery.stored_origin())
-        {
-            let position = self.saver.begin(pending, cx.persist(batch));
-            if mutant("write acknowledged before the disk has it") {
-                self.acks.on_persisted(position, self.config.disk);
+    /// Reviews the contacts if that is due, and sends the requested handshakes. Returns the next
+    /// deadline.
+    fn advance_contacts(&mut self, cx: Cx) -> Option<Time> {
+        if self.links.take_due_review(cx.now) {
+            let needs_all = self.repair.asks_all(cx, &self.store, &self.links)
+                || self.handover.is_stalled(&self.links, ESCALATION_DELAY);
+            if self.links.review_contacts(cx, &self.store, needs_all) {
+                self.repair.resume_full_rate();
             }
         }
+        let is_deciding = self.is_deciding();
+        self.links.advance_contacts(cx, &self.store, is_deciding, self.broadcast.unconfirmed_mut())
     }
 
-    fn report(&mut self, cx: Cx<'_, '_>) {
+    fn tick(&mut self, cx: Cx) {
+        self.schedule.last_tick = cx.now;
+        self.store.saver_mut().resume();
+        self.lineage.request_review();
+        if self.store.detect_clock_step() {
+            self.expiry.on_clock_step();
+        }
+        self.expiry.retain_streams(|stream| self.repair.reconciler().has_stream(stream));
+        if self.store.advance_downtime(cx.now, self.links.replicas(), self.expiry.is_verified()) {
+            self.links.announce_change();
+        }
+        self.links.absences_mut().on_tick(cx.now);
+        self.links.retry_handshakes(cx, &self.store);
+        for (stream, peer) in self.links.tunnels_mut().tick(cx) {
+            self.links.send_both_ways(cx, &self.store, stream, peer);
+            // In a large cluster, the random partners of anti-entropy rarely have a tunnel.
+            if self.state().is_readable() && self.links.replicas().is_active(peer) {
+                self.repair.begin(cx, &self.store, &self.links, peer);
+            }
+        }
+        self.repair.tick(cx, &self.store, &mut self.links, self.lineage.follower().is_copying());
+        self.links.renew_protection(cx, &self.store);
+    }
+
+    fn report(&mut self, cx: Cx) {
         let now = Reported {
             cursor: self.table().cursor(),
-            status: Some((self.state(), self.is_ready(), self.handover())),
-            purge: self.purge_status().map(|status| (status.id, discriminant(&status.stage))),
-            is_following: self.is_following(),
-            lost: self.lost_total(),
+            status: Some((self.state(), self.is_ready(), self.handover.state())),
+            purge: self.lineage.purge_status().map(|it| (it.id, discriminant(&it.stage))),
+            is_following: self.store.is_following(),
+            lost: self.store.lost_total(),
         };
         let before = std::mem::replace(&mut self.schedule.reported, now);
         if before != now {

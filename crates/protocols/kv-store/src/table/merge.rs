@@ -13,7 +13,8 @@ fn is_shared(entry: &Entry) -> bool {
 }
 
 impl Table {
-    /// Returns the writes that automatic merges and purges have discarded on this node.
+    /// Returns the writes that merges and purges have discarded on this node. They are kept, also
+    /// across restarts, until [`forget_lost`](crate::Kv::forget_lost) is called.
     pub fn lost(&self) -> impl ExactSizeIterator<Item = LostWrite> {
         self.displaced.lost()
     }

@@ -254,14 +254,14 @@ fn changes_are_filtered_by_prefix_and_resume_from_a_cursor() {
     cluster.h.run(millis(20));
     cluster.write(1, &[del("a/1")]).unwrap();
     cluster.h.run(millis(20));
-    let seen = cluster.h.site(2).changes(start, "a/", 100);
+    let seen = cluster.h.site(2).table().changes(start, "a/", 100);
     let shown: Vec<(&str, bool)> =
         seen.changes.iter().map(|c| (c.key(), matches!(c, Change::Put(_)))).collect();
     assert_eq!(
         (shown.as_slice(), seen.more, seen.gap),
         (&[("a/2", true), ("a/1", false)][..], false, false)
     );
-    assert!(cluster.h.site(2).changes(seen.next, "", 100).changes.is_empty());
+    assert!(cluster.h.site(2).table().changes(seen.next, "", 100).changes.is_empty());
 }
 
 #[test]
@@ -317,7 +317,7 @@ fn independent_databases_merge_only_on_request() {
     cluster.h.heal();
     cluster.h.run(millis(20_000));
     assert_eq!((cluster.get(1, "b"), cluster.get(4, "a")), (None, None));
-    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 2);
+    assert_eq!(cluster.h.site(1).links().conflicting_peers().count(), 2);
     cluster.h.turn(1, |kv, cx| kv.merge(cx));
     assert!(cluster.until_converged(millis(20_000)).is_some());
     assert!((1..=4).all(|i| cluster.get(i, "a").is_some() && cluster.get(i, "b").is_some()));
@@ -411,6 +411,6 @@ fn large_values_are_sent_about_once_per_replica() {
     cluster.write(1, &mutations).unwrap();
     assert!(cluster.until_converged(millis(3000)).is_some());
     cluster.h.run(millis(5000));
-    let given: u64 = (1..=4).map(|i| cluster.h.site(i).repairs().given).sum();
+    let given: u64 = (1..=4).map(|i| cluster.h.site(i).repair().counters().given).sum();
     assert!(given <= 3 * 3 * 9, "{given} items were sent to three nodes that each lacked nine");
 }

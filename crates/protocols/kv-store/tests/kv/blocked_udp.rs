@@ -30,7 +30,8 @@ fn replicas_create_write_bootstrap_catch_up_and_hand_over() {
     assert!(
         cluster
             .h
-            .run_until(millis(1000), |h| h.site(3).handover() == Some(HandoverState::Complete))
+            .run_until(millis(1000), |h| h.site(3).handover().state()
+                == Some(HandoverState::Complete))
             .is_some()
     );
     assert!((1..=3).all(|i| cluster.h.rejected(i).is_empty()));
@@ -42,7 +43,7 @@ fn a_member_that_answers_nowhere_is_named_and_not_skipped() {
     cluster.h.kill(3);
     cluster.h.run(millis(600_000));
     assert_eq!(cluster.h.site(1).state(), SyncState::Discovering);
-    assert_eq!(cluster.h.site(1).unanswered_peers().collect::<Vec<_>>(), [PeerId(3)]);
+    assert_eq!(cluster.h.site(1).links().unanswered_peers().collect::<Vec<_>>(), [PeerId(3)]);
     cluster.h.declare_down(3);
     assert!(cluster.until_converged(millis(10_000)).is_some());
 }

@@ -17,8 +17,10 @@ fn write_unreplicated(cluster: &mut Cluster, i: u32, sites: u32) {
 
 fn hand_over(cluster: &mut Cluster, i: u32) -> Option<HandoverState> {
     cluster.h.turn(i, |kv, cx| kv.hand_over(cx, TIMEOUT));
-    cluster.h.run_until(TIMEOUT * 2, |h| h.site(i).handover() != Some(HandoverState::Running));
-    cluster.h.site(i).handover()
+    cluster
+        .h
+        .run_until(TIMEOUT * 2, |h| h.site(i).handover().state() != Some(HandoverState::Running));
+    cluster.h.site(i).handover().state()
 }
 
 fn keys_on_disk(cluster: &Cluster, i: u32, prefix: &str) -> usize {
@@ -54,13 +56,6 @@ fn a_handover_fails_without_a_peer_that_can_persist_and_writes_resume() {
 }
 
 #[test]
-fn the_last_node_has_nothing_to_hand_over() {
-    let mut cluster = Cluster::new(1, 52, 0);
-    cluster.put(1, "a", "1");
-    assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
-}
-
-#[test]
 fn a_node_without_a_disk_does_not_drop_what_it_took_over_while_a_member_is_down() {
     let mut cluster = Cluster::starting(2, 55, 0, Config { disk: false, ..Config::default() });
     assert!(cluster.until_converged(millis(20_000)).is_some());
@@ -70,7 +65,7 @@ fn a_node_without_a_disk_does_not_drop_what_it_took_over_while_a_member_is_down(
     outlook.failed_members = true;
     cluster.h.kill(1);
     cluster.h.turn(2, |kv, cx| {
-        kv.set_outlook(outlook);
+        kv.links_mut().set_outlook(outlook);
         kv.on_peer(cx, PeerId(1), Change::Left);
     });
     cluster.h.declare_down(1);
@@ -104,9 +99,9 @@ fn nodes_that_leave_together_do_not_rely_on_each_other() {
         leaving.iter().for_each(|i| cluster.h.cut(*i, stays));
         leaving.iter().for_each(|i| cluster.h.turn(*i, |kv, cx| kv.hand_over(cx, TIMEOUT)));
         cluster.h.run(millis(4000));
-        assert_eq!(cluster.h.site(leaving[1]).handover(), Some(HandoverState::Running));
+        assert_eq!(cluster.h.site(leaving[1]).handover().state(), Some(HandoverState::Running));
         cluster.h.heal();
-        let is_complete = |kv: &Kv| kv.handover() == Some(HandoverState::Complete);
+        let is_complete = |kv: &Kv| kv.handover().state() == Some(HandoverState::Complete);
         assert!(
             cluster
                 .h
@@ -129,7 +124,7 @@ fn a_member_with_another_database_takes_nothing_over() {
     cluster.h.run(millis(120_000));
     cluster.h.heal();
     cluster.h.run(millis(20_000));
-    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
+    assert_eq!(cluster.h.site(1).links().conflicting_peers().count(), 1);
     assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Failed));
 }
 

@@ -38,6 +38,7 @@ fn partitioned(seed: u64, lead_ms: u64) -> Cluster {
 
 fn lost(kv: &Kv) -> Vec<String> {
     let mut lost: Vec<String> = kv
+        .table()
         .lost()
         .map(|write| format!("{}={:?}", write.key, write.value.map(|value| value.len())))
         .collect();
@@ -71,7 +72,10 @@ fn the_older_database_keeps_its_entries_whatever_its_age_and_id() {
         cluster.h.heal();
         assert_merged(&mut cluster);
         assert_eq!(cluster.h.site(3).id(), id);
-        assert!(cluster.h.site(3).changes(cursor, "", 10).gap, "a watch reads all keys again");
+        assert!(
+            cluster.h.site(3).table().changes(cursor, "", 10).gap,
+            "a watch reads all keys again"
+        );
     }
 }
 
@@ -122,11 +126,12 @@ fn lost_writes_survive_restarts_until_they_are_forgotten() {
     cluster.h.run(millis(100));
     cluster.restart(3);
     assert_merged(&mut cluster);
-    let writes: Vec<_> = cluster.h.site(3).lost().map(|write| (write.key, write.version)).collect();
+    let writes: Vec<_> =
+        cluster.h.site(3).table().lost().map(|write| (write.key, write.version)).collect();
     cluster.h.turn(3, |kv, cx| kv.forget_lost(cx, &writes));
     cluster.h.run(millis(100));
     cluster.restart(3);
-    assert_eq!(cluster.h.site(3).lost().len(), 0);
+    assert_eq!(cluster.h.site(3).table().lost().len(), 0);
     assert!(cluster.h.disk(3).keys().all(|key| !b"hlm".contains(&key[0])));
 }
 
@@ -147,7 +152,7 @@ fn a_node_that_loses_its_donor_neither_leaves_nor_drops_its_entries() {
     }
     cluster.h.turn(3, |kv, cx| kv.hand_over(cx, millis(1000)));
     cluster.h.run(millis(2000));
-    assert_eq!(cluster.h.site(3).handover(), Some(HandoverState::Failed));
+    assert_eq!(cluster.h.site(3).handover().state(), Some(HandoverState::Failed));
     cluster.h.turn(3, |kv, cx| kv.merge(cx));
     assert_eq!(cluster.get(3, "config").as_deref(), Some("young"));
 }
@@ -168,7 +173,7 @@ fn an_operators_merge_keeps_the_last_write() {
             (cluster.get(1, "config").as_deref(), cluster.get(1, "kept")),
             (Some("young"), None)
         );
-        assert!((1..=4).all(|i| cluster.h.site(i).lost().len() == 0));
+        assert!((1..=4).all(|i| cluster.h.site(i).table().lost().len() == 0));
     }
 }
 

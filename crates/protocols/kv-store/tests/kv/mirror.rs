@@ -127,14 +127,14 @@ fn an_old_copy_is_lifted_above_a_purge_that_is_being_checked() {
     let horizon = cluster.write(1, &[del("gone")]).unwrap().stamp.at;
     cluster.h.run(2 * HOUR);
     let options = PurgeOptions::default().older_than(HOUR);
-    cluster.h.turn(1, |kv, cx| kv.purge(cx, options)).unwrap();
+    cluster.h.turn(1, |kv, cx| kv.purge(cx, options, &[])).unwrap();
     cluster.h.run(millis(200));
-    assert_eq!(cluster.h.site(1).purge_status().unwrap().stage, PurgeStage::Checking);
+    assert_eq!(cluster.h.site(1).lineage().purge_status().unwrap().stage, PurgeStage::Checking);
     for (i, key) in [(1, "a"), (2, "b")] {
         assert_eq!(copy(&mut cluster, i, key, old), Ok(CopyOutcome::Stored));
         assert!(version(&cluster, i, key).at > horizon);
     }
     cluster.h.run(millis(30_000));
-    assert_eq!(cluster.h.site(1).purge_status().unwrap().stage, PurgeStage::Done);
+    assert_eq!(cluster.h.site(1).lineage().purge_status().unwrap().stage, PurgeStage::Done);
     assert!(cluster.get(2, "a").is_some() && cluster.get(1, "b").is_some());
 }

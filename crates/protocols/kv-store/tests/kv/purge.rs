@@ -67,12 +67,12 @@ fn options() -> PurgeOptions {
 }
 
 fn start(cluster: &mut Cluster, site: u32, options: PurgeOptions) {
-    cluster.h.turn(site, |kv, cx| kv.purge(cx, options)).unwrap();
+    cluster.h.turn(site, |kv, cx| kv.purge(cx, options, &[])).unwrap();
 }
 
 fn outcome(cluster: &mut Cluster, site: u32) -> PurgeStage {
-    cluster.h.run_until(MINUTE, |h| h.site(site).purge_status().unwrap().is_finished());
-    cluster.h.site(site).purge_status().unwrap().stage.clone()
+    cluster.h.run_until(MINUTE, |h| h.site(site).lineage().purge_status().unwrap().is_finished());
+    cluster.h.site(site).lineage().purge_status().unwrap().stage.clone()
 }
 
 fn purge(cluster: &mut Cluster, site: u32) -> PurgeStage {
@@ -85,7 +85,8 @@ fn keys(cluster: &Cluster, site: u32) -> Vec<&str> {
 }
 
 fn lost(cluster: &Cluster, site: u32) -> Vec<String> {
-    let purged = cluster.h.site(site).lost().filter(|write| write.cause == LossCause::Purge);
+    let purged =
+        cluster.h.site(site).table().lost().filter(|write| write.cause == LossCause::Purge);
     let mut keys: Vec<String> = purged.map(|write| write.key).collect();
     keys.sort();
     keys
@@ -144,11 +145,12 @@ fn a_dry_run_does_not_block_a_purge() {
 #[test]
 fn dry_runs_and_refusals_change_nothing() {
     let mut cluster = three_replicas();
-    let too_recent = cluster.h.turn(1, |kv, cx| kv.purge(cx, options().older_than(MINUTE * 59)));
+    let too_recent =
+        cluster.h.turn(1, |kv, cx| kv.purge(cx, options().older_than(MINUTE * 59), &[]));
     assert_eq!(too_recent, Err(PurgeError::TooRecent));
     start(&mut cluster, 1, options().dry_run(true));
     assert_eq!(outcome(&mut cluster, 1), PurgeStage::Done);
-    assert_eq!(cluster.h.site(1).purge_status().unwrap().tombstones, 100);
+    assert_eq!(cluster.h.site(1).lineage().purge_status().unwrap().tombstones, 100);
     cluster.h.set_clock(2, DAY * 5 + MINUTE * 2);
     assert_eq!(purge(&mut cluster, 1), PurgeStage::Refused(PurgeError::Clocks(vec![PeerId(2)])));
     cluster.h.set_clock(2, DAY * 5);
@@ -188,7 +190,7 @@ fn a_delete_holds_if_only_the_donor_has_overwritten_the_deleted_value() {
     for away in [changed(&away, &[del("key")], 2), purged(&away, "key", 2)] {
         let mut cluster = boot(&[&donor, &away], 9);
         let followed = cluster.h.run_until(MINUTE, |h| {
-            h.site(2).generation() == h.site(1).generation() && !h.site(2).is_following()
+            h.site(2).generation() == h.site(1).generation() && !h.site(2).store().is_following()
         });
         assert!(followed.is_some());
         let mut cluster = boot(&[&lagging, cluster.h.disk(2)], 10);
@@ -221,7 +223,7 @@ fn a_follower_survives_a_crash_or_disk_failure_at_any_step() {
             cluster.h.run_until(MINUTE, |h| h.site(2).sync_status(h.now()).progress.is_some());
         assert!(copying.is_some());
         cluster.h.run(millis(delay / 2));
-        if !cluster.h.site(2).is_following() {
+        if !cluster.h.site(2).store().is_following() {
             assert!(delay > 10);
             break;
         }
@@ -244,7 +246,7 @@ fn a_replica_that_is_full_of_tombstones_makes_room_by_following() {
     let value = "x".repeat(30_000);
     let current = purged(&changed(&away, &[put("c", &value)], 4), "a", 5);
     let mut cluster = boot(&[&current, &away], 9);
-    cluster.h.turn(2, |kv, _| kv.limit_memory(70_000));
+    cluster.h.turn(2, |kv, _| kv.store_mut().limit_memory(70_000));
     cluster.h.run(MINUTE);
     assert_settles_with(&mut cluster, 2, &["b", "c"]);
 }
@@ -278,8 +280,10 @@ fn the_only_replica_with_a_purge_hands_it_over() {
     for (is_broken, expected) in [(true, HandoverState::Failed), (false, HandoverState::Complete)] {
         cluster.h.break_disk(2, is_broken);
         cluster.h.turn(1, |kv, cx| kv.hand_over(cx, MINUTE));
-        cluster.h.run_until(MINUTE * 2, |h| h.site(1).handover() != Some(HandoverState::Running));
-        assert_eq!(cluster.h.site(1).handover(), Some(expected));
+        cluster.h.run_until(MINUTE * 2, |h| {
+            h.site(1).handover().state() != Some(HandoverState::Running)
+        });
+        assert_eq!(cluster.h.site(1).handover().state(), Some(expected));
     }
     assert_eq!(keys(&boot(&[cluster.h.disk(2)], 10), 1), ["b"]);
 }
@@ -289,7 +293,7 @@ fn a_purged_database_without_entries_is_not_empty() {
     let empty = purged(&database(&["a"], 1), "a", 2);
     let mut cluster = boot(&[&empty, &database(&["x"], 4)], 9);
     cluster.h.run(MINUTE);
-    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
+    assert_eq!(cluster.h.site(1).links().conflicting_peers().count(), 1);
 }
 
 #[test]

@@ -114,7 +114,10 @@ fn catching_up_by_transfer_does_not_report_readable_again() {
     cluster.h.events(2);
     cluster.restart(2);
     cluster.h.run(millis(20_000));
-    assert_eq!((cluster.h.site(2).table().len(), cluster.h.site(2).repairs().whole), (100, 1));
+    assert_eq!(
+        (cluster.h.site(2).table().len(), cluster.h.site(2).repair().counters().whole),
+        (100, 1)
+    );
     assert!(!cluster.h.events(2).contains(&Event::Whole));
 }
 
@@ -192,13 +195,13 @@ fn a_new_node_waits_for_unreached_seeds_and_silent_peers() {
     let mut alone = Cluster::starting(1, 25, 0, Config::default());
     let mut outlook = Outlook::default();
     outlook.unreached_seeds = true;
-    alone.h.turn(1, |kv, _| kv.set_outlook(outlook));
+    alone.h.turn(1, |kv, _| kv.links_mut().set_outlook(outlook));
     alone.h.run(millis(HOUR));
     assert_eq!(
         (alone.h.site(1).state(), awaiting(&alone, 1)),
         (SyncState::Discovering, Some(Awaiting::Seeds))
     );
-    alone.h.turn(1, |kv, _| kv.set_outlook(Outlook::default()));
+    alone.h.turn(1, |kv, _| kv.links_mut().set_outlook(Outlook::default()));
     assert!(alone.until_converged(millis(5000)).is_some());
 
     let mut cluster = Cluster::new(3, 25, 0);
@@ -262,7 +265,7 @@ fn a_restarted_node_catches_up_although_its_checksums_never_match() {
         cluster.put(2, "hot", &i.to_string());
         cluster.h.run(bruit_proto::Duration::from_micros(400));
         if cluster.h.site(2).is_ready() {
-            return assert_eq!(cluster.h.site(2).repairs().whole, 1);
+            return assert_eq!(cluster.h.site(2).repair().counters().whole, 1);
         }
     }
     panic!("still {}", cluster.h.site(2).state());
@@ -335,7 +338,7 @@ fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
         (SyncState::Degraded(Degradation::OverCapacity), Some(Awaiting::Room))
     );
     let sent = |cluster: &Cluster| {
-        let antientropy::Counters { bytes, streamed, .. } = cluster.h.site(1).repairs();
+        let antientropy::Counters { bytes, streamed, .. } = cluster.h.site(1).repair().counters();
         bytes + streamed
     };
     let before = sent(&cluster);
@@ -356,15 +359,4 @@ fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
         cluster.h.run_until(millis(HOUR), |h| h.site(2).state() == SyncState::Synced).is_some()
     );
     assert_eq!(cluster.h.site(2).table().len(), 5);
-}
-
-#[test]
-fn a_memory_limit_refuses_writes_below_the_configured_maximum() {
-    let mut cluster = Cluster::new(1, 32, 0);
-    cluster.h.turn(1, |kv, _| kv.limit_memory(1_000_000));
-    let value = "x".repeat(100_000);
-    assert_eq!(
-        (0..20).take_while(|i| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok()).count(),
-        8
-    );
 }

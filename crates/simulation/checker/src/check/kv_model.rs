@@ -253,7 +253,7 @@ impl KvModel {
                 || (version.value.is_none() && self.has_ttl(key))
         };
         self.versions[key].range(write.stamp..).any(|(stamp, version)| {
-            kv.lost().any(|lost| {
+            kv.table().lost().any(|lost| {
                 (lost.key.as_str(), lost.version, &lost.value) == (key, *stamp, &version.value)
             }) || (write.database != kv.id() && is_redundant(version))
         })

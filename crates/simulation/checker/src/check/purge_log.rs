@@ -75,7 +75,7 @@ impl Protection {
         if let Some(ago) = kv.sync_status(now).last_comparison
             && ago < now.since(probation_end).min(NOTICE_TIME)
             && kv.state() == SyncState::Synced
-            && !kv.is_following()
+            && !kv.store().is_following()
         {
             let at = probation_end + (now.since(probation_end) - ago);
             self.matches.get_or_insert((at, at)).1 = at;
@@ -84,7 +84,8 @@ impl Protection {
         if std::mem::replace(&mut self.checksum, table.checksum()) == table.checksum() {
             return Ok(());
         }
-        for lost in kv.lost().filter(|lost| is_protected && lost.cause == LossCause::Purge) {
+        for lost in kv.table().lost().filter(|lost| is_protected && lost.cause == LossCause::Purge)
+        {
             let is_gone = table.last_write(&lost.key).is_none_or(|it| it.stamp.by == PURGE_WRITER);
             if is_gone && self.held.contains(&(lost.key.clone(), lost.version)) {
                 return Err(format!("has dropped {}, although it was protected", lost.key));
@@ -112,9 +113,9 @@ pub(crate) fn contested_values(replicas: &[&Kv]) -> Vec<(String, Version)> {
 
 /// Checks that a replica of a repaired cluster has ended its purges, in the generation of `other`.
 pub(crate) fn check_ended(kv: &Kv, other: &Kv) -> Result<(), String> {
-    if let Some(status) = kv.purge_status().filter(|status| !status.is_finished()) {
+    if let Some(status) = kv.lineage().purge_status().filter(|status| !status.is_finished()) {
         Err(format!("has a purge in the stage {:?}", status.stage))
-    } else if kv.is_following() {
+    } else if kv.store().is_following() {
         Err("is still following a purge".into())
     } else if kv.generation().id() != other.generation().id() {
         Err("is not in the generation of the first node".into())

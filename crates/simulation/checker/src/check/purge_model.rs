@@ -78,7 +78,7 @@ impl PurgeModel {
         writes: &KvModel,
         now: Duration,
     ) -> CheckResult {
-        let state = (kv.generation().id(), kv.table().checksum(), kv.lost_total());
+        let state = (kv.generation().id(), kv.table().checksum(), kv.store().lost_total());
         if self.replica(host, kv).checked.replace(state) == Some(state) {
             return Ok(());
         }
@@ -99,7 +99,7 @@ impl PurgeModel {
 
     /// Checks that each dropped value is at or below the horizon of a purger that lacked it (K8).
     fn check_losses_permitted(&self, kv: &Kv, writes: &KvModel, now: Duration) -> CheckResult {
-        for lost in kv.lost().filter(|lost| lost.cause == LossCause::Purge) {
+        for lost in kv.table().lost().filter(|lost| lost.cause == LossCause::Purge) {
             let permits = |purge: &Purge| purge.commit.drops(&lost.key, lost.version, now);
             if !self.purges.iter().any(|purge| !purge.is_accepted && permits(purge))
                 && !writes.excuses.grant(Excuse::AcceptedCopy, self.purges.iter().any(permits))
@@ -144,7 +144,7 @@ impl Replica {
     fn check_losses_reported(&mut self, kv: &Kv, writes: &KvModel) -> CheckResult {
         for (key, version) in std::mem::replace(&mut self.values, permanent_values(kv)) {
             let is_accounted_for = written_version(kv, &key) >= Some(version)
-                || kv.lost().any(|lost| lost.key == key && lost.version >= version)
+                || kv.table().lost().any(|lost| lost.key == key && lost.version >= version)
                 // A tombstone can arrive and be purged between two checks.
                 || writes.is_purged(&key, version, kv.table());
             if !is_accounted_for {

@@ -151,7 +151,7 @@ impl Run {
         let listed = Some(Contents {
             checksum: kv.table().checksum(),
             generation: kv.generation().id(),
-            lost: kv.lost_total(),
+            lost: kv.store().lost_total(),
             is_partial,
             writes: self.truth.writes.len(),
         });

@@ -437,7 +437,7 @@ impl Hosts {
         if kv.generation().is_purged() {
             store = format!("{store}, generation {:04x}", kv.generation().id() as u16);
         }
-        if kv.is_following() {
+        if kv.store().is_following() {
             store.push_str(", following");
         }
         format!(
@@ -546,11 +546,14 @@ impl Hosts {
 
     /// Returns whether the node has saved the write as lost in a merge or a purge.
     pub(super) fn has_saved(&self, node: u32, write: Write) -> bool {
-        self.kv(node).lost().any(|lost| lost.key == write.key() && lost.value == write.value())
+        self.kv(node)
+            .table()
+            .lost()
+            .any(|lost| lost.key == write.key() && lost.value == write.value())
     }
 
     pub(super) fn has_conflicting_database(&self, node: u32) -> bool {
-        self.kv(node).conflicting_peers().next().is_some()
+        self.kv(node).links().conflicting_peers().next().is_some()
     }
 
     /// Sends an event that waits for all members, unless the node refuses.

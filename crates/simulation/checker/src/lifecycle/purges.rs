@@ -228,7 +228,9 @@ impl Run {
 
     fn check_request(&mut self, node: u32, mut request: Request) -> Step {
         // A restart ends the request.
-        let Some(status) = self.hosts.kv(node).purge_status().cloned() else { return Ok(()) };
+        let Some(status) = self.hosts.kv(node).lineage().purge_status().cloned() else {
+            return Ok(());
+        };
         request.lost.retain(|member| self.is_lost(node, *member));
         let has_passed = !matches!(status.stage, PurgeStage::Checking | PurgeStage::Refused(_));
         if let Some(member) = request.lost.first().filter(|_| has_passed && status.tombstones > 0) {
@@ -274,7 +276,7 @@ impl Run {
     }
 
     pub(super) fn record_dropped_writes(&mut self, node: u32) {
-        if self.hosts.kv(node).lost_total() == 0 {
+        if self.hosts.kv(node).store().lost_total() == 0 {
             return;
         }
         for write in self.truth.writes.clone() {

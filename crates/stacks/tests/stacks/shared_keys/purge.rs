@@ -16,7 +16,7 @@ impl Network {
     }
 
     fn await_purge(&mut self, i: u32) {
-        let status = |stack: &Stack| stack.kv().unwrap().purge_status().unwrap().clone();
+        let status = |stack: &Stack| stack.kv().unwrap().lineage().purge_status().unwrap().clone();
         self.run_until(60 * SECOND, |net| status(net.site(i)).is_finished());
         assert_eq!(status(self.site(i)).stage, PurgeStage::Done);
     }
@@ -26,8 +26,9 @@ impl Network {
     fn remove_and_purge(&mut self) {
         self.remove(1, "gone").unwrap();
         self.run(30 * SECOND);
-        let started =
-            self.turn(1, |stack, cx| stack.in_kv(cx, |kv, cx| kv.purge(cx, options().force(true))));
+        let started = self.turn(1, |stack, cx| {
+            stack.in_kv(cx, |kv, cx| kv.purge(cx, options().force(true), &[]))
+        });
         started.unwrap().unwrap();
         self.await_purge(1);
         assert_eq!(self.site(1).kv().unwrap().table().tombstones(), 0);
@@ -45,7 +46,7 @@ impl Network {
     }
 
     fn lost_keys(&self, i: u32) -> BTreeSet<String> {
-        self.site(i).kv().unwrap().lost().map(|write| write.key).collect()
+        self.site(i).kv().unwrap().table().lost().map(|write| write.key).collect()
     }
 }
 

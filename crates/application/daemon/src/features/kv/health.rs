@@ -11,7 +11,6 @@ use bruit::kv::{Awaiting, Degradation, SyncState, Verdicts};
 use bruit::lifecycle::{Obstacle, Phase, Wait};
 use bruit::proto::Time;
 use bruit::stacks::Stack;
-use bruit::stacks::kv::Kv;
 use bruit::text::name_some;
 use bruit::{Node, PeerId, Stopped};
 use bruit_api::health::HealthCheck;
@@ -101,7 +100,7 @@ impl KvHealth {
             is_unready: !verdicts.kv_synced,
             lacks_cluster: lacks_cluster(stack),
             space: (!verdicts.space).then(|| {
-                space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.max())
+                space::problem(kv.table().bytes(), kv.table().tombstone_bytes(), kv.store().max())
             }),
             apart: if verdicts.no_split_brain { None } else { separated_members(stack) },
             unsaved_losses: Unsaved::of(kv),
@@ -152,7 +151,7 @@ fn merge_command(stack: &Stack) -> &'static str {
 }
 
 fn diverged_members(stack: &Stack) -> Option<String> {
-    names(stack, stack.kv()?.diverged_members().into_iter()).map(|names| {
+    names(stack, stack.kv()?.store().diverged_members().into_iter()).map(|names| {
         format!(
             "the replicas have diverged: this agent exchanges no writes with {names}, and either \
              side may be the stale one; {END_DIVERGENCE}, or run `bruit kv merge --yes`, which \
@@ -163,7 +162,7 @@ fn diverged_members(stack: &Stack) -> Option<String> {
 
 /// Describes the sides that an empty or damaged replica does not choose between, and how to end its wait.
 pub(super) fn awaited_sides(stack: &Stack) -> String {
-    let sides = stack.kv().map(Kv::diverged_sides).unwrap_or_default();
+    let sides = stack.kv().map(|kv| kv.links().diverged_sides()).unwrap_or_default();
     let mut lists: Vec<String> =
         sides.iter().filter_map(|side| names(stack, side.iter().copied())).collect();
     lists.sort_unstable();
@@ -182,7 +181,7 @@ pub(super) fn awaited_sides(stack: &Stack) -> String {
 }
 
 fn outdated_members(stack: &Stack) -> Option<String> {
-    names(stack, stack.kv()?.outdated_peers()).map(|names| {
+    names(stack, stack.kv()?.links().outdated_peers()).map(|names| {
         format!(
             "{names}: no answer to the handshake of this purged database, so reads there are \
              stale and writes there are not replicated; check the link with `bruit why`"
@@ -194,7 +193,7 @@ fn outdated_members(stack: &Stack) -> Option<String> {
 fn conflicting_names(stack: &Stack) -> Option<String> {
     let kv = stack.kv()?;
     let diverged: Vec<PeerId> = kv.diverged_peers().collect();
-    names(stack, kv.conflicting_peers().filter(|peer| !diverged.contains(peer)))
+    names(stack, kv.links().conflicting_peers().filter(|peer| !diverged.contains(peer)))
 }
 
 pub(super) fn names(stack: &Stack, peers: impl Iterator<Item = PeerId>) -> Option<String> {
@@ -238,11 +237,11 @@ fn describe_obstacles(stack: &Stack, now: Time) -> Vec<String> {
     let conflicting = conflicting_names(stack).map(|names| {
         format!("Another database is on {names}: {} merges it with this one", merge_command(stack))
     });
-    let following = stack.kv().filter(|kv| kv.is_following()).map(|_| {
+    let following = stack.kv().filter(|kv| kv.store().is_following()).map(|_| {
         "This agent is still applying a purge: retry when `bruit kv status` shows it as synced"
             .into()
     });
-    let last_disk = stack.kv().filter(|kv| kv.is_last_disk() && !kv.replicas().is_empty()).map(|_| {
+    let last_disk = stack.kv().filter(|kv| kv.links().is_last_disk() && !kv.replicas().is_empty()).map(|_| {
         "No other replica has a data directory: start an agent with `data_dir`, or keep this one's"
             .into()
     });
@@ -258,7 +257,7 @@ pub(super) fn staleness(stack: &Stack, now: Time) -> Option<String> {
         Some("cut off from the other members".into())
     } else if stack.kv()?.state() == SyncState::CatchingUp {
         Some("catching up".into())
-    } else if let Some(names) = names(stack, stack.kv()?.diverged_members().into_iter()) {
+    } else if let Some(names) = names(stack, stack.kv()?.store().diverged_members().into_iter()) {
         Some(format!("diverged from {names}"))
     } else if let Some(stall) = stack.kv()?.stall(now) {
         names(stack, stall.peers.into_iter()).map(|names| format!("failing to sync with {names}"))
@@ -311,7 +310,7 @@ fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option
     };
     let cause = match status.state {
         SyncState::Degraded(Degradation::DamagedLog) => " (its log lost records)",
-        _ if stack.kv()?.is_following() => " (applying a purge)",
+        _ if stack.kv()?.store().is_following() => " (applying a purge)",
         _ => "",
     };
     let waiting = match status.awaiting? {
@@ -349,7 +348,7 @@ fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option
             None if is_rejected => format!("{MEMBERS}; {}", remedy("")),
             None => MEMBERS.into(),
         },
-        Awaiting::Transfer if status.progress.is_none() && !stack.kv()?.is_following() => {
+        Awaiting::Transfer if status.progress.is_none() && !stack.kv()?.store().is_following() => {
             "waiting for another agent of its zone to fetch the data".into()
         }
         Awaiting::Transfer => format!("{} % copied from a peer", status.progress.unwrap_or(0) / 10),
@@ -375,7 +374,7 @@ fn describe_sync(stack: &Stack, now: Time, obstacle: Option<Obstacle>) -> Option
                 names.unwrap_or_default()
             )
         }
-        _ if stack.kv()?.is_following() => "removing old entries".into(),
+        _ if stack.kv()?.store().is_following() => "removing old entries".into(),
         _ => {
             let peers = names(stack, stack.kv()?.unmatched_peers().into_iter());
             format!("comparing with {}", peers.as_deref().unwrap_or("its peers"))

@@ -36,7 +36,8 @@ pub(super) struct Unsaved {
 
 impl Unsaved {
     pub(super) fn of(kv: &bruit::stacks::kv::Kv) -> Option<Unsaved> {
-        kv.lost().next().map(|first| Unsaved { count: kv.lost().len(), cause: first.cause })
+        let table = kv.table();
+        table.lost().next().map(|first| Unsaved { count: table.lost().len(), cause: first.cause })
     }
 }
 
@@ -157,7 +158,7 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
     let mut saved = 0;
     let mut causes = Causes::default();
     let mut overwritten = overwritten::Saver::default();
-    let next_batch = |stack: &Stack| Some(batch(stack.kv()?.lost()));
+    let next_batch = |stack: &Stack| Some(batch(stack.kv()?.table().lost()));
     while let Ok(Some(writes)) = agent.node.handle().inspect(next_batch).await {
         if !writes.is_empty() {
             match append(open.take(), &path, &writes).await {

@@ -47,13 +47,14 @@ pub(crate) async fn write_problem(node: &Node, error: CallError) -> Problem {
 /// Describes a write of an agent without a disk that too few of the cluster's disks have stored.
 fn missing_disks(stack: &Stack, wanted: u32, copies: Durability) -> Option<String> {
     let kv = stack.kv()?;
-    let needed = Some(kv.disks_needed(wanted)).filter(|needed| copies.disks < *needed)?;
+    let needed =
+        Some(kv.links().disks().disks_needed(wanted)).filter(|needed| copies.disks < *needed)?;
     Some(format!(
         "write applied, but only {} of the {needed} disks that it needs acknowledged it, and it is \
          not rolled back; the members with a data directory are {}: start them, check the network, or \
          remove those that are gone for good with `bruit force-leave NAME --prune`",
         copies.disks,
-        names(stack, kv.members_with_disk())?
+        names(stack, kv.links().disks().members_with_disk())?
     ))
 }
 

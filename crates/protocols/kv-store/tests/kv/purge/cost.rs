@@ -20,7 +20,7 @@ fn replicas_in_sync_copy_nothing_while_old_keys_are_overwritten() {
     }
     for i in 1..=8 {
         assert_eq!(cluster.h.site(i).table().tombstones(), 0);
-        assert_eq!(cluster.h.site(i).repairs().served, 0);
+        assert_eq!(cluster.h.site(i).repair().counters().served, 0);
         assert_eq!(cluster.h.site(i).generation(), cluster.h.site(1).generation());
     }
 }
@@ -30,7 +30,7 @@ fn a_replica_in_sync_keeps_the_tombstones_that_its_donor_keeps() {
     for count in [1, 64, 65] {
         let mut cluster = three_replicas();
         let kept: Vec<_> = (0..count).map(|i| format!("job/{i}")).collect();
-        cluster.h.turn(1, |kv, cx| kv.purge_except(cx, options(), &kept)).unwrap();
+        cluster.h.turn(1, |kv, cx| kv.purge(cx, options(), &kept)).unwrap();
         assert_eq!(cluster.h.run_until(MINUTE, |h| h.site(2).table().tombstones() < count), None);
         assert_eq!(cluster.h.site(2).table().tombstones(), count);
     }
@@ -43,7 +43,7 @@ fn a_follower_sends_its_recent_writes_before_its_copy_ends() {
     let away = changed(&base, &[put("offline", "")], 6);
     let mut cluster = boot(&[&away, &purged(&base, "job", 3)], 9);
     assert!(cluster.h.run_until(MINUTE, |h| h.site(2).table().row("offline").is_some()).is_some());
-    assert_eq!(cluster.h.site(1).repairs().whole, 0);
+    assert_eq!(cluster.h.site(1).repair().counters().whole, 0);
 }
 
 #[test]
@@ -81,22 +81,22 @@ fn a_jump_of_the_clocks_does_not_restamp_a_deleted_value() {
 fn a_replica_that_fails_before_it_has_followed_is_not_counted() {
     let mut cluster = three_replicas();
     start(&mut cluster, 1, options());
-    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).is_following()).is_some());
+    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).store().is_following()).is_some());
     cluster.h.kill(3);
     cluster.h.declare_down(3);
     assert_eq!(outcome(&mut cluster, 1), PurgeStage::Done);
-    assert_eq!(cluster.h.site(1).purge_status().unwrap().replicas, 1);
+    assert_eq!(cluster.h.site(1).lineage().purge_status().unwrap().replicas, 1);
 }
 
 #[test]
 fn replicas_in_sync_copy_nothing_from_a_purger_that_leaves() {
     let mut cluster = three_replicas();
     start(&mut cluster, 1, options());
-    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).is_following()).is_some());
+    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).store().is_following()).is_some());
     cluster.h.turn(1, |kv, cx| kv.hand_over(cx, MINUTE));
     cluster.h.run(MINUTE);
-    assert_eq!(cluster.h.site(1).handover(), Some(HandoverState::Complete));
-    assert_eq!(cluster.h.site(1).repairs().served, 0);
+    assert_eq!(cluster.h.site(1).handover().state(), Some(HandoverState::Complete));
+    assert_eq!(cluster.h.site(1).repair().counters().served, 0);
     assert_eq!(cluster.h.site(2).generation(), cluster.h.site(1).generation());
 }
 
@@ -104,14 +104,15 @@ fn replicas_in_sync_copy_nothing_from_a_purger_that_leaves() {
 fn a_follower_leaves_while_its_donor_is_silent() {
     let mut cluster = three_replicas();
     start(&mut cluster, 1, options());
-    let are_following =
-        cluster.h.run_until(MINUTE, |h| h.site(2).is_following() && h.site(3).is_following());
+    let are_following = cluster.h.run_until(MINUTE, |h| {
+        h.site(2).store().is_following() && h.site(3).store().is_following()
+    });
     assert!(are_following.is_some());
     cluster.h.kill(1);
     cluster.h.turn(2, |kv, cx| kv.hand_over(cx, MINUTE));
     cluster.h.run(millis(3_000));
-    assert!(cluster.h.site(2).is_following());
-    assert_eq!(cluster.h.site(2).handover(), Some(HandoverState::Complete));
+    assert!(cluster.h.site(2).store().is_following());
+    assert_eq!(cluster.h.site(2).handover().state(), Some(HandoverState::Complete));
 }
 
 #[test]
@@ -120,10 +121,10 @@ fn the_rest_of_an_abandoned_copy_does_not_end_the_next_one() {
     let away = changed(&database(&["job"], 1), &puts, 2);
     let current = purged(&away, "job", 3);
     let mut cluster = boot(&[&away, &current, &current], 9);
-    let served = |h: &Harness<Kv>, site| h.site(site).repairs().served;
+    let served = |h: &Harness<Kv>, site| h.site(site).repair().counters().served;
     assert!(cluster.h.run_until(MINUTE, |h| served(h, 2) + served(h, 3) > 0).is_some());
     let donor = PeerId(if served(&cluster.h, 2) > 0 { 2 } else { 3 });
     cluster.h.turn(1, |kv, cx| kv.on_peer(cx, donor, Change::Suspected));
-    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).repairs().whole == 1).is_some());
-    assert_eq!(cluster.h.site(1).repairs().opened, 2, "one stream to each donor");
+    assert!(cluster.h.run_until(MINUTE, |h| h.site(1).repair().counters().whole == 1).is_some());
+    assert_eq!(cluster.h.site(1).repair().counters().opened, 2, "one stream to each donor");
 }

@@ -25,7 +25,7 @@ fn assert_sides(cluster: &mut Cluster, expected: &[&[&str]]) {
         let others = expected.iter().filter(|other| *other != side).count();
         assert_eq!(kv.diverged_peers().count(), others, "site {i}");
         assert_eq!(kv.state(), SyncState::Synced, "site {i}");
-        assert!(kv.is_ready() && !kv.is_following(), "site {i}");
+        assert!(kv.is_ready() && !kv.store().is_following(), "site {i}");
         assert_eq!(kv.id(), cluster.h.site(1).id());
         assert_eq!(lost(cluster, i), [""; 0]);
     }
@@ -42,13 +42,13 @@ fn a_running_cluster_stays_apart_until_a_merge_on_any_side() {
         for merging in [&[1][..], &[3], &[1, 2, 3]] {
             let mut cluster = boot(&[&running, &running, &outsider], 9);
             assert_sides(&mut cluster, &[ALL, ALL, &["old"]]);
-            let copies = cluster.h.site(3).repairs().served;
+            let copies = cluster.h.site(3).repair().counters().served;
             cluster.h.run(MINUTE * 12);
-            assert_eq!(cluster.h.site(3).repairs().served, copies);
+            assert_eq!(cluster.h.site(3).repair().counters().served, copies);
             cluster.restart(1);
             cluster.restart(3);
             assert_sides(&mut cluster, &[ALL, ALL, &["old"]]);
-            assert_eq!([1, 3].map(|i| cluster.h.site(i).repairs().whole), [0, 0]);
+            assert_eq!([1, 3].map(|i| cluster.h.site(i).repair().counters().whole), [0, 0]);
             let id = cluster.h.site(1).id();
             for site in merging {
                 cluster.h.turn(*site, |kv, cx| {
@@ -80,7 +80,7 @@ fn interrupted_merge(disks: [&Disk; 2], returning: Disk) -> Cluster {
     let mut cluster = boot(&disks, 9);
     cluster.h.run(MINUTE);
     cluster.h.kill(2);
-    assert_eq!(cluster.h.site(1).conflicting_peers().count(), 1);
+    assert_eq!(cluster.h.site(1).links().conflicting_peers().count(), 1);
     cluster.h.turn(1, |kv, cx| kv.merge(cx));
     cluster.h.run(MINUTE);
     cluster.restart_with(2, Restored::new(returning));
@@ -164,7 +164,7 @@ fn further_purges_do_not_end_a_divergence() {
     let (running, outsider) = cluster_and_outsider();
     let mut cluster = boot(&[&running, &outsider], 9);
     cluster.h.run(MINUTE);
-    let result = cluster.h.turn(2, |kv, cx| kv.purge(cx, options().force(true)));
+    let result = cluster.h.turn(2, |kv, cx| kv.purge(cx, options().force(true), &[]));
     assert_eq!(result, Err(PurgeError::Differing(vec![PeerId(1)])));
     let mut cluster = boot(&[cluster.h.disk(1), &purged(&outsider, "old", 20)], 30);
     assert_sides(&mut cluster, &[ALL, &[]]);

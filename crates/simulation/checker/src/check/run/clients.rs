@@ -246,7 +246,7 @@ impl Run<'_> {
         match kv.state() {
             SyncState::Discovering => {
                 readable.next().is_none()
-                    && (kv.outlook().unreached_seeds || kv.outlook().failed_members)
+                    && (kv.links().outlook().unreached_seeds || kv.links().outlook().failed_members)
             }
             _ => !readable.any(|other| {
                 (kv.id() == 0 || other.id() == kv.id())
@@ -308,7 +308,7 @@ impl Run<'_> {
             return;
         }
         let has_conflict =
-            |kv: &Kv| kv.state().is_readable() && kv.conflicting_peers().next().is_some();
+            |kv: &Kv| kv.state().is_readable() && kv.links().conflicting_peers().next().is_some();
         let needs_merge =
             |node: &u32| self.can_act(*node) && self.kv(*node).is_some_and(has_conflict);
         let orphan =

@@ -18,7 +18,8 @@ impl Run<'_> {
     pub(super) fn copy(&mut self, offer: &Offer) -> Result<(), Violation> {
         let Some(kv) = self.kv(offer.node) else { return Ok(()) };
         let database = kv.id();
-        let checking = kv.purge_status().filter(|status| status.stage == PurgeStage::Checking);
+        let checking =
+            kv.lineage().purge_status().filter(|status| status.stage == PurgeStage::Checking);
         let planned = checking.and_then(|status| status.horizon).map(Hlc::at);
         let horizon = kv.generation().horizon().max(planned.unwrap_or_default());
         let now = self.cluster.now();
@@ -71,7 +72,7 @@ impl Run<'_> {
             Act::Purge { force, .. } => !force,
             _ => matches!(act, Act::Start { .. } | Act::Write { .. } | Act::Copy(_)),
         };
-        if let Some(lost) = kv.lost().find(|lost| lost.cause == LossCause::Purge)
+        if let Some(lost) = kv.table().lost().find(|lost| lost.cause == LossCause::Purge)
             && self.case.script.iter().all(|entry| is_routine(&entry.act))
         {
             let message = format!("dropped {} in a purge that had checked all replicas", lost.key);

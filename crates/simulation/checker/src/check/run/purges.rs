@@ -105,7 +105,7 @@ impl Run<'_> {
                 }
                 continue;
             }
-            if kv.is_following() || kv.generation().is_purged() {
+            if kv.store().is_following() || kv.generation().is_purged() {
                 self.purges.serving.insert(node);
             }
             if !kv.table().is_empty() {
@@ -133,10 +133,10 @@ impl Run<'_> {
     /// Collects the coverage marks of purges from a process that is ending.
     pub(super) fn collect_purge_marks(&mut self, node: u32) {
         let Some(kv) = self.cluster.protocol(node).kv() else { return };
-        if kv.is_following() {
+        if kv.store().is_following() {
             self.marks.insert(marks::PURGE_INTERRUPTED);
         }
-        if kv.lost().any(|lost| lost.cause == LossCause::Purge) {
+        if kv.table().lost().any(|lost| lost.cause == LossCause::Purge) {
             self.marks.insert(marks::PURGE_DROPPED_VALUE);
         }
     }
@@ -168,7 +168,7 @@ impl Run<'_> {
 
 /// Returns whether the replica's own purge has started its generation.
 fn is_purger(kv: &Kv) -> bool {
-    kv.purge_status().is_some_and(|status| {
+    kv.lineage().purge_status().is_some_and(|status| {
         status.horizon == Some(kv.generation().horizon().wall())
             && !matches!(status.stage, PurgeStage::Checking | PurgeStage::Refused(_))
     })
@@ -181,8 +181,8 @@ fn describe(kv: &Kv) -> String {
         kv.generation().id(),
         kv.generation().horizon().0,
         kv.state(),
-        kv.is_following(),
-        kv.lost_total(),
-        kv.purge_status().map(|status| &status.stage),
+        kv.store().is_following(),
+        kv.store().lost_total(),
+        kv.lineage().purge_status().map(|status| &status.stage),
     )
 }

@@ -68,7 +68,8 @@ impl Fleet<'_> {
             return Ok(PurgeStage::Refused(error));
         }
         self.await_purge(node)?;
-        Ok(self.run.hosts.kv(node).purge_status().expect("the purge has begun").stage.clone())
+        let status = self.run.hosts.kv(node).lineage().purge_status();
+        Ok(status.expect("the purge has begun").stage.clone())
     }
 
     /// Purges while some replica has a wrong clock, and writes there before and afterwards.
@@ -81,7 +82,13 @@ impl Fleet<'_> {
         let is_replica = |run: &Run| run.hosts.kv(node).replicas().contains(&id(wrong));
         let must_refuse = error.abs() > MAX_CLOCK_ERROR && is_replica(self.run);
         let has_purged = self.purge_all(node)? == PurgeStage::Done
-            && self.run.hosts.kv(node).purge_status().is_some_and(|status| status.tombstones > 0);
+            && self
+                .run
+                .hosts
+                .kv(node)
+                .lineage()
+                .purge_status()
+                .is_some_and(|status| status.tombstones > 0);
         if has_purged && must_refuse && is_replica(self.run) {
             let message = format!("purges, although the clock of n{wrong} is wrong");
             return Err(self.run.violation(N1, node, message));
@@ -167,7 +174,7 @@ impl Fleet<'_> {
     pub(super) fn find_follower(&mut self, nodes: &[u32], timeout_ms: u32) -> Step {
         for tick in 1..=timeout_ms {
             self.follower =
-                nodes.iter().copied().find(|node| self.run.hosts.kv(*node).is_following());
+                nodes.iter().copied().find(|node| self.run.hosts.kv(*node).store().is_following());
             if self.follower.is_some() {
                 break;
             }

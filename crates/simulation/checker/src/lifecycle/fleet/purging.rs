@@ -185,7 +185,8 @@ impl Fleet<'_> {
     fn begin_purge(&mut self, node: u32) -> Result<bool, Violation> {
         let age_ms = self.run.choose(&[0, 0, 0, 5_000, 40_000]);
         let force = !self.one_in(4);
-        let last_purge = |run: &Run| run.hosts.kv(node).purge_status().map(|status| status.id);
+        let last_purge =
+            |run: &Run| run.hosts.kv(node).lineage().purge_status().map(|status| status.id);
         let earlier = last_purge(self.run);
         self.act(Action::Purge { node, age_ms, force })?;
         Ok(last_purge(self.run) != earlier)
@@ -246,7 +247,7 @@ impl Fleet<'_> {
     fn crash_follower(&mut self, timeout_ms: u32) -> Step {
         let Some(node) = self.await_follower(timeout_ms)? else { return Ok(()) };
 
-        if self.run.hosts.kv(node).is_following() {
+        if self.run.hosts.kv(node).store().is_following() {
             self.act(Action::Note(format!("n{node} crashes during a purge")))?;
         }
         let stop = self.run.choose(&[Stop::Kill, Stop::PowerCut]);

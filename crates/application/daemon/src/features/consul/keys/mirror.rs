@@ -51,12 +51,12 @@ impl Position {
     /// Reads the whole rest of the journal, so that writers cannot outrun the mirror.
     fn read(self, stack: &Stack) -> Result<Update, CallError> {
         let kv = stack.kv().ok_or(CallError::NoKv)?;
-        kv.check_readable()?;
+        kv.store().check_readable()?;
         let end = kv.table().cursor();
         let mut cursor = self.cursor;
         let mut changes = Vec::new();
         while let Some(from) = cursor.filter(|from| *from != end) {
-            let found = kv.changes(from, "", usize::MAX);
+            let found = kv.table().changes(from, "", usize::MAX);
             changes.extend(found.changes);
             cursor = (!found.gap).then_some(found.next);
         }

@@ -17,7 +17,7 @@ pub(super) struct Saver {
 }
 
 pub(super) fn next_batch(stack: &Stack) -> Vec<LostWrite> {
-    stack.kv().map(|kv| batch(kv.overwritten())).unwrap_or_default()
+    stack.kv().map(|kv| batch(kv.store().overwritten())).unwrap_or_default()
 }
 
 impl Saver {

@@ -35,7 +35,7 @@ pub(super) async fn read<T: Send + 'static>(
     let now = agent.node.now();
     let inspect = move |stack: &Stack| {
         let kv = stack.kv().ok_or(CallError::NoKv)?;
-        kv.check_readable()?;
+        kv.store().check_readable()?;
         Ok((describe(stack, now), read(kv)))
     };
     agent.node.handle().inspect(inspect).await?

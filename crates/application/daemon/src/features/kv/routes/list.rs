@@ -84,7 +84,7 @@ impl Listing {
     /// Returns the page. A group costs one seek, however many keys it has.
     fn read(&self, stack: &Stack) -> Result<Page<Stored>, CallError> {
         let kv = stack.kv().ok_or(CallError::NoKv)?;
-        kv.check_readable()?;
+        kv.store().check_readable()?;
         let mut keys = Vec::new();
         let mut prefixes = Vec::new();
         let mut last = None;

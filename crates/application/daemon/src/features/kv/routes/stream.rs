@@ -246,8 +246,8 @@ impl LargePut {
         if is_snapshot || row.is_some_and(|row| row.version() == self.version) {
             return Some((WatchEvent::Put(Stored::of(kv, row?).copy(MAX_VALUE)), self.cursor));
         }
-        kv.check_readable().ok()?;
-        let mut found = kv.changes(self.cursor, &self.prefix, 1);
+        kv.store().check_readable().ok()?;
+        let mut found = kv.table().changes(self.cursor, &self.prefix, 1);
         let event = match found.changes.pop()? {
             Change::Put(row) => WatchEvent::Put(Stored::of(kv, &row).copy(MAX_VALUE)),
             Change::Gone(key, version) => WatchEvent::Gone { key: key.into(), version },
