@@ -13,8 +13,8 @@ use bruit_proto::{Change, Origin, Outlet, Room, StreamEvent, StreamId, Wire};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The exchanges and streams of anti-entropy. It borrows the ledger for each call, so that it can be
-/// part of a protocol that owns the data.
+/// The exchanges and streams of anti-entropy. It borrows the ledger for each call, so that it can
+/// be part of a protocol that owns the data.
 #[derive(Debug)]
 pub struct Reconciler<L: Ledger> {
     pub(crate) config: Arc<Config>,

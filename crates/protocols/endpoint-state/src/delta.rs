@@ -27,7 +27,7 @@ pub struct Delta {
     /// The version of the heartbeat, or zero if the delta was truncated.
     pub heartbeat: u64,
     /// The version of the node's last value, if this delta has only earlier ones. Otherwise it is
-    /// zero, as it always is from 0.8.0.
+    /// zero, as it is in all deltas that a node of 0.8.0 sends.
     pub end: u64,
     /// The seconds since the node's last sign of life, or zero if the sender considers it alive.
     pub age: u32,

@@ -8,12 +8,13 @@
 //!   initiator                                                          peer
 //!   1. syn              ── SYN: a digest of each copy ──────────────>
 //!                       <─ ACK: the newer state, and requests ───────  2. difference, ack
-//!   3. requested, ack2  ── ACK2: the requested state ───────────────>
-//!   4. merges the ACK                                                  4. merges the ACK2
+//!   3. requested; merges the ACK (4)
+//!      ack2             ── ACK2: the requested state ───────────────>  4. merges the ACK2
 //! ```
 //!
-//! This file computes each message from the one before it. `state/exchange.rs` has the handlers
-//! that send them, and `table/merge.rs` stores the deltas.
+//! This file computes each message from the one before it. `start_exchange` in `heartbeats.rs`
+//! sends the SYN of a round. `state.rs` passes each message to its handler in `state/exchange.rs`,
+//! and `table/merge.rs` stores the deltas.
 
 use crate::delta::{Delta, fit};
 use crate::wire::{SYN_HEADER_SIZE, base, digest_size};
@@ -148,6 +149,8 @@ fn compare(mine: Option<Digest>, theirs: Digest) -> Verdict {
 
 /// Step 4: both nodes merge each delta whose digest is newer than that of their copy
 /// (`Table::apply`). A later generation replaces the copy, and a later version overwrites its keys.
+/// A delta that would leave a gap in the versions is not merged (`Table::obstacle`), and a
+/// generation that the same process has raised keeps the values at first.
 pub(crate) fn is_newer(delta: Digest, copy: Digest) -> bool {
     delta.generation > copy.generation
         || (delta.generation == copy.generation && delta.version > copy.version)

@@ -1,6 +1,7 @@
 //! Cassandra's gossip: in every round, a node advances its heartbeat and starts an
-//! [exchange](crate::exchange) with a few peers. State that a packet does not hold waits for a
-//! later round.
+//! [exchange](crate::exchange) with a few peers. `State::round` in `state/lifecycle.rs` runs it.
+//! State that a packet does not hold waits for a later round, except that with
+//! [`Config::spread`](crate::Config::spread) the rest of a truncated delta is requested at once.
 //!
 //! [`Round::pick`] draws the peers, and [`phi`] judges from the heartbeats that the exchanges bring
 //! which nodes are alive. A starting node first runs the [`shadow`] round.

@@ -70,7 +70,8 @@
 //! ```
 //!
 //! To follow an exchange, read `exchange.rs`, `state/exchange.rs` and `table/merge.rs`.
-//! `heartbeats.rs` or `checksums.rs` starts it.
+//! `heartbeats.rs` starts one in each round (`State::round` in `state/lifecycle.rs`), and
+//! `checksums.rs` after a mismatch.
 //!
 //! The notes in this crate's folder `papers`, on Cassandra, phi and Scuttlebutt, give the source of
 //! each rule and the deviations from it.

@@ -2,8 +2,9 @@
 //! answer.
 //!
 //! The writer lists the versions of a write in [requests](Message::AckRequest) of one packet each.
-//! A replica answers a request with an [`Ack`](Message::Ack) once it has received and persisted all
-//! of its versions, whether the request or the data arrived first.
+//! A replica answers a request with an [`Ack`](Message::Ack) once it has persisted each of its
+//! versions or a later one of the same key, whether the request or the data arrived first. A
+//! [`Receipt`](Message::Receipt), in contrast, only says that a packet has arrived.
 
 use crate::item::KeyVersion;
 use crate::replicas::choose;

@@ -5,8 +5,8 @@
 //! parts. The first replica of each part is a child, and the rest of that part is the child's
 //! subtree.
 //!
-//! This file has the path of a small update. Lost ones are [repeated](confirm), and large ones take
-//! [streams].
+//! This file chooses the children, and batches small updates for each. [`confirm`] sends and
+//! receives them, and repeats the lost ones. Large updates take [streams].
 
 mod confirm;
 mod notices;

@@ -535,6 +535,7 @@ impl Set for Table {
         item.version()
     }
 
+    /// A later version of the key counts too.
     fn has(&self, id: KeyVersion) -> bool {
         self.version_of(id.key)
             .is_some_and(|stored| !wins_over(id, stored) || mutant("earlier of two writes wins"))

@@ -46,7 +46,8 @@ impl State {
         difference
     }
 
-    /// Merges the deltas of an ACK, and answers its requests with an ACK2.
+    /// Merges the deltas of an ACK, and answers its requests with an ACK2. A peer that finds a gap
+    /// also sends an ACK without a SYN, with only requests.
     pub(super) fn on_ack(&mut self, cx: Cx, from: Origin, ack: Ack) {
         let is_copy_new = self.copies.on_digests(&self.table, from, &ack.wants);
         let mut to_send = self.table.requested(&ack);
@@ -112,6 +113,7 @@ impl State {
         let mut wants = Vec::new();
         let mut is_new = false;
         for delta in deltas {
+            // The copy stays behind a new delta if it has had no room for all of its values.
             let has_advanced = self.merge(cx, from, delta, push, &mut wants)
                 && self.table.missing_above(delta.node, delta.generation) >= delta.digest();
             is_new |= has_advanced;

@@ -120,6 +120,9 @@ impl Table {
             let gone = self.mark_removed(delta.node, delta.generation);
             return Outcome { effect: Effect::Removed, keys: KeyChanges { changed: vec![], gone } };
         }
+        // In Cassandra a later generation simply replaces the copy. Here one process can raise its
+        // generation, and then keeps its values until it confirms them (`carried.rs`). Shared
+        // values that the new generation has `lost` are returned to it.
         let mut lost = Vec::new();
         let same_process = later && status == Status::Running && self.is_same_process(delta, max);
         let discarded =
@@ -227,8 +230,9 @@ impl Table {
                 // The version advances, so that the value is not requested again.
                 self.change(node, |endpoint| endpoint.advance(value.version));
                 last_rejected = value.version;
-            } else if self.put_or_defer(node, key, value, &mut keys).is_err() {
-                return keys;
+            } else {
+                // The ordinary case.
+                let Ok(()) = self.put_or_defer(node, key, value, &mut keys) else { return keys };
             }
         }
         let is_final = self.change(node, |endpoint| {
@@ -250,6 +254,7 @@ impl Table {
         keys
     }
 
+    /// Stores a value, or sets it aside until the copy has room for it.
     fn put_or_defer(
         &mut self,
         node: PeerId,

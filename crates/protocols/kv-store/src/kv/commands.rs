@@ -128,7 +128,7 @@ impl Kv {
                 self.broadcast.publish(cx, &self.store, &mut self.links, push);
             }
         }
-        let write = (!write.stored().is_empty()).then(|| self.await_acks(cx.now, &write, None));
+        let write = (!write.stored().is_empty()).then(|| self.finish_write(cx.now, &write, None));
         Ok(Copied { outcomes, write })
     }
 

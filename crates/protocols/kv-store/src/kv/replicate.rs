@@ -3,10 +3,11 @@
 //! 1. The writer gives the write a version, and applies it to its own replica (`store/write.rs`).
 //! 2. At the end of the turn (`turn.rs`), it hands the write to its disk, and sends the update to
 //!    its children in a broadcast tree (`broadcast.rs`).
-//! 3. Each replica stores the update unless it has a later version of the key, and relays it to its
-//!    own children.
-//! 4. The writer answers its client once its disk has the write, and enough replicas have
-//!    acknowledged it (`acks.rs`).
+//! 3. Each replica receives the update (`dispatch.rs`), stores and saves it unless it has a later
+//!    version of the key, and relays it to its own children.
+//! 4. Acknowledgements do not climb the tree: the writer requests them from as many replicas as it
+//!    needs (`acks.rs`). It answers its client once they have arrived, and its own disk has the
+//!    write (`on_stored` in `kv.rs`).
 //! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
 //!    partition.
 
@@ -23,6 +24,9 @@ use bruit_proto::{PeerId, Time};
 impl Kv {
     /// Applies the mutations atomically to the local replica. Other replicas apply them
     /// individually.
+    ///
+    /// [`Event::Written`](crate::Event::Written) follows once the copies that `ack` asks for exist,
+    /// or its time has passed. Without `ack`, the write waits only for the local disk.
     ///
     /// # Errors
     /// Returns [`Refused`] if the write is invalid, a precondition fails or the replica cannot
@@ -57,12 +61,12 @@ impl Kv {
             self.broadcast.publish(cx, &self.store, &mut self.links, Push::to_all(root, stored));
         }
         // The client's answer waits until as many replicas as `ack` asks for have stored a copy.
-        let id = self.await_acks(cx.now, &write, ack);
+        let id = self.finish_write(cx.now, &write, ack);
         Ok(Accepted { id, stamp: version })
     }
 
     /// Ends a write, which then waits for the disk and for acknowledgements. Returns its id.
-    pub(super) fn await_acks(&mut self, now: Time, write: &LocalWrite, ack: Option<Ack>) -> u32 {
+    pub(super) fn finish_write(&mut self, now: Time, write: &LocalWrite, ack: Option<Ack>) -> u32 {
         self.counters.written += write.stored().len() as u64;
         self.store.end_write(write);
         self.acks.add(&self.store, &mut self.links, now, write, ack)

@@ -4,9 +4,11 @@
 //! 2. **Decide**, from the widest question to the narrowest. Only an admitted database may be
 //!    purged. A purge starts the follower. The follower and the sync state share the one transfer,
 //!    so the latter rests while the former runs. A handover depends on all of them.
-//! 3. **Publish** the result: the origin first, because peers accept updates only from a database
-//!    that they know. Sending to a presumed replica requests a handshake, so the contacts follow.
-//! 4. **Report** to the peers that await acknowledgements and to the application.
+//! 3. **Save and publish** the result. The origin goes first, because peers accept updates only
+//!    from a database that they know. The changes then go to the disk and down the tree at once.
+//!    The writes that have enough copies are answered, and the others ask for them. Sending to a
+//!    presumed replica requests a handshake, so the contacts follow.
+//! 4. **Report** to the peers that await acknowledgements, and the changes to the application.
 
 use super::{Cx, Event, Kv, TICK, Timer};
 use crate::links::ESCALATION_DELAY;
@@ -77,8 +79,10 @@ impl Kv {
         let audit = self.expiry.advance(cx, &mut self.store, &self.links, is_receiving);
 
         self.links.send_announcement(cx, &self.store);
-        if let Some(position) = self.store.save(cx)
-            && mutant("write acknowledged before the disk has it")
+        // A put needs only `save`, `disseminate`, `advance_writes` and `answer_requests`.
+        let saving = self.store.save(cx);
+        if mutant("write acknowledged before the disk has it")
+            && let Some(position) = saving
         {
             self.acks.on_persisted(position, self.store.config().disk);
         }

@@ -105,7 +105,8 @@ impl Store {
         }
     }
 
-    /// Applies one mutation of a write to the table.
+    /// Applies one mutation of a write to the table, which queues its key for the disk at a
+    /// *position* (`unsaved.rs`). `saver.rs` makes batches of that queue.
     pub(crate) fn store_value_or_tombstone(
         &mut self,
         write: &mut LocalWrite,
