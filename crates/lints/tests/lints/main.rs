@@ -12,5 +12,6 @@ mod health_checks;
 mod imports;
 mod layers;
 mod licences;
+mod parts;
 mod scripts;
 mod tidy;
