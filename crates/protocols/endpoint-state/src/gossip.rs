@@ -191,6 +191,8 @@ impl Gossip {
         }
     }
 
+    /// Returns whether heartbeats are sent. With `Detector::Both` they are, although membership and
+    /// not phi decides liveness.
     pub(crate) fn has_rounds(&self) -> bool {
         self.heartbeats().is_some()
     }

@@ -23,7 +23,7 @@ use phi::Phi;
 pub(crate) struct Heartbeats {
     /// Sorted by id, and empty unless phi decides liveness.
     seeds: Vec<PeerId>,
-    /// The index of the next step within the current round. A round has one for each live peer.
+    /// The index of the next step within the current round. A round has [`Round::live`] steps.
     step: u32,
     phi: Phi,
     /// A peer, and its checksum of the nodes that its next SYN omits.

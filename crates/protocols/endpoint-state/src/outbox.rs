@@ -3,7 +3,7 @@
 //! The messages of an exchange travel in datagrams, or [on a stream](catch_up). Changes are also
 //! [pushed](spread) ahead of the exchange.
 
-mod catch_up;
+pub(crate) mod catch_up;
 mod spread;
 mod trace;
 
@@ -41,7 +41,8 @@ pub(crate) enum To {
 }
 
 impl Outbox {
-    /// Sends a datagram, and counts it.
+    /// Sends a datagram, and counts it. The tree's signals, shutdown notices and returned shared
+    /// values are sent directly, because they belong to no exchange.
     pub(crate) fn send(&mut self, cx: Cx, to: To, message: Message) {
         match &message {
             Message::Syn(_) | Message::RenewalRequest { .. } => self.syns += 1,

@@ -158,6 +158,7 @@ impl State {
             Message::RenewalRequest { node, generation } => {
                 self.on_syn(cx, from, &Syn::ahead_of(node, generation));
             }
+            // The gossip has taken these, or has turned them into one of the above.
             Message::Checksum { .. } | Message::Signal | Message::NotLinked => {}
         }
     }

@@ -3,7 +3,7 @@
 use crate::checksums::Checksums;
 use crate::heartbeats::shadow::{Previous, Shadow};
 use crate::heartbeats::{Heartbeats, echo, phi};
-use crate::wiki::{Recorder, call, insert_endpoint, node, turn};
+use crate::wiki::{Recorder, call, insert_endpoint, node};
 use crate::writer::{Action, Writer};
 use crate::*;
 use bruit_proto::{Origin, Path, PeerId, Protocol, StreamId, Time, Wall};
@@ -30,7 +30,9 @@ impl Node {
     fn at<R>(&mut self, ms: u64, f: impl FnOnce(Cx, &mut Table, &mut Outbox) -> R) -> (R, Sent) {
         let Node(table, outbox) = self;
         let mut sink = Recorder::default();
-        (call(&mut sink, Time(ms * 1000), Wall(ms), |cx| f(cx, table, outbox)), sink.messages)
+        let result = call(&mut sink, Time(ms * 1000), Wall(ms), |cx| f(cx, table, outbox));
+        assert_eq!(sink.rejected, [""; 0]);
+        (result, sink.messages)
     }
 }
 
@@ -77,18 +79,6 @@ fn shadow_round_asks_again_until_its_limit() {
     assert_eq!(sent, [Message::Syn(Syn::lacking(ME))]);
     let mut at = |ms| node.at(ms, |cx, table, outbox| shadow.on_timer(cx, table, outbox, &[PEER]));
     assert_eq!([at(29_999), at(30_000)], [(None, sent), (Some(Previous(None)), vec![])]);
-}
-
-/// CASSANDRA-12653: a response that arrives after the shadow round must not change the node's own
-/// state.
-#[test]
-fn a_late_shadow_answer_is_never_applied() {
-    let mut state = node(5, &[(5, 7, 3)]);
-    turn(&mut state, |state, cx| _ = state.set(cx, "load", "new").unwrap());
-    let own = state.endpoint(ME).unwrap().clone();
-    let late = Ack { deltas: vec![delta(ME, 6, 999, Key::own("load"), "old")], ..Ack::default() };
-    turn(&mut state, |state, cx| state.on_message(cx, from(PEER), Message::Ack(late)));
-    assert_eq!(state.endpoint(ME).unwrap(), &own);
 }
 
 /// A generation that is too far ahead is rejected and changes nothing.

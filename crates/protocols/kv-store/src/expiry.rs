@@ -14,8 +14,8 @@
 //! * Otherwise the earlier deadline wins, because a delayed message or a stopped clock only ever
 //!   makes a deadline later.
 //!
-//! Deadlines also become unverified when a handshake puts them [in doubt](crate::store). All of
-//! those are audited.
+//! Deadlines also become unverified when a handshake puts them in doubt (`store/downtime.rs`). All
+//! of those are audited.
 //!
 //! An update that arrives late is audited too, and the time that a large entry takes to arrive is
 //! deducted from its TTL. An update that has waited out a local pause is left to anti-entropy,

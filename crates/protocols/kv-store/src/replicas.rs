@@ -200,6 +200,10 @@ impl Replicas {
         self.all.sort_unstable();
     }
 
+    pub(crate) fn has_database(&self) -> bool {
+        self.has_database
+    }
+
     pub(crate) fn set_has_database(&mut self, has_database: bool) {
         self.has_database = has_database;
     }

@@ -1,6 +1,6 @@
 //! The local copy: its table, its log, the database that it belongs to, and how complete it is.
 //!
-//! The store knows no peer and sends no message. All other parts borrow it.
+//! The store sends no message. All other parts borrow it.
 
 mod downtime;
 mod identity;

@@ -42,6 +42,7 @@ impl Node {
         let mut node = Node::new(peers);
         node.turn(0, |cx, store, links| {
             store.set_origin(cx.now, database(10));
+            links.forget_roles(store);
             store.change_state(Input::OperatorAccepted, cx.now);
             links.select_replicas(store);
             let role = Role::Replica { readable: true, has_data: true };

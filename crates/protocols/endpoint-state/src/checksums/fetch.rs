@@ -77,7 +77,7 @@ impl Fetches {
             && now.since(self.started) < round * MAX_BUSY_ROUNDS
     }
 
-    /// Queues requests to `source`, up to `limit` in total.
+    /// Queues requests to `source`, so that at most `limit` are waiting.
     pub(super) fn add(&mut self, now: Time, source: PeerId, wants: &[Digest], limit: usize) {
         if self.len() == 0 {
             self.started = now;

@@ -8,7 +8,7 @@
 //!
 //! A node that finds no parent pushes its state like any other change.
 //!
-//! The tree has no timer of its own. A method that may add a deadline returns whether it has.
+//! The tree has no timer of its own. Its owner sets one for the earliest deadline.
 
 mod batch;
 mod repeat;

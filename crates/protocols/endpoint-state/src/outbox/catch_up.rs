@@ -20,7 +20,7 @@ use crate::{Cx, Difference, MAX_ID, MIN_ID, Meaning, Message, Missing, Outbox, S
 use bruit_proto::{Class, Duration, Origin, PeerId, StreamEvent, StreamId};
 
 /// The maximum size of an ACK or ACK2: half of a stream's buffer.
-const MAX_MESSAGE_SIZE: usize = 32 * 1024;
+pub(crate) const MAX_MESSAGE_SIZE: usize = 32 * 1024;
 /// The maximum number of exchanges in a session, which carry up to 4 MiB each way. The next session
 /// transfers the rest.
 const MAX_EXCHANGES: u32 = 128;

@@ -383,7 +383,7 @@ mod tests {
         while let Some(message) = sent.pop() {
             let mut bytes = Vec::new();
             message.encode(&mut bytes);
-            assert!(bytes.len() <= 32 * 1024);
+            assert!(bytes.len() <= crate::outbox::catch_up::MAX_MESSAGE_SIZE);
             let message = Message::decode(&mut Reader::new(&bytes)).expect("the message is valid");
             let from = Origin {
                 peer: Some(nodes[0].table.me()),

@@ -53,8 +53,8 @@ impl Table {
         move |entry| if phi_decides { entry.is_dormant(now, quarantine) } else { !entry.alive }
     }
 
-    /// Handles a member that membership reports as alive, and returns whether it is now alive here.
-    /// If phi decides, rounds contact it as an unreachable peer until it responds.
+    /// Handles a member that membership reports as alive, and returns whether to end its
+    /// quarantine. If phi decides, rounds contact it as an unreachable peer until it responds.
     pub(crate) fn on_member_up(&mut self, cx: Cx, node: PeerId) -> bool {
         let phi_decides = self.phi_decides();
         let is_new = self.get(node).is_none();

@@ -1,8 +1,8 @@
 //! Tests of joins, restarts and failures with heartbeats and phi.
 
 use crate::common::{Cluster, World, id, secs};
-use bruit_proto::{Change, Duration, PeerId, Protocol};
-use bruit_state::{Config, Event, Refused, Status};
+use bruit_proto::{Change, Duration, Origin, Path, PeerId, Protocol};
+use bruit_state::{Ack, Config, Delta, Event, Message, Refused, Status};
 
 #[test]
 fn all_are_alive_everywhere_after_a_join() {
@@ -162,6 +162,35 @@ fn a_silent_node_expires_everywhere_and_comes_back_after_quarantine() {
     assert!(cluster.events(1).contains(&Event::Removed(id(6))));
     cluster.restart(6, None);
     cluster.until(secs(60), Cluster::all_alive).expect("the node rejoins");
+}
+
+/// CASSANDRA-12653: a response that arrives after the shadow round must not change the node's own
+/// state.
+#[test]
+fn a_late_shadow_answer_is_never_applied() {
+    let mut cluster = Cluster::joined(4, 10);
+    cluster.set(2, "load", "new");
+    let own = cluster.state(2).endpoint(id(2)).unwrap().clone();
+    let mut old = cluster.state(3).endpoint(id(2)).unwrap().clone();
+    old.heart_beat.generation -= 1;
+    let late = Delta {
+        node: id(2),
+        generation: own.heart_beat.generation - 1,
+        status: Status::Running,
+        above: 0,
+        heartbeat: 999,
+        end: 0,
+        age: 0,
+        values: vec![(
+            bruit_state::Key::own("load"),
+            bruit_state::Value { value: "old".into(), version: 998, stamp: None },
+        )],
+    };
+    let from = Origin { peer: Some(id(1)), path: Path::new(1, None) };
+    cluster.turn(2, |state, cx| {
+        state.on_message(cx, from, Message::Ack(Ack { deltas: vec![late], ..Ack::default() }))
+    });
+    assert_eq!(cluster.state(2).endpoint(id(2)).unwrap(), &own);
 }
 
 #[test]

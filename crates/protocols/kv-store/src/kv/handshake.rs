@@ -106,6 +106,7 @@ impl Kv {
         let Some(missed) = self.store.compare_age(cx.now, theirs) else {
             return self.links.absences_mut().on_same_age(cx.now);
         };
+        // This precedes the deduction of the missed time, which puts inherited values in doubt.
         if self.links.detect_freeze(cx.now, peer, Duration::from_millis(missed)) {
             // After a freeze, the deadlines and the protection are wrong too.
             self.store.table_mut().inherit_all();

@@ -5,9 +5,9 @@
 //!    its children in a broadcast tree (`broadcast.rs`).
 //! 3. Each replica receives the update (`dispatch.rs`), stores and saves it unless it has a later
 //!    version of the key, and relays it to its own children.
-//! 4. Acknowledgements do not climb the tree: the writer requests them from as many replicas as it
-//!    needs (`acks.rs`). It answers its client once they have arrived, and its own disk has the
-//!    write (`on_stored` in `kv.rs`).
+//! 4. Acknowledgements do not climb the tree: the writer requests them from one more replica than
+//!    it needs (`acks.rs`). It answers its client once enough have arrived, and its own disk has
+//!    the write (`on_stored` in `kv.rs`).
 //! 5. Anti-entropy with random peers repairs what the tree has missed, for example during a
 //!    partition.
 

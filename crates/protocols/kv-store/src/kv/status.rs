@@ -185,6 +185,8 @@ impl Kv {
     pub fn check_invariants(&self) {
         self.table().check_invariants();
         self.lineage.follower().check_invariants(self.table());
+        let links_have_database = self.links.replicas().has_database();
+        assert_eq!(links_have_database, self.store.has_database(), "the links follow the store");
         if self.state().is_readable() {
             assert!(self.store.has_database(), "a readable replica has a database");
             let set_aside = self.store.set_aside_id();

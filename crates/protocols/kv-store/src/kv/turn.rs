@@ -79,7 +79,7 @@ impl Kv {
         let audit = self.expiry.advance(cx, &mut self.store, &self.links, is_receiving);
 
         self.links.send_announcement(cx, &self.store);
-        // A put needs only `save`, `disseminate`, `advance_writes` and `answer_requests`.
+        // The steps of a put are `save`, `disseminate`, `advance_writes` and `answer_requests`.
         let saving = self.store.save(cx);
         if mutant("write acknowledged before the disk has it")
             && let Some(position) = saving
