@@ -91,9 +91,15 @@ fn no_type_of_a_central_protocol_is_large() {
 fn no_part_borrows_its_protocol() {
     let mut found = Vec::new();
     for (krate, protocol) in PROTOCOLS {
-        let is_part = |file: &&TextFile| impl_blocks(&file.text).iter().all(|it| it.0 != protocol);
+        // The protocol's own module has the name of its type.
+        let own_module = format!("/src/{}", protocol.to_lowercase());
+        let is_part = |file: &&TextFile| {
+            !file.path.ends_with(&format!("{own_module}.rs"))
+                && !file.path.contains(&format!("{own_module}/"))
+        };
         for file in sources(krate).iter().filter(is_part) {
-            for (index, line) in file.text.lines().enumerate() {
+            let without_tests = file.text.lines().take_while(|line| *line != "mod tests {");
+            for (index, line) in without_tests.enumerate() {
                 let code = line.split("//").next().unwrap_or_default();
                 if referents(code).any(|name| name == protocol) {
                     found.push(format!("{}:{}", file.path, index + 1));
