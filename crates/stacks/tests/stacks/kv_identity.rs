@@ -44,7 +44,7 @@ fn put(cluster: &mut Cluster, node: u32, key: &str, value: &str) {
     let value = Some(value.into());
     let mutation = Mutation { key: key.into(), value, ttl: None, only_if: None };
     let ack = Some(Ack { nodes: 2, within: SECOND });
-    cluster.command(node, |stack, cx| stack.write(cx, &[mutation], ack)).unwrap().unwrap();
+    cluster.write(node, &[mutation], ack);
     cluster.run(SECOND);
 }
 

@@ -222,15 +222,3 @@ pub fn check_entry(key: &str, ttl: Option<Duration>) -> Result<(), Refused> {
     let is_valid = ttl.is_none_or(|ttl| (Duration::from_millis(1)..=MAX_TTL).contains(&ttl));
     if is_valid { Ok(()) } else { Err(Refused::Life) }
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::testing::Node;
-
-    #[test]
-    fn a_memory_limit_refuses_writes_below_the_configured_maximum() {
-        let mut node = Node::synced(&[]);
-        node.store.limit_memory(1_000_000);
-        assert_eq!((0..20).map_while(|i| node.put(&i.to_string(), 100_000, None)).count(), 8);
-    }
-}

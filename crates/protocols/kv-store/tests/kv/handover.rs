@@ -141,3 +141,10 @@ fn an_incomplete_copy_stays_if_it_may_be_the_last() {
     cluster.restart(1);
     assert_eq!(hand_over(&mut cluster, 2), Some(HandoverState::Complete));
 }
+
+#[test]
+fn the_last_node_has_nothing_to_hand_over() {
+    let mut cluster = Cluster::new(1, 52, 0);
+    cluster.put(1, "a", "1");
+    assert_eq!(hand_over(&mut cluster, 1), Some(HandoverState::Complete));
+}

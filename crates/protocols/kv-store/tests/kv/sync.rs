@@ -360,3 +360,12 @@ fn a_node_without_room_is_degraded_and_quiet_until_the_data_fits() {
     );
     assert_eq!(cluster.h.site(2).table().len(), 5);
 }
+
+#[test]
+fn a_memory_limit_refuses_writes_below_the_configured_maximum() {
+    let mut cluster = Cluster::new(1, 32, 0);
+    cluster.h.turn(1, |kv, _| kv.store_mut().limit_memory(1_000_000));
+    let value = "x".repeat(100_000);
+    let is_accepted = |i: &u32| cluster.write(1, &[put(&i.to_string(), &value)]).is_ok();
+    assert_eq!((0..20).take_while(is_accepted).count(), 8);
+}
