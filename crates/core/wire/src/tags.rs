@@ -17,6 +17,7 @@ macro_rules! tags {
     (rumor) => { 64..=64 };
     (lifecycle) => { 65..=79 };
     (multicast) => { 80..=81 };
+    (counters) => { 82..=83 };
     (plumtree) => { 88..=88 };
     (hyparview) => { 96..=103 };
     (query) => { 104..=104 };
@@ -34,12 +35,12 @@ macro_rules! owners {
 
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
 pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(
-    swim events history state rumor lifecycle multicast plumtree hyparview query lifecycle_answer
-    aggregate ring unicast kv user
+    swim events history state rumor lifecycle multicast counters plumtree hyparview query
+    lifecycle_answer aggregate ring unicast kv user
 );
 
 /// The tags that no release sends. Every release skips them.
-pub const UNASSIGNED: &[RangeInclusive<u8>] = &[82..=87, 89..=95, 106..=107];
+pub const UNASSIGNED: &[RangeInclusive<u8>] = &[84..=87, 89..=95, 106..=107];
 
 #[cfg(test)]
 mod tests {
