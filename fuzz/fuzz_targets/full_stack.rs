@@ -6,6 +6,7 @@
 use bruit_fuzz::Choices;
 use bruit_fuzz::cluster::{Cluster, NAMES, id};
 use bruit_stacks::aggregate::Query;
+use bruit_stacks::counters::{CounterId, Limit};
 use bruit_stacks::events::Filter;
 use bruit_stacks::history::Operation;
 use bruit_stacks::kv::{Ack, Mutation, PurgeOptions};
@@ -42,7 +43,7 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
     let other = (node + 1) % NAMES.len();
     let text = kind.to_string();
     let ring = ring_membership::Config::default();
-    cluster.command(node, |stack, cx| match kind % 14 {
+    cluster.command(node, |stack, cx| match kind % 15 {
         0 => _ = stack.event(cx, "event", text.as_bytes(), Filter::default()),
         1 => _ = stack.in_state(cx, |state, cx| state.set(cx, "own", &text)),
         2 => _ = stack.in_state(cx, |state, cx| state.set_in(cx, "shared", "1", &text)),
@@ -70,6 +71,13 @@ fn command(cluster: &mut Cluster, node: usize, input: &mut Choices<'_>) {
                 cx,
                 query::Query::new("hang").timeout(Duration::from_millis(kind.into())).parallel(1),
             )
+        }
+        13 => {
+            let limit = Limit::new(kind.into(), Duration::from_secs(1));
+            let wall = cx.wall;
+            stack.in_counters(cx, |counters, cx| {
+                counters.with_tally(cx, |tally| tally.take(CounterId([kind; 12]), 1, limit, wall))
+            });
         }
         _ => stack.leave(cx),
     });

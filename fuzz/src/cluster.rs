@@ -6,6 +6,7 @@ use bruit_node::{Node, Now, Output, Settings};
 use bruit_proto::{
     CloseReason, Context, NoPeers, PeerId, Reader, Restored, StreamId, Time, Wall,
 };
+use bruit_stacks::counters::{Counters, Tally};
 use bruit_stacks::stack::Mailbox;
 use bruit_stacks::query::{self, Answer, Outcome, QueryId, Reply, Request};
 use bruit_stacks::unicast::{DirectMessage, Undelivered};
@@ -125,6 +126,8 @@ impl Cluster {
         let stack = process.agent(|parts| {
             parts.mailbox = Some(Box::new(AcceptAll));
             parts.queries = Some(Box::new(AcceptAll));
+            let tally = Tally::new(Default::default(), process.session);
+            parts.counters = Some(Counters::new(process.record().id(), tally));
         });
         let mut node = Node::new(Settings::new(id(index), seed), stack, Box::new(NoPeers));
         node.start(self.now());

@@ -2,6 +2,7 @@
 //! help.
 
 mod aggregate;
+mod counter;
 mod credentials;
 mod decode;
 mod event;
@@ -31,6 +32,7 @@ use std::path::PathBuf;
 
 pub(crate) use aggregate::{AggregateCommand, FilterOptions, QueryOptions};
 pub(crate) use bruit_terminal::output::Format;
+pub(crate) use counter::CounterCommand;
 pub(crate) use credentials::CredentialOptions;
 pub(crate) use decode::DecodeOptions;
 pub(crate) use event::{EventCommand, EventOptions};
@@ -155,6 +157,12 @@ pub(crate) enum Command {
     /// node and eventually consistent: the last write wins.
     #[command(subcommand)]
     Kv(KvCommand),
+    /// Count against rate limits and quotas that the agents share.
+    ///
+    /// Each agent decides from its own copy of the counts, which lacks what others have admitted a
+    /// moment ago. Only agents started with `--counters true` take part.
+    #[command(subcommand)]
+    Counter(CounterCommand),
     Query(QueryCommand),
     /// Wait until the agent is ready, or until other conditions hold.
     ///

@@ -1,6 +1,7 @@
 //! The commands that send requests to a running agent.
 
 mod aggregate;
+pub(crate) mod counter;
 pub(crate) mod credentials;
 mod cursor;
 mod find;

@@ -43,6 +43,7 @@ pub fn run() -> ExitCode {
         Command::Agent(options) => run_agent(*options),
         Command::Client(command) => client::run(&command, cli.agent, cli.output),
         Command::Kv(command) => client::kv(&command, cli.agent, cli.output),
+        Command::Counter(command) => client::counter::run(&command, cli.agent, lines),
         Command::Query(command) => client::query(&command, cli.agent, lines),
         Command::Wait(options) => client::wait(&options, cli.agent, lines),
         Command::Watch(command) => client::watch(&command, cli.agent),

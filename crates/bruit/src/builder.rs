@@ -40,8 +40,8 @@ impl Builder {
     /// that receives events, messages or queries should use [`start_with`](Builder::start_with).
     ///
     /// A node with a fixed port and without seeds may be a seed that has lost its disk. If it runs
-    /// the key-value store, services or the ring, this returns only after it has listened two
-    /// seconds for its cluster, or has been found by it.
+    /// the key-value store, services, the ring or counters, this returns only after it has listened
+    /// two seconds for its cluster, or has been found by it.
     ///
     /// The first join of a node with no persisted state is recorded in the history under the node's
     /// name. Rejoining after a restart is not recorded.

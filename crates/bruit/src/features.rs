@@ -7,6 +7,8 @@
 #[cfg(feature = "aggregate")]
 pub mod aggregate;
 mod aggregate_relay;
+#[cfg(feature = "counters")]
+pub mod counters;
 pub(crate) mod custom;
 pub mod inbox;
 #[cfg(feature = "kv")]
@@ -50,6 +52,8 @@ const ALL: &[fn(&Plan<'_>) -> Prepared] = &[
     aggregate_relay::prepare,
     #[cfg(feature = "kv")]
     kv::setup::prepare,
+    #[cfg(feature = "counters")]
+    counters::setup::prepare,
     custom::prepare,
 ];
 

@@ -100,6 +100,7 @@
 //! | `state` | `state` | endpoint state: key-value pairs that each node publishes by gossip, and a watch of the live members with their keys |
 //! | `kv` | `kv` | an eventually consistent key-value store, fully replicated on every node |
 //! | `aggregate` | `aggregate` | cluster-wide sums, averages and quantiles of per-node gauges |
+//! | `counters` | `counters` | counters and rate limits that all nodes share |
 //! | `ring` | `ring` | consistent hashing over the members |
 //! | `forward` | `ring::forward` | HTTP middleware that forwards each request to the owner of its key |
 //! | `service` | `service` | service discovery: register, resolve and watch the instances of a service |
@@ -149,6 +150,8 @@ pub mod testkit;
 
 #[cfg(feature = "aggregate")]
 pub use features::aggregate;
+#[cfg(feature = "counters")]
+pub use features::counters;
 pub use features::inbox;
 #[cfg(feature = "kv")]
 pub use features::kv;

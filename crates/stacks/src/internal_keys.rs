@@ -7,7 +7,7 @@ use crate::ring_membership::{self, CLAIMS, RingStatus};
 use crate::service::encoding::is_instance;
 use crate::stack::shared::path;
 use crate::stack::{AGGREGATE_KEY, DISK_KEY, KV_KEY, PROTOCOLS_KEY};
-use crate::{Protocols, Stack};
+use crate::{Protocols, Stack, counting};
 use bruit_state::{Key, PROCESS_MARKER_KEY, REVISION_KEY, REVISION_MARKER_KEY};
 
 /// The key under which an agent publishes the ids of its encryption keys.
@@ -28,6 +28,7 @@ fn is_announcement(key: &Key, value: &str) -> bool {
         _ if bruit_state::is_key_list(key, value) => true,
         REVISION_MARKER_KEY | PROCESS_MARKER_KEY => true,
         KV_KEY | DISK_KEY | AGGREGATE_KEY => value == "1",
+        counting::KEY => counting::VALUES.contains(&value),
         REVISION_KEY => value.parse::<u8>().is_ok(),
         ENCRYPTION_KEYS => value.starts_with("keys="),
         ring_membership::KEY => {

@@ -7,6 +7,7 @@ mod arrival;
 pub mod carrier;
 mod catch_up;
 mod config;
+mod counting;
 mod event;
 mod event_set;
 mod internal_keys;
@@ -28,7 +29,8 @@ pub use event::Event;
 pub use stack::{Message, Protocols, Stack, Timer};
 /// The protocol crates, for configuring and inspecting the protocols of a stack.
 pub use {
-    bruit_aggregate as aggregate, bruit_events as events, bruit_history as history,
-    bruit_hyparview as hyparview, bruit_kv as kv, bruit_multicast as multicast, bruit_ring as ring,
-    bruit_rumor as rumor, bruit_state as state, bruit_swim as swim, bruit_unicast as unicast,
+    bruit_aggregate as aggregate, bruit_counters as counters, bruit_events as events,
+    bruit_history as history, bruit_hyparview as hyparview, bruit_kv as kv,
+    bruit_multicast as multicast, bruit_ring as ring, bruit_rumor as rumor, bruit_state as state,
+    bruit_swim as swim, bruit_unicast as unicast,
 };

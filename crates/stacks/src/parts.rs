@@ -4,7 +4,7 @@
 //! starts from the parts of an agent, which `bruit-cluster` lists.
 
 use crate::stack::{Listener, Mailbox, Watcher};
-use crate::{Stack, aggregate, kv, lifecycle, query};
+use crate::{Stack, aggregate, counters, kv, lifecycle, query};
 use crate::{ring_membership, service, state};
 use bruit_proto::custom::AnyProtocol;
 use bruit_proto::{Duration, PeerId, Record, Restored};
@@ -42,6 +42,8 @@ pub struct Parts {
     pub aggregate: Option<AggregatePart>,
     /// The key-value store.
     pub kv: Option<KvPart>,
+    /// Counters, which need endpoint state.
+    pub counters: Option<counters::Counters>,
     /// A custom protocol.
     pub custom: Option<AnyProtocol>,
 }
@@ -166,6 +168,9 @@ impl Stack {
         }
         if let Some(kv) = parts.kv {
             stack = stack.with_kv(kv.replica, kv.watcher);
+        }
+        if let Some(counters) = parts.counters {
+            stack = stack.with_counters(counters);
         }
         if let Some(custom) = parts.custom {
             stack = stack.with_custom(custom);

@@ -29,6 +29,7 @@ pub use setup::{Listener, Mailbox, Watcher};
 use crate::arrival::Arrivals;
 use crate::carrier::Carrier;
 use crate::config::Membership;
+use crate::counting::CountersFeature;
 use crate::event::Event;
 use crate::lifecycle::{Lifecycle, LifecycleFeature};
 use crate::removal::RecordedRemovals;
@@ -36,6 +37,7 @@ use crate::ring_membership::RingFeature;
 use crate::service::ServiceFeature;
 use crate::slot::Slot;
 use bruit_aggregate::Aggregate;
+use bruit_counters::Counters;
 use bruit_events::Events;
 use bruit_history::History;
 use bruit_hyparview::HyParView;
@@ -79,6 +81,7 @@ pub struct Protocols {
     pub(crate) custom: Slot<AnyProtocol>,
     aggregate: Slot<Aggregate>,
     pub(crate) kv: Slot<Kv>,
+    pub(crate) counters: Option<Box<Counters>>,
     pub(crate) agreement: Slot<Agreement>,
     pub(crate) ring_control: Slot<Control, Role>,
     /// The sink replies whether it accepted an incoming message.
@@ -114,6 +117,7 @@ struct Rngs {
     view: Rng,
     history: Rng,
     state: Rng,
+    counters: Rng,
     lifecycle: Rng,
 }
 
@@ -126,6 +130,7 @@ pub(crate) struct Features {
     queries: Option<QueryFeature>,
     pub(crate) ring: Option<Box<RingFeature>>,
     pub(crate) services: Option<Box<ServiceFeature>>,
+    pub(crate) counters: Option<CountersFeature>,
 }
 
 // Generates `Message`, `Timer` and `PartEvent` with a variant for each part, decoding by tag, and
@@ -136,7 +141,7 @@ compose! {
     impl [] Stack;
     event: Event;
     markers: part;
-    piggyback: [Events, Swim, History, State, Custom, Kv, Ring, Unicast];
+    piggyback: [Events, Swim, History, State, Custom, Kv, Ring, Unicast, Counters];
     derive: Wire;
     parts in self.protocols: Protocols {
         /// Membership.
@@ -218,6 +223,12 @@ compose! {
             index: 13, tags: [tags!(query)], presence: optional,
             field: [queries.protocol], rng: [queries.rng], peers: [swim],
             accessor: call_queries,
+        }
+        /// Counters and rate limits.
+        Counters: Counters {
+            index: 16, tags: [tags!(counters)], presence: optional,
+            field: [counters], rng: [rngs.counters], peers: [swim],
+            accessor: call_counters,
         }
         /// The lifecycle.
         Lifecycle: Lifecycle {

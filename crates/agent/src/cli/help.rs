@@ -11,7 +11,7 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["agent", "wait", "info", "health", "reload", "log", "config", "keys", "tokens"],
     ),
     ("Membership commands", &["members", "peers", "init", "join", "leave", "force-leave", "tags"]),
-    ("Data commands", &["kv", "state", "event", "agg", "ring", "service"]),
+    ("Data commands", &["kv", "state", "event", "agg", "counter", "ring", "service"]),
     ("Automation commands", &["watch", "handle", "query"]),
     (
         "Troubleshooting commands",
@@ -35,6 +35,7 @@ const AGENT_OPTIONS: &[(&str, &[&str])] = &[
         "Events and data",
         &["events-spread", "events-max-rate", "events-max-payload", "multicast", "kv-max"],
     ),
+    ("Counters", &["counters", "counters-max"]),
     ("Hash ring", &["ring", "ring-crash", "forward", "upstream", "key-header"]),
     (
         "Services and DNS",

@@ -24,8 +24,8 @@ pub(crate) enum Tokens {
         #[arg(value_parser = name)]
         name: String,
         /// What the token may do: read, read:kv, read:kv:PREFIX, write, write:kv, write:kv:PREFIX,
-        /// write:state, write:services, execute, execute:events, execute:queries, admin or
-        /// admin:tags.
+        /// write:state, write:services, write:counters, execute, execute:events, execute:queries,
+        /// admin or admin:tags.
         #[arg(
             long = "scope",
             value_name = "SCOPE",

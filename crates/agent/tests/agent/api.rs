@@ -90,7 +90,8 @@ fn every_response_matches_openapi() {
     let machine = Machine::new();
     let schemas = machine.write(
         "bruit.toml",
-        "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n",
+        "[state.schema.load]\ntype = \"f64\"\nmax = 100\n[services.db]\nport = 5432\n\
+         [counters]\nenabled = true\n",
     );
     let options =
         ["--state-detector", "both", "--membership", "both", "--ring", "ready", "-c", &schemas];
@@ -155,7 +156,11 @@ fn every_response_matches_openapi() {
     let cluster = machine.json(&["kv", "status", "--agent", "a"])["id"].take();
     let copies = serde_json::json!({ "cluster": cluster, "keys": [offer("copy"), offer("")] });
     let copies = copies.to_string();
+    let call = r#"{"name":"api","key":"k","limit":1,"window":"1s"}"#;
     let requests = [
+        ("POST", "/v1/counters/take", "/v1/counters/take", call),
+        ("POST", "/v1/counters/add", "/v1/counters/add", call),
+        ("POST", "/v1/counters/get", "/v1/counters/get", call),
         ("GET", "/v1/members/{name}", "/v1/members/b", ""),
         ("GET", "/v1/members/{name}", "/v1/members/nobody", ""),
         ("GET", "/v1/members/{name}/why", "/v1/members/b/why", ""),

@@ -156,7 +156,7 @@ fn services_bench_completes_every_step() {
 #[test]
 #[ignore = "a benchmark"]
 fn requests_bench_measures_all_systems() {
-    require(&[("etcd-server", "etcd"), ("nginx-light", "nginx")]);
+    require(&[("etcd-server", "etcd"), ("nginx-light", "nginx"), ("redis-server", "redis-server")]);
     let report = report(Command::new(BRUIT), "requests --trials 1 --for 10ms");
     for (part, figures) in [
         ("put", ["put_p50_us", "put_64_clients_p50_us"]),
@@ -166,4 +166,9 @@ fn requests_bench_measures_all_systems() {
         assert_positive(&report[part]["bruit"], &figures);
         assert_positive(&report[part]["peer"]["figures"], &figures);
     }
+    for figures in [&report["rate_limit"]["bruit"], &report["rate_limit"]["peer"]["figures"]] {
+        assert_positive(figures, &["library_call_ns"]);
+    }
+    let figures = ["admitted_of_100", "admitted_of_100_restarting", "join_100000_counts_ms"];
+    assert_positive(&report["rate_limit_accuracy"]["bruit"], &figures);
 }

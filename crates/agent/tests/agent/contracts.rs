@@ -30,6 +30,9 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("agg set", "jobs 1"),
     ("agg rm", "spare"),
     ("agg watch", "jobs"),
+    ("counter take", "api key --limit 100 --per 1s"),
+    ("counter add", "api key --limit 100 --per 1s"),
+    ("counter get", "api key --limit 100 --per 1s"),
     ("ring lookup", "key"),
     ("ring owners", "key"),
     ("service add", "job --port 80 --check-ttl 1h"),
@@ -214,6 +217,7 @@ impl Fixture {
         let options = [
             "--membership",
             "both",
+            "--counters=true",
             "--ring",
             "ready",
             "--tag",

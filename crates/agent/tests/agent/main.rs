@@ -18,6 +18,7 @@ mod compose;
 mod conda;
 mod consul;
 mod contracts;
+mod counters;
 mod debian;
 mod decode;
 mod demo;

@@ -234,6 +234,7 @@ pages! {
     queries "docs/queries.md" 17 ("needs curl")
     endpoint_state "docs/endpoint-state.md" 6
     aggregates "docs/aggregates.md" 10 ("needs curl")
+    counters "docs/counters.md" 40 ("needs curl")
     database "docs/database.md" 11 ("needs curl and jq")
     overlay "docs/overlay.md" 12
     ring "docs/ring.md" 13 ("needs curl")

@@ -27,7 +27,7 @@ pub enum Scope {
     Read,
     /// `read:kv:PREFIX`: the keys that start with the prefix. `read:kv` is the empty prefix.
     ReadKv(String),
-    /// `write`: the three scopes below.
+    /// `write`: the four scopes below.
     Write,
     /// `write:kv:PREFIX`: the keys that start with the prefix. `write:kv` is the empty prefix.
     WriteKv(String),
@@ -35,6 +35,8 @@ pub enum Scope {
     WriteState,
     /// `write:services`: the agent's services.
     WriteServices,
+    /// `write:counters`: taking from and adding to any counter.
+    WriteCounters,
     /// `execute`: the two scopes below, and pings.
     Execute,
     /// `execute:events`: sending events.
@@ -50,13 +52,14 @@ pub enum Scope {
 
 impl Scope {
     /// Every scope that has no prefix.
-    pub const ALL: [Scope; 11] = [
+    pub const ALL: [Scope; 12] = [
         Scope::Read,
         Scope::ReadKv(String::new()),
         Scope::Write,
         Scope::WriteKv(String::new()),
         Scope::WriteState,
         Scope::WriteServices,
+        Scope::WriteCounters,
         Scope::Execute,
         Scope::ExecuteEvents,
         Scope::ExecuteQueries,
@@ -70,6 +73,7 @@ impl Scope {
             (Scope::Admin, _)
             | (Scope::Read, Scope::ReadKv(_))
             | (Scope::Write, Scope::WriteKv(_) | Scope::WriteState | Scope::WriteServices)
+            | (Scope::Write, Scope::WriteCounters)
             | (Scope::Execute, Scope::ExecuteEvents | Scope::ExecuteQueries) => true,
             (Scope::ReadKv(prefix), Scope::ReadKv(key))
             | (Scope::WriteKv(prefix), Scope::WriteKv(key)) => key.starts_with(prefix),
@@ -89,6 +93,7 @@ impl fmt::Display for Scope {
             Scope::WriteKv(prefix) => return write!(f, "write:kv:{prefix}"),
             Scope::WriteState => "write:state",
             Scope::WriteServices => "write:services",
+            Scope::WriteCounters => "write:counters",
             Scope::Execute => "execute",
             Scope::ExecuteEvents => "execute:events",
             Scope::ExecuteQueries => "execute:queries",

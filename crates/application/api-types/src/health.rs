@@ -88,6 +88,10 @@ checks! {
     Certificate => certificate: Option<bool>,
     /// The agent's clock is not known to differ from those of most members.
     Clock => clock: bool,
+    /// The agent has copied the cluster's counts, and has dropped none in the last minute. Only on
+    /// agents with counters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    Counters => counters: Option<bool>,
     /// The agent's ring has all members. Only on members of the ring.
     #[serde(skip_serializing_if = "Option::is_none")]
     Ring => ring: Option<bool>,

@@ -22,6 +22,7 @@ pub mod activity;
 pub mod aggregate;
 pub mod bytes;
 pub mod check;
+pub mod counters;
 pub mod dashboard;
 pub mod demo;
 pub mod duration;

@@ -17,6 +17,7 @@ type Group = (&'static str, fn() -> Vec<Operation>);
 const AGENT: &[Group] = &[
     ("events", crate::activity::operations),
     ("aggregates", crate::aggregate::operations),
+    ("counters", crate::counters::operations),
     ("dashboard", crate::dashboard::operations),
     ("encryption", crate::encryption::operations),
     ("events", crate::events::operations),

@@ -32,6 +32,7 @@ keywords! {
         NameTaken = "name-taken",
         NeedsAllMembers = "needs-all-members",
         NeedsForce = "needs-force",
+        NoCounters = "no-counters",
         NoExchange = "no-exchange",
         NoHeartbeats = "no-heartbeats",
         NoKey = "no-key",

@@ -142,6 +142,7 @@ struct Config {
     kv: std::collections::BTreeMap<String, Setting>,
     dns: std::collections::BTreeMap<String, Setting>,
     consul: std::collections::BTreeMap<String, Setting>,
+    counters: std::collections::BTreeMap<String, Setting>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tokens: Option<std::collections::BTreeMap<String, Setting>>,
     #[serde(flatten)]

@@ -11,6 +11,7 @@ mod access;
 mod aggregate;
 mod clock;
 mod consul;
+mod counters;
 mod dashboard;
 mod dns;
 mod encryption;
@@ -68,6 +69,7 @@ pub(crate) const FEATURES: &[&dyn Feature] = &[
     &state::StateFeature,
     &aggregate::AggregateFeature,
     &kv::KvFeature,
+    &counters::CountersFeature,
     &ring::RingFeature,
     &service::ServiceFeature,
     &network::NetworkFeature,

@@ -79,6 +79,7 @@ impl Health {
     pub(super) fn problems(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let dependent = [
             HealthCheck::Catalog,
+            HealthCheck::Counters,
             HealthCheck::Ring,
             HealthCheck::RingOwned,
             HealthCheck::Services,

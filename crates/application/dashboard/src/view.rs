@@ -223,6 +223,7 @@ fn timer_name(timer: &StackTimer) -> String {
         StackTimer::Custom(timer) => format!("custom.{timer:?}"),
         StackTimer::Aggregate(timer) => format!("aggregate.{timer:?}"),
         StackTimer::Kv(timer) => format!("kv.{timer:?}"),
+        StackTimer::Counters(timer) => format!("counters.{timer:?}"),
         StackTimer::Ring(timer) => format!("ring.{timer:?}"),
         StackTimer::RingControl(timer) => format!("ring.{timer:?}"),
         StackTimer::Queries(timer) => format!("query.{timer:?}"),

@@ -35,7 +35,7 @@ struct Notes {
     deletes: Option<usize>,
     keys: Option<String>,
     prefix: Option<String>,
-    is_unchanged: bool,
+    is_routine: bool,
 }
 
 impl Audit {
@@ -55,7 +55,12 @@ impl Audit {
     /// Records whether a periodic request has changed anything. If not, it is logged at the debug
     /// level.
     pub fn has_changed(&self, has_changed: bool) {
-        lock(&self.0).is_unchanged = !has_changed;
+        lock(&self.0).is_routine = !has_changed;
+    }
+
+    /// Logs the request at the debug level, because clients make such requests all the time.
+    pub fn set_routine(&self) {
+        lock(&self.0).is_routine = true;
     }
 }
 
@@ -141,7 +146,7 @@ impl Drop for Entry {
                     None => log!(debug, "API request refused"),
                 }
             }
-            _ if notes.is_unchanged => log!(debug, "API request"),
+            _ if notes.is_routine => log!(debug, "API request"),
             _ if !self.has_response => log!(info, "API request interrupted"),
             _ => log!(info, "API request"),
         }

@@ -21,6 +21,8 @@ const WRITERS: &[Writer] = &[
     |page, node| Box::pin(super::ring::metrics::write(page, node)),
     #[cfg(feature = "service")]
     |page, node| Box::pin(super::service::metrics::write(page, node)),
+    #[cfg(feature = "counters")]
+    |page, node| Box::pin(super::counters::metrics::write(page, node)),
 ];
 
 impl Node {

@@ -195,6 +195,10 @@ pub enum StartError {
     /// The aggregate configuration is invalid.
     #[error("invalid aggregate configuration: {0}")]
     Aggregate(String),
+    /// The configuration of counters is invalid.
+    #[cfg(feature = "counters")]
+    #[error("invalid configuration of counters: {0}")]
+    Counters(String),
     /// The node's zone name is too long.
     #[cfg(feature = "ring")]
     #[error(transparent)]

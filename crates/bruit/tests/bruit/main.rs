@@ -6,6 +6,7 @@ mod backpressure;
 mod cancellation;
 mod cluster;
 mod common;
+mod counters;
 mod custom_protocol;
 mod data;
 mod diagnosis;

@@ -7,6 +7,7 @@ mod event_handover;
 
 use super::{Phase, STORE_TIMEOUT};
 use crate::stack::{Cx, Protocols};
+use bruit_counters::Counters;
 use bruit_history::{self as history, EntryId, Operation};
 use bruit_kv::{HandoverState, Kv};
 use bruit_proto::{Duration, Peers, Time, mutant};
@@ -129,6 +130,7 @@ impl Departing {
                 self.step =
                     Step::HandingOver { request, events: EventHandover::until(cx.now + timeout) };
                 protocols.start_kv_handover(cx, timeout);
+                protocols.call_counters(cx, Counters::hand_over);
                 protocols.request_pass();
             }
             (Step::HandingOver { request: running, .. }, Some(_)) => {
@@ -232,8 +234,8 @@ impl Departing {
         }
     }
 
-    /// Ends a handover once both of its parts have an outcome. Returns the next deadline for
-    /// events; the store has its own timer.
+    /// Ends a handover once all of its parts have an outcome. Returns the next deadline; the
+    /// store has its own timer.
     fn advance_handover(&mut self, protocols: &mut Protocols, cx: Cx<'_, '_>) -> Option<Time> {
         let Step::HandingOver { request, events } = &mut self.step else { return None };
         let event_state = events.advance(protocols, cx);
@@ -243,6 +245,12 @@ impl Departing {
         let data_state = data_handover(protocols);
         if data_state == HandoverState::Running {
             return None;
+        }
+        // Counts expire soon, so their loss does not fail the handover.
+        if cx.now < events.deadline()
+            && protocols.counters.as_deref().is_some_and(Counters::is_handing_over)
+        {
+            return Some(events.deadline());
         }
         self.unconfirmed = Unconfirmed {
             data: data_state == HandoverState::Failed

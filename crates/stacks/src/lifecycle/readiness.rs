@@ -37,6 +37,9 @@ pub enum Unready {
     /// Its own network or advertised address does not work. Only a driver can tell.
     #[error("its network or its advertised address does not work")]
     Network,
+    /// It has not copied the counts of its rate limits.
+    #[error("it has not copied the counts of its cluster yet")]
+    Counters,
 }
 
 impl Stack {
@@ -74,6 +77,7 @@ impl Stack {
             (Unready::Ring, self.ring_control().is_some_and(|control| !control.is_discovered())),
             (Unready::Services, !self.are_services_published(now)),
             (Unready::Events, is_member && !self.swim().is_empty() && self.events().is_joining()),
+            (Unready::Counters, self.counters().is_some_and(|counters| !counters.is_ready())),
         ];
         if phase != Phase::Searching
             && bruit_proto::mutant("ready although features refuse requests")
@@ -91,7 +95,7 @@ impl Stack {
         {
             return true;
         }
-        self.kv().is_some()
+        self.kv().is_some() || self.counters().is_some()
     }
 
     /// Returns what the node waits for, or [`Wait::Members`] if it remains a member although no

@@ -1,11 +1,12 @@
 //! Announcements in endpoint state: which optional protocols a member runs, and which wire revision
 //! it understands.
 //!
-//! A node announces a custom protocol, aggregation and the key-value store. The peers of such a
-//! part are only the members with the same announcement. Every node runs membership, events and the
+//! A node announces a custom protocol, aggregation, the key-value store and counters. The peers of
+//! such a part are only the members that announce it too. Every node runs membership, events and the
 //! history, so these need none.
 
 use super::{Cx, Protocols};
+use crate::counting;
 use crate::participants::{Capability, Participants};
 use bruit_proto::{Change, Malformed, Origin, PeerId, Peers, Protocol, Time};
 use bruit_state::{self as state, REVISION_KEY, REVISION_MARKER_KEY};
@@ -52,6 +53,9 @@ impl Protocols {
         if self.kv().is_some_and(|kv| kv.links().disks().has_disk()) {
             // Ahead of the store, so that no peer takes this node for a replica without a disk.
             capabilities.insert(0, (DISK_KEY, "1".into()));
+        }
+        if self.counters.is_some() {
+            capabilities.push((counting::KEY, counting::COPYING.into()));
         }
         if !capabilities.is_empty() {
             // The revision goes first, so that peers have it when they learn of a protocol. A node

@@ -68,6 +68,9 @@ impl Stack {
         if let Some(services) = &mut features.services {
             services.advance(protocols, cx);
         }
+        if let Some(counters) = &mut features.counters {
+            counters.advance(protocols, cx);
+        }
     }
 
     /// Passes the queued events of the protocols to each other, to the features and to the
@@ -95,6 +98,9 @@ impl Stack {
             if let Some(services) = &mut features.services {
                 services.on_event(&event);
             }
+            if let Some(counters) = &features.counters {
+                counters.on_event(protocols, cx, &event);
+            }
             cx.notify(event);
         }
     }
@@ -116,6 +122,7 @@ impl Stack {
             PartEvent::Queries(event) => features.queries.as_mut()?.on_event(protocols, cx, event),
             PartEvent::Unicast(event) => self.on_unicast_event(cx, event),
             PartEvent::Custom(none) => match none {},
+            PartEvent::Counters(none) => match none {},
             PartEvent::Ring(none) | PartEvent::RingControl(none) | PartEvent::Alarm(none) => {
                 match none {}
             }

@@ -6,6 +6,7 @@ mod blocked_udp;
 mod broken_contact;
 mod carrier;
 mod cold_start;
+mod counters;
 mod custom_protocol;
 #[path = "../../../bruit/tests/bruit/effort.rs"]
 mod effort;

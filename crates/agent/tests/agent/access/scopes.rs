@@ -35,6 +35,7 @@ fn holders(declared: &str) -> &'static [&'static str] {
         "write:kv:{key}" => &["write", "write:kv", "write:kv:app/"],
         "write:state" => &["write", "write:state"],
         "write:services" => &["write", "write:services"],
+        "write:counters" => &["write", "write:counters"],
         "execute" => &["execute"],
         "execute:events" => &["execute", "execute:events"],
         "execute:queries" => &["execute", "execute:queries"],

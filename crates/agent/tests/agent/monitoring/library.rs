@@ -52,7 +52,8 @@ fn rotating(node: Builder) -> Builder {
 }
 
 fn complete(node: Builder) -> Builder {
-    rotating(owner(store(node))).aggregate(AggregateConfig::default()).service(web())
+    let node = rotating(owner(store(node))).enable_counters();
+    node.aggregate(AggregateConfig::default()).service(web())
 }
 
 fn web() -> Service {

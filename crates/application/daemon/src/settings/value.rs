@@ -98,6 +98,34 @@ pub(crate) fn parse_duration(texts: &[String]) -> Result<Duration, Invalid> {
     })
 }
 
+/// The size units in lower case, as powers of 1,024. `MB` is read as `MiB`, which is what users
+/// usually mean.
+const UNITS: [(&str, u32); 4] = [("k", 1), ("m", 2), ("g", 3), ("t", 4)];
+
+/// Parses a size in bytes, such as `256 MiB`, `1g` or `268435456`.
+fn size(text: &str) -> Option<u64> {
+    let bare = text.trim().replace('_', "").to_lowercase();
+    let digits = bare.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(bare.len());
+    let number = bare[..digits].parse::<f64>().ok()?;
+    let unit = bare[digits..].trim();
+    let short = unit.trim_end_matches("bytes").trim_end_matches('b').trim_end_matches('i');
+    let power = if short.is_empty() { 0 } else { UNITS.iter().find(|x| x.0 == short)?.1 };
+    Some((number * 1024_f64.powi(power as i32)) as u64)
+}
+
+/// Parses the size that a setting has.
+pub(crate) fn parse_size(texts: &[String]) -> Result<u64, Invalid> {
+    size(first_text(texts)).ok_or_else(|| Invalid {
+        message: format!("`{}` is not a valid size", first_text(texts)),
+        help: Some("expected a size such as 256 MiB or 1 GiB".into()),
+    })
+}
+
+/// Parses `true` or `false`, or a synonym.
+pub(crate) fn switch(texts: &mut [String]) -> Result<bool, Invalid> {
+    choice(texts, &[("true", true), ("false", false)])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -153,5 +181,23 @@ mod tests {
                 && same_name("data_dir", "dataDir")
                 && !same_name("state.round", "state_round")
         );
+    }
+
+    #[test]
+    fn size_accepts_common_spellings() {
+        for (text, expected) in [
+            ("256 MiB", 256 << 20),
+            ("256MB", 256 << 20),
+            ("1.5g", 3 << 29),
+            ("1 GiB", 1 << 30),
+            ("2097152", 2 << 20),
+            ("2_097_152 bytes", 2 << 20),
+            ("4096k", 4 << 20),
+        ] {
+            assert_eq!(size(text), Some(expected), "{text}");
+        }
+        for text in ["", "MiB", "much", "1 XiB", "-1 MiB", "1,5 GiB"] {
+            assert_eq!(size(text), None, "{text}");
+        }
     }
 }

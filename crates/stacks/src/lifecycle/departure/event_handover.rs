@@ -40,6 +40,11 @@ impl EventHandover {
         HandoverState::Running
     }
 
+    /// Returns when the whole handover times out.
+    pub(super) fn deadline(&self) -> Time {
+        self.deadline
+    }
+
     /// Returns when a running handover must advance again.
     pub(super) fn next_deadline(&self) -> Time {
         self.requested_at.map_or(Time::ZERO, |at| at + REQUEST_INTERVAL).min(self.deadline)

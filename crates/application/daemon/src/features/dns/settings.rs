@@ -2,7 +2,7 @@
 
 use super::zone::is_host_label;
 use crate::settings::Shape::{List, Number, Text, Word};
-use crate::settings::value::{choice, first_text, number, parse_duration};
+use crate::settings::value::{first_text, number, parse_duration, switch};
 use crate::settings::{Fault, Invalid, Setting, Settings, Values, fault, read};
 use bruit::Membership;
 use hickory_proto::rr::Name;
@@ -48,7 +48,7 @@ pub(super) const SETTINGS: &[Setting] = &[
          addresses",
     ),
     Setting::new("dns.prefer_zone", Word, |s, v| {
-        choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().prefers_zone = x)
+        switch(v).map(|x| s.edit::<DnsSettings>().prefers_zone = x)
     })
     .flag("--dns-prefer-zone", "BOOL")
     .default("false")
@@ -59,7 +59,7 @@ pub(super) const SETTINGS: &[Setting] = &[
          them is passing",
     ),
     Setting::new("dns.only_passing", Word, |s, v| {
-        choice(v, &SWITCH).map(|x| s.edit::<DnsSettings>().is_passing_only = x)
+        switch(v).map(|x| s.edit::<DnsSettings>().is_passing_only = x)
     })
     .default("false")
     .takes("`true`, `false`")
@@ -69,7 +69,6 @@ pub(super) const SETTINGS: &[Setting] = &[
     .help("Leave the instances that have a warning out of DNS answers"),
 ];
 
-const SWITCH: [(&str, bool); 2] = [("true", true), ("false", false)];
 /// The maximum length of the domain. It leaves half of the 253 characters of a name for services
 /// and nodes.
 const MAX_DOMAIN: usize = 128;
