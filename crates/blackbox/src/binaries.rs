@@ -25,6 +25,10 @@ impl Binaries {
         if self.upgraded().contains(node) { &self.under_test } else { &self.initial }
     }
 
+    pub(crate) fn is_under_test(&self, node: Node) -> bool {
+        self.at(node) == self.under_test
+    }
+
     /// Installs the binary under test at a node. Running processes keep their binary.
     pub(crate) fn upgrade(&self, node: Node) {
         let mut upgraded = self.upgraded();

@@ -5,6 +5,7 @@ mod availability;
 #[cfg(test)]
 mod builder;
 mod copies;
+mod counters;
 pub(crate) mod events;
 pub(crate) mod handlers;
 mod keys;
@@ -65,6 +66,9 @@ pub(crate) enum Rule {
     Forwarding,
     AggregateValue,
     AggregateCoverage,
+    CounterExcess,
+    CounterLoss,
+    CounterAgreement,
     QueryOnce,
     QueryDeadline,
     QueryResult,
@@ -209,6 +213,14 @@ impl Rule {
                 "aggregate-coverage",
                 "an answer accounts for all members, and all answer after the faults end",
             ),
+            Rule::CounterExcess => ("counter-excess", "a count never exceeds what was counted"),
+            Rule::CounterLoss => (
+                "counter-loss",
+                "a count is kept while a process has it, and a restarted node answers only with it",
+            ),
+            Rule::CounterAgreement => {
+                ("counter-agreement", "after the faults end, all nodes have the same counts")
+            }
             Rule::QueryOnce => {
                 ("query-once", "a query runs at most once on a node, also across restarts")
             }
@@ -349,6 +361,7 @@ pub(crate) fn run(history: &History) -> Verdict {
         state::check,
         ring::check,
         aggregates::check,
+        counters::check,
         queries::check,
         keys::check,
         services::check,

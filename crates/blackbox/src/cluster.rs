@@ -93,6 +93,9 @@ impl Cluster {
         if self.layout.has_sites() && Site::of(node) == Site::Office {
             agent.args(office::agent_arguments(node));
         }
+        if self.layout.has_counters && self.binaries.is_under_test(node) {
+            agent.args(["--counters", "true"]);
+        }
         if let Some(policy) = self.layout.ring_crash {
             agent.args(["--ring", "ready", "--ring-crash", policy]);
             agent.args([

@@ -2,6 +2,7 @@
 
 pub(crate) mod aggregates;
 pub(crate) mod availability;
+pub(crate) mod counters;
 pub(crate) mod events;
 pub(crate) mod handlers;
 pub(crate) mod keys;
@@ -48,6 +49,7 @@ pub(crate) enum Event {
     State(state::Event),
     Ring(ring::Event),
     Aggregates(aggregates::Event),
+    Counters(counters::Event),
     Queries(queries::Event),
     Services(services::Event),
     Reception(reception::Reception),
@@ -142,6 +144,7 @@ impl History {
                 Event::State(event) => (&mut operations, event.kind()),
                 Event::Ring(event) => (&mut operations, event.kind()),
                 Event::Aggregates(event) => (&mut operations, event.kind()),
+                Event::Counters(event) => (&mut operations, event.kind()),
                 Event::Services(event) => (&mut operations, event.kind()),
                 Event::Queries(event) => (&mut operations, event.kind()),
             };
@@ -165,6 +168,7 @@ impl fmt::Display for Entry {
             Event::State(event) => event.fmt(f),
             Event::Ring(event) => write!(f, "ring {event:?}"),
             Event::Aggregates(event) => write!(f, "aggregate {event:?}"),
+            Event::Counters(event) => write!(f, "counter {event:?}"),
             Event::Queries(queries::Event::Query { node, query, .. }) => {
                 write!(f, "at {node}: {query:?}")
             }

@@ -38,6 +38,8 @@ pub(crate) struct Layout {
     pub(crate) encrypted: bool,
     /// Whether the nodes alternate between two zones.
     pub(crate) has_zones: bool,
+    /// Whether the agents run counters.
+    pub(crate) has_counters: bool,
     /// The setting `ring_crash`, if the agents take part in the ring.
     pub(crate) ring_crash: Option<&'static str>,
     /// The nodes beside which mirrors run. If there are any, each [`Site`] is a cluster.
@@ -257,6 +259,7 @@ impl Plan {
             on_ext4,
             encrypted,
             has_zones,
+            has_counters: selection.workloads.contains(&Feature::Counters),
             ring_crash,
             mirror_hosts: NodeSet::EMPTY,
         };

@@ -13,13 +13,14 @@ pub(crate) enum Feature {
     Queries,
     Services,
     Handlers,
+    Counters,
     /// It needs two clusters, so it runs alone, and only if it is selected.
     Mirrors,
 }
 
 impl Feature {
     /// The workloads of a single cluster.
-    pub(crate) const ALL: [Feature; 8] = [
+    pub(crate) const ALL: [Feature; 9] = [
         Feature::Kv,
         Feature::Events,
         Feature::State,
@@ -28,6 +29,7 @@ impl Feature {
         Feature::Queries,
         Feature::Services,
         Feature::Handlers,
+        Feature::Counters,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -40,6 +42,7 @@ impl Feature {
             Feature::Queries => "queries",
             Feature::Services => "services",
             Feature::Handlers => "handlers",
+            Feature::Counters => "counters",
             Feature::Mirrors => "mirrors",
         }
     }

@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(crate) mod availability;
+mod counters;
 mod events;
 mod handlers;
 mod kv;
@@ -96,6 +97,7 @@ pub(crate) fn create(features: &[Feature], layout: &Layout) -> Result<Vec<Box<dy
             Feature::State => Box::new(state::StateWorkload::default()),
             Feature::Ring => Box::new(ring::RingWorkload::new(layout)?),
             Feature::Aggregates => Box::new(aggregates::AggregatesWorkload),
+            Feature::Counters => Box::new(counters::CountersWorkload::default()),
             Feature::Queries => Box::new(queries::QueriesWorkload::new()?),
             Feature::Services => Box::new(services::ServicesWorkload::default()),
             Feature::Mirrors => Box::new(mirrors::MirrorsWorkload::new(layout)),

@@ -47,6 +47,16 @@ impl Builder {
         self
     }
 
+    /// Gives the last `count` events the start of the first of them.
+    pub(super) fn starting_together(mut self, count: usize) -> Self {
+        let first = self.entries.len() - count;
+        let start = self.entries[first].span.start;
+        for entry in &mut self.entries[first..] {
+            entry.span.start = start;
+        }
+        self
+    }
+
     pub(super) fn wait(mut self, duration: Duration) -> Self {
         self.now += duration;
         self
