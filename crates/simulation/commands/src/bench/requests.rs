@@ -1,13 +1,15 @@
 //! `bruit bench requests`: compares the key-value store with etcd, request forwarding with nginx's,
-//! and the library's requests with hyper's.
+//! the library's requests with hyper's, and rate limits with those of Redis.
 //!
 //! The servers of the first two are processes on loopback, and receive HTTP/1.1 requests on
 //! persistent connections from the same client code.
 
+mod counters;
 mod library;
+mod redis;
 mod servers;
 
-use super::child::interruptible;
+use super::child::{find_program, interruptible};
 use super::client::{ApiClient, Request, serve};
 use super::comparison::{Comparison, Peer};
 use super::{percentile, step};
@@ -39,12 +41,16 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
     let mut puts = Comparison::with(Peer::find("etcd", "etcd-server", "--version")?);
     let mut forwarding = Comparison::with(Peer::find("nginx", "nginx", "-v")?);
     let mut requests = Comparison::with(Some(Peer::built_in("hyper", "HTTP/1.1 with keep-alive")));
-    let bar = progress(
-        (puts.systems() + forwarding.systems() + requests.systems()) * u64::from(options.trials),
-        "steps",
-    );
-    interruptible(measure(options, &mut puts, &mut forwarding, &bar))
-        .inspect_err(|_| bar.finish_and_clear())?;
+    let redis = find_program("valkey-server").map_or("redis-server", |_| "valkey-server");
+    let mut limits = Comparison::with(Peer::find(redis, "redis-server", "--version")?);
+    let mut accuracy = Comparison::with(None);
+    let systems = [&puts, &forwarding, &requests, &limits].map(Comparison::systems);
+    let bar = progress(systems.iter().sum::<u64>() * u64::from(options.trials), "steps");
+    interruptible(async {
+        measure(options, &mut puts, &mut forwarding, &bar).await?;
+        measure_limits(options, &mut limits, &mut accuracy, &bar).await
+    })
+    .inspect_err(|_| bar.finish_and_clear())?;
     requests.measure(options.trials, &bar, async |hyper| {
         step(&bar, if hyper.is_some() { "hyper: request" } else { "bruit: request" });
         if hyper.is_some() {
@@ -58,6 +64,8 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
         "put": puts.json(),
         "forward": forwarding.json(),
         "request": requests.json(),
+        "rate_limit": limits.json(),
+        "rate_limit_accuracy": accuracy.json(),
     });
     format.print(&report, || {
         puts.print(&format!("a store of three members, medians of {} trials", options.trials));
@@ -68,6 +76,10 @@ pub(crate) fn requests(options: &RequestsOptions, format: Format) -> Result<Exit
             "a request between two library nodes, medians of {} trials",
             options.trials
         ));
+        println!();
+        limits.print(&format!("a rate limit on five nodes, medians of {} trials", options.trials));
+        println!();
+        accuracy.print("its accuracy, and the copy of its counts");
     });
     Ok(ExitCode::SUCCESS)
 }
@@ -99,6 +111,25 @@ async fn measure(
             forwarding.theirs.push(
                 forward(&Servers::nginx(&nginx.program, upstream).await?, options.span).await?,
             );
+        }
+    }
+    Ok(())
+}
+
+async fn measure_limits(
+    options: &RequestsOptions,
+    limits: &mut Comparison,
+    accuracy: &mut Comparison,
+    bar: &ProgressBar,
+) -> Result<()> {
+    for _ in 0..options.trials {
+        step(bar, "bruit: rate limit");
+        let (compared, own) = counters::measure(options.span).await?;
+        limits.ours.push(compared);
+        accuracy.ours.push(own);
+        if let Some(redis) = &limits.peer {
+            step(bar, "Redis: rate limit");
+            limits.theirs.push(redis::measure(&redis.program, options.span).await?);
         }
     }
     Ok(())

@@ -14,11 +14,11 @@ pub(crate) enum Bench {
     /// bruit is measured.
     #[command(after_long_help = include_str!("methods/serf.txt"))]
     Serf(SerfOptions),
-    /// Compare the key-value store with etcd, request forwarding with nginx, and the library's
-    /// requests with hyper.
+    /// Compare the key-value store with etcd, request forwarding with nginx, the library's
+    /// requests with hyper, and rate limits with Redis.
     ///
-    /// Runs real processes on loopback. Needs Linux. `etcd` and `nginx` are skipped if they are not
-    /// installed.
+    /// Runs real processes on loopback. Needs Linux. `etcd`, `nginx` and `redis-server` are skipped
+    /// if they are not installed.
     #[command(after_long_help = include_str!("methods/requests.txt"))]
     Requests(RequestsOptions),
     /// Compare the time until all agents have answered a query with Serf.

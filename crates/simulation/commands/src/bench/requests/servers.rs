@@ -1,5 +1,6 @@
 //! Starts the servers that `bench requests` compares.
 
+use super::{counters, redis};
 use crate::bench::child::free_address;
 use crate::bench::client::{ApiClient, Request};
 use crate::bench::processes::Processes;
@@ -71,20 +72,30 @@ impl Servers {
 
     /// Starts three encrypted and persistent agents.
     pub(super) async fn agents() -> Result<Servers> {
+        Servers::cluster(MEMBERS, &[]).await
+    }
+
+    /// Starts five such agents with counters.
+    pub(super) async fn gateways() -> Result<Servers> {
+        Servers::cluster(counters::NODES, &["--counters=true"]).await
+    }
+
+    async fn cluster(members: usize, flags: &[&str]) -> Result<Servers> {
         let mut servers = Servers::new()?;
         let seed = free_address()?;
         let mut first = servers.processes.workspace.production_agent("n0", seed, None)?;
-        first.arg(format!("--http={}", servers.address));
+        first.arg(format!("--http={}", servers.address)).args(flags);
         servers.processes.spawn("n0", first)?;
         servers.wait_for(servers.address, ("GET", "/readyz".into(), Bytes::new())).await?;
-        for member in 1..MEMBERS {
+        for member in 1..members {
             let name = format!("n{member}");
-            let command =
+            let mut command =
                 servers.processes.workspace.production_agent(&name, free_address()?, Some(seed))?;
+            command.args(flags);
             servers.processes.spawn(&name, command)?;
         }
         servers
-            .wait_for(servers.address, ("PUT", format!("/v1/kv/ready?ack={MEMBERS}"), VALUE.into()))
+            .wait_for(servers.address, ("PUT", format!("/v1/kv/ready?ack={members}"), VALUE.into()))
             .await?;
         Ok(servers)
     }
@@ -122,6 +133,19 @@ impl Servers {
             }
         }
         bail!("no etcd member is the leader")
+    }
+
+    /// Starts Redis without a disk.
+    pub(super) async fn redis(program: &Path) -> Result<Servers> {
+        let mut servers = Servers::new()?;
+        let address = servers.address;
+        let mut command = servers.processes.workspace.command(program);
+        command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]);
+        servers.processes.spawn("Redis", command)?;
+        let connect = async |_: &_| Ok(redis::Client::connect(address).await.ok());
+        let client = servers.processes.until(START_TIMEOUT, |_| RETRY_INTERVAL, connect).await?;
+        client.with_context(|| format!("Redis was not ready within {START_TIMEOUT:?}"))?;
+        Ok(servers)
     }
 
     /// Starts an agent that owns the whole ring, and so forwards every request to `upstream`.
