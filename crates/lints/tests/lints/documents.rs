@@ -118,6 +118,7 @@ fn rust_blocks_of_the_manual_are_compiled() {
             || [
                 "lib.rs",
                 "testkit.rs",
+                "features/counters.rs",
                 "features/kv.rs",
                 "features/query.rs",
                 "features/rotation.rs",
