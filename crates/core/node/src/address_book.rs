@@ -1,4 +1,5 @@
-use bruit_proto::{Path, PeerId, Record};
+use crate::links::Dialler;
+use bruit_proto::{Path, PeerId, Record, Time};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -62,6 +63,7 @@ struct ExtraEntries {
     has_route: Option<RouteCheck>,
     /// The members whose first usable address has no route, each with a later one that has.
     detours: BTreeMap<PeerId, SocketAddr>,
+    dialler: Option<Dialler>,
 }
 
 impl AddressBook {
@@ -85,6 +87,15 @@ impl AddressBook {
 
     pub(crate) fn set_route_check(&mut self, has_route: RouteCheck) {
         self.extra.get_or_insert_default().has_route = Some(has_route);
+    }
+
+    /// Returns the dialler of links, if the node has had a reason for one.
+    pub(crate) fn dialler(&mut self) -> Option<&mut Dialler> {
+        self.extra.as_mut()?.dialler.as_mut()
+    }
+
+    pub(crate) fn ensure_dialler(&mut self, now: Time) -> &mut Dialler {
+        self.extra.get_or_insert_default().dialler.get_or_insert_with(|| Dialler::new(now))
     }
 
     /// Returns the addresses of a member in the families that the node can send to.

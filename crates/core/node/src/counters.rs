@@ -51,6 +51,28 @@ pub struct Dropped {
     pub contacts: u64,
 }
 
+/// Counters of links, the connections that carry packets in place of UDP. Their bytes are included
+/// in [`Counters::streams`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LinkCounters {
+    /// Links that this node has dialled.
+    pub dialled: u64,
+    /// Dialled links on which the peer never answered.
+    pub dials_failed: u64,
+    /// Dials that the rate limit prevented. Each cost a packet.
+    pub dials_limited: u64,
+    /// Links that peers have opened.
+    pub accepted: u64,
+    /// Links closed because more than [`MAX_LINKS`](crate::MAX_LINKS) were needed.
+    pub evicted: u64,
+    /// Packets queued on links.
+    pub packets_sent: u64,
+    /// Packets received on links, including invalid ones.
+    pub packets_received: u64,
+    /// Packets dropped because their link's buffer was full.
+    pub packets_dropped: u64,
+}
+
 /// An IP multicast group and its traffic. Its datagrams are also included in
 /// [`Counters::datagrams`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,25 +123,26 @@ pub struct Counters {
     pub datagrams: TransportCounters,
     /// Stream (TCP) traffic.
     pub streams: TransportCounters,
-    errors: Option<Box<ErrorCounters>>,
+    rare: Option<Box<RareCounters>>,
 }
 
 /// Counters that stay zero in most nodes, so they are boxed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct ErrorCounters {
+struct RareCounters {
     dropped: Dropped,
+    links: LinkCounters,
     rejected: Reasons,
 }
 
 impl Counters {
     /// Returns the counts of dropped messages, streams and contacts.
     pub fn dropped(&self) -> Dropped {
-        self.errors.as_ref().map(|t| t.dropped).unwrap_or_default()
+        self.rare.as_ref().map(|t| t.dropped).unwrap_or_default()
     }
 
     /// Returns the counts of invalid input from peers, by reason, in order of first occurrence.
     pub fn rejected(&self) -> &[(&'static str, u64)] {
-        self.errors.as_ref().map(|t| t.rejected.0.as_slice()).unwrap_or_default()
+        self.rare.as_ref().map(|t| t.rejected.0.as_slice()).unwrap_or_default()
     }
 
     /// Returns the total count of invalid input from peers.
@@ -127,11 +150,20 @@ impl Counters {
         self.rejected().iter().map(|x| x.1).sum()
     }
 
+    /// Returns the counters of links.
+    pub fn links(&self) -> LinkCounters {
+        self.rare.as_ref().map(|t| t.links).unwrap_or_default()
+    }
+
+    pub(crate) fn links_mut(&mut self) -> &mut LinkCounters {
+        &mut self.rare.get_or_insert_default().links
+    }
+
     pub(crate) fn drop(&mut self) -> &mut Dropped {
-        &mut self.errors.get_or_insert_default().dropped
+        &mut self.rare.get_or_insert_default().dropped
     }
 
     pub(crate) fn reject(&mut self, why: &'static str) {
-        self.errors.get_or_insert_default().rejected.add(why);
+        self.rare.get_or_insert_default().rejected.add(why);
     }
 }

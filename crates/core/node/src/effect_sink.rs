@@ -108,7 +108,7 @@ impl<P: Protocol> EffectSink<P> {
             self.tap(Direction::Out, to, bytes, body);
         }
         for bytes in closed.into_iter().flatten() {
-            self.emit_packet(to.address, bytes);
+            self.send_packet(to, bytes);
         }
     }
 
@@ -137,7 +137,7 @@ impl<P: Protocol> EffectSink<P> {
     }
 
     /// Counts a finished datagram and queues it for the driver.
-    pub(crate) fn emit_packet(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+    pub(crate) fn send_datagram(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         self.counters.datagrams.sent += 1;
         self.counters.datagrams.bytes_sent += bytes.len() as u64;
         self.counters.datagrams.largest_sent =
@@ -152,6 +152,13 @@ impl<P: Protocol> EffectSink<P> {
     /// Marks a stream for processing once the turns of this call have ended.
     pub(crate) fn touch(&mut self, stream: StreamId) {
         self.scratch.get_or_insert_default().touch(stream);
+    }
+
+    pub(crate) fn reset_stream(&mut self, id: StreamId) {
+        if let Some(stream) = self.streams.get(id) {
+            stream.end(CloseReason::Reset);
+            self.touch(id);
+        }
     }
 
     /// Counts and reports input that is not acceptable.
@@ -272,7 +279,7 @@ where
         if let Some(group) = &mut self.group {
             group.sent += 1;
         }
-        self.emit_packet(group, bytes);
+        self.send_datagram(group, bytes);
     }
 
     fn reply(&mut self, path: Path, message: P::Message) {
@@ -298,7 +305,7 @@ where
                 stream.connected = true;
                 let hello = self.envelope.discovery_hello(self.now, to, address);
                 if let Some(hello) = hello {
-                    self.emit_packet(address, hello);
+                    self.send_packet(Destination { peer: to, address }, hello);
                 }
                 self.output(Output::Dial { stream: id, to: address });
             }
@@ -368,6 +375,9 @@ where
             && self.book.record(peer).map(|old| old.session()) != record.map(|new| new.session())
         {
             diagnostics.blocked_tcp.forget(peer);
+        }
+        if let Some(record) = record {
+            self.prepare_links(record);
         }
         self.book.set_record(peer, record);
         self.envelope.set_peer_session(peer, record.map(|r| r.session()), self.book.find(peer));

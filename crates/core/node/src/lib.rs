@@ -20,6 +20,7 @@
 //! | `effect_sink`, `scratch` | the effects of a turn (timers, messages, outputs), and the buffers needed only during a call |
 //! | `address_book` | the addresses of members and contacts |
 //! | `stream`, `streams` | the state of one stream, and the table of all streams |
+//! | `links` | the connections that carry packets in place of UDP |
 //! | `settle` | the end of a call: streams are filled and flushed, and packets are finished |
 //! | `counters` | traffic, drop and rejection counters |
 //! | `mismatches` | peers with an incompatible label, key or name |
@@ -33,6 +34,7 @@ mod diagnostics;
 mod effect_sink;
 mod failures;
 mod idle_timeout;
+mod links;
 mod mismatches;
 mod node;
 mod output;
@@ -51,15 +53,18 @@ pub use address_book::{
 pub use bruit_data_structures::text;
 /// The reason why two nodes cannot communicate.
 pub use bruit_wire::Mismatch;
+/// How a node's packets travel.
+pub use bruit_wire::Transport;
 /// The steps, messages and stored state of a key rotation.
 pub use bruit_wire::rotation;
 /// Encryption settings, keys and statistics.
 pub use bruit_wire::{BadKeys, EncryptionConfig, EntropySource, KeyId, KeyRing, Mode, Tally};
 /// Decoding of captured packets.
 pub use bruit_wire::{Captured, Note, Unsealed, messages, notes, unseal, verifies};
-pub use counters::{Counters, Dropped, Group, MAX_REASONS, TransportCounters};
+pub use counters::{Counters, Dropped, Group, LinkCounters, MAX_REASONS, TransportCounters};
 pub use effect_sink::MIN_TIMER_DELAY;
 pub use failures::Failure;
+pub use links::MAX_LINKS;
 pub use mismatches::MAX_MISMATCHES;
 pub use node::{Node, PAUSE_THRESHOLD};
 pub use output::{Output, Wake};

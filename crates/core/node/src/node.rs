@@ -1,6 +1,7 @@
 //! [`Node`]: its accessors, and the turns that datagrams, timers and commands cause.
 
 mod delivery;
+mod link_input;
 mod stream_input;
 
 use crate::address_book::{Destination, Directory, RouteCheck};
@@ -15,11 +16,11 @@ use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::boundary::Mark;
 use bruit_proto::{
     Context, Malformed, Origin, Path, PeerId, Peers, PersistError, Protocol, Reader, Receipt, Rng,
-    Time, Wall, Wire,
+    StreamId, Time, Wall, Wire,
 };
 use bruit_wire::{
-    Arrival, EncryptionConfig, Envelope, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, Tally,
-    take_message,
+    Arrival, EncryptionConfig, Envelope, KeyId, MAX_PACKET, MIN_PACKET, Mismatch, Opened, REPLAYED,
+    Tally, take_message,
 };
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -95,6 +96,11 @@ impl<P: Protocol> Node<P> {
     /// Returns the local node's id.
     pub fn id(&self) -> PeerId {
         self.effects.me
+    }
+
+    /// Returns the number of links, which [`streams`](Node::streams) does not count.
+    pub fn links(&self) -> usize {
+        self.effects.streams.links().count()
     }
 
     /// Returns the number of open streams, inbound and outbound.
@@ -341,7 +347,7 @@ where
             if s.channel.is_revoked(&self.effects.envelope)
                 || (is_weakened && !s.inbound && !s.channel.has_sent_hello())
             {
-                self.reset_stream(id);
+                self.effects.reset_stream(id);
             }
         }
         self.settle();
@@ -352,7 +358,12 @@ where
         self.enter(now);
         self.effects.counters.datagrams.received += 1;
         self.effects.counters.datagrams.bytes_received += bytes.len() as u64;
-        match self.effects.envelope.open(now.mono, from, bytes) {
+        self.open_packet(from, None, bytes);
+    }
+
+    /// Handles a datagram that has arrived by UDP or on a link.
+    fn open_packet(&mut self, from: SocketAddr, link: Option<StreamId>, bytes: &[u8]) {
+        match self.effects.envelope.open(self.effects.now, from, bytes) {
             Ok(Arrival::Packet(opened)) if opened.sender == self.effects.me => self
                 .effects
                 .reject_from(None, Some(from), "packet from a sender with this node's name"),
@@ -370,9 +381,14 @@ where
                     self.effects.counters.reject(why.0);
                     self.on_stray_packet(why);
                 }
-                self.effects.emit_packet(from, bytes);
+                match link {
+                    Some(link) => _ = self.effects.send_on_link(link, &bytes),
+                    None => self.effects.send_datagram(from, bytes),
+                }
             }
             Ok(Arrival::Nothing) => {}
+            // Its copy by UDP has come first.
+            Err(REPLAYED) if link.is_some() => {}
             Err(why) => {
                 self.effects.reject_from(None, Some(from), why.0);
                 self.on_stray_packet(why);
@@ -444,10 +460,10 @@ where
         if let Some(diagnostics) = &mut self.effects.diagnostics {
             diagnostics.blocked_tcp.on_datagram(self.effects.now, opened.sender);
         }
-        while let Some((to, pending)) =
+        while let Some((address, pending)) =
             self.effects.envelope.release(self.effects.now, opened.sender, from)
         {
-            self.effects.emit_packet(to, pending);
+            self.effects.send_packet(Destination { peer: opened.sender, address }, pending);
         }
         if !opened.body.is_empty() {
             let path = self.effects.book.path(opened.sender, from);
@@ -499,7 +515,7 @@ where
         }
         if clocks_diverged {
             for stream in self.effects.streams.ids() {
-                self.reset_stream(stream);
+                self.effects.reset_stream(stream);
             }
             self.settle();
         }

@@ -20,11 +20,15 @@ where
 {
     pub(crate) fn settle(&mut self) {
         // A close notification may make the protocol mark other streams. Each stream closes only
-        // once, so the loop ends.
-        while let Some(id) = self.effects.next_touched() {
-            self.process_stream(id);
+        // once, so the loops end. Packets mark the links that carry them.
+        loop {
+            while let Some(id) = self.effects.next_touched() {
+                self.process_stream(id);
+            }
+            self.send_drafts();
+            let Some(link) = self.effects.next_touched() else { return };
+            self.process_stream(link);
         }
-        self.send_drafts();
     }
 
     fn process_stream(&mut self, id: StreamId) {
@@ -36,6 +40,9 @@ where
         if let Some((stream, why)) = self.effects.take_finished(id) {
             if stream.connected {
                 self.effects.output(Output::Drop { stream: id });
+            }
+            if let Some(link) = stream.link {
+                return self.effects.on_link_ended(&stream, link, why);
             }
             self.note_mismatch(&stream);
             self.note_refusal(&stream, why);

@@ -1,4 +1,5 @@
 use crate::idle_timeout::IdleTimeout;
+use crate::links::Link;
 use bruit_proto::boundary::Mark;
 use bruit_proto::{Class, CloseReason, Moved, PeerId, StreamId, Time, Wire};
 use bruit_wire::{Channel, Envelope, MAX_FRAME, Mismatch, put_message};
@@ -15,6 +16,12 @@ pub const STREAM_BUFFER_SIZE: usize = 64 * 1024;
 ///
 /// It allows for three TCP retransmissions, after 1, 2 and 4 s (RFC 6298, sections 2 and 5.5).
 pub const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A link is closed after this long without input.
+const LINK_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a closed link still receives the packets that were under way.
+const LINK_LINGER: Duration = Duration::from_secs(2);
 
 /// A first frame above this size is cut after its first message. Until that arrives, the receiver
 /// neither knows what the stream carries nor counts its bytes as activity.
@@ -69,6 +76,8 @@ pub(crate) struct Stream {
     pub(crate) known: bool,
     /// Whether the protocol has more to write, so that `fill` is called when there is space.
     pub(crate) wants_write: bool,
+    /// Set if the stream carries packets instead of the protocol's messages.
+    pub(crate) link: Option<Link>,
     pub(crate) channel: Channel,
     /// The peer's address. For an inbound stream this is the connection's source address.
     pub(crate) address: Option<SocketAddr>,
@@ -129,6 +138,49 @@ impl Stream {
         Stream { inbound: true, address: Some(from), connected: true, open: true, ..new }
     }
 
+    /// Creates an outbound link. It is for whichever node has the address, as a datagram is.
+    pub(crate) fn outbound_link(
+        id: StreamId,
+        to: SocketAddr,
+        link: Link,
+        prefers_encryption: bool,
+        now: Time,
+    ) -> Stream {
+        let deadline = (now + LINK_IDLE_TIMEOUT, CloseReason::Late);
+        let mut stream = Stream {
+            connected: true,
+            address: Some(to),
+            channel: Channel::for_link(prefers_encryption),
+            ..Stream::new(id, PeerId::contact(0), None, deadline)
+        };
+        stream.become_link(link);
+        stream
+    }
+
+    /// Makes the stream a link. It gets no mark, because its packets have their own.
+    pub(crate) fn become_link(&mut self, link: Link) {
+        self.link = Some(link);
+        self.idle_timeout = None;
+        self.is_marked = true;
+    }
+
+    /// Extends a link's life after input.
+    pub(crate) fn keep_link(&mut self, now: Time) {
+        if self.is_writable() {
+            self.deadline.0 = now + LINK_IDLE_TIMEOUT;
+        }
+    }
+
+    /// Handles the deadline. An idle link is closed in order, so that no packet is lost.
+    pub(crate) fn on_deadline(&mut self, now: Time) {
+        if self.link.is_some_and(|link| link.session.is_some()) && self.is_writable() {
+            self.close();
+            self.deadline.0 = now + LINK_LINGER;
+        } else {
+            self.end(self.deadline.1);
+        }
+    }
+
     fn new(
         id: StreamId,
         peer: PeerId,
@@ -143,6 +195,7 @@ impl Stream {
             open: false,
             known: false,
             wants_write: false,
+            link: None,
             channel: Channel::inbound(),
             address: None,
             purpose: None,
@@ -349,6 +402,8 @@ impl Stream {
             self.on_failure(CloseReason::Reset);
         } else if self.channel.is_incomplete() || (self.inbound && self.peer == PeerId::NONE) {
             self.end(CloseReason::Reset);
+        } else if self.link.is_some() {
+            self.close();
         }
     }
 

@@ -1,3 +1,4 @@
+use crate::links::Link;
 use crate::stream::Stream;
 use bruit_proto::{CloseReason, Moved, StreamId, Time};
 use bruit_wire::Channel;
@@ -28,7 +29,8 @@ pub(crate) struct Streams {
 struct Table {
     /// The streams, sorted by id and therefore by age.
     list: Vec<(StreamId, Box<Stream>)>,
-    inbound: usize,
+    /// The numbers of outbound and of inbound streams, without links.
+    counts: [usize; 2],
     /// The bytes of incomplete frames over all streams.
     partial_bytes: usize,
     /// A lower bound on all deadlines. If its stream has since been extended or closed, the wake-up
@@ -41,7 +43,7 @@ const NEVER: (Time, StreamId) = (Time::MAX, StreamId(u64::MAX));
 
 impl Default for Table {
     fn default() -> Self {
-        Table { list: Vec::new(), inbound: 0, partial_bytes: 0, soonest: NEVER }
+        Table { list: Vec::new(), counts: [0; 2], partial_bytes: 0, soonest: NEVER }
     }
 }
 
@@ -84,7 +86,7 @@ impl Streams {
             unreachable!("{:?} is already in the table", stream.id)
         };
         table.soonest = table.soonest.min((stream.deadline.0, stream.id));
-        table.inbound += usize::from(stream.inbound);
+        table.counts[usize::from(stream.inbound)] += usize::from(stream.link.is_none());
         table.partial_bytes += stream.channel.buffered();
         table.list.insert(i, (stream.id, stream));
     }
@@ -93,7 +95,7 @@ impl Streams {
         let table = self.table.as_mut()?;
         let i = table.position(id).ok()?;
         let (_, stream) = table.list.remove(i);
-        table.inbound -= usize::from(stream.inbound);
+        table.counts[usize::from(stream.inbound)] -= usize::from(stream.link.is_none());
         table.partial_bytes -= stream.channel.buffered();
         if table.list.is_empty() {
             self.table = None;
@@ -102,11 +104,16 @@ impl Streams {
     }
 
     pub(crate) fn inbound(&self) -> usize {
-        self.table.as_ref().map_or(0, |table| table.inbound)
+        self.table.as_ref().map_or(0, |table| table.counts[1])
     }
 
     pub(crate) fn outbound(&self) -> usize {
-        self.table.as_ref().map_or(0, |table| table.list.len() - table.inbound)
+        self.table.as_ref().map_or(0, |table| table.counts[0])
+    }
+
+    pub(crate) fn links(&self) -> impl Iterator<Item = (&Stream, Link)> {
+        let streams = self.table.iter().flat_map(|table| &table.list);
+        streams.filter_map(|(_, stream)| Some((&**stream, stream.link?)))
     }
 
     /// Returns whether an outbound stream to a contact is still waiting for the contact's hello.
@@ -142,7 +149,7 @@ impl Streams {
         self.table.as_ref().map(|table| table.soonest).filter(|soonest| *soonest != NEVER)
     }
 
-    /// Ends every stream whose deadline has passed, and returns their ids.
+    /// Ends or closes every stream whose deadline has passed, and returns their ids.
     pub(crate) fn expire(&mut self, now: Time) -> Vec<StreamId> {
         let mut expired = Vec::new();
         let Some(table) = self.table.as_mut().filter(|table| table.soonest.0 <= now) else {
@@ -154,9 +161,10 @@ impl Streams {
                 stream.update_timeout(|timeout| timeout.on_expiry(now));
             }
             if stream.deadline.0 <= now {
-                stream.end(stream.deadline.1);
+                stream.on_deadline(now);
                 expired.push(*id);
-            } else {
+            }
+            if stream.deadline.0 > now {
                 table.soonest = table.soonest.min((stream.deadline.0, *id));
             }
         }

@@ -25,7 +25,11 @@ pub struct Channel {
 #[derive(Debug)]
 enum Kind {
     /// An outbound stream on which nothing has been sent yet.
-    Outbound(Option<SocketAddr>),
+    Outbound {
+        at: Option<SocketAddr>,
+        /// Whether to encrypt even if the peer is not known to have a key.
+        prefers_encryption: bool,
+    },
     /// An inbound stream. Its first byte determines whether it is encrypted.
     Inbound,
     Plaintext {
@@ -43,7 +47,12 @@ impl Channel {
 
     /// Creates the channel for an outbound stream to the address `at`, if it is known.
     pub fn outbound(at: Option<SocketAddr>) -> Channel {
-        Channel { kind: Kind::Outbound(at), ..Channel::inbound() }
+        Channel { kind: Kind::Outbound { at, prefers_encryption: false }, ..Channel::inbound() }
+    }
+
+    /// Creates the channel for an outbound link. Where encryption is optional, the caller chooses.
+    pub fn for_link(prefers_encryption: bool) -> Channel {
+        Channel { kind: Kind::Outbound { at: None, prefers_encryption }, ..Channel::inbound() }
     }
 
     /// Buffers received bytes.
@@ -60,10 +69,10 @@ impl Channel {
             return Ok(self.accept(envelope)?.map(StreamItem::Hello));
         }
         match &mut self.kind {
-            Kind::Outbound(_) if self.received.buffered() > 0 => {
+            Kind::Outbound { .. } if self.received.buffered() > 0 => {
                 Err(Malformed("data received before the handshake was sent"))
             }
-            Kind::Outbound(_) | Kind::Inbound => Ok(None),
+            Kind::Outbound { .. } | Kind::Inbound => Ok(None),
             Kind::Plaintext { hello_received: true, .. } => {
                 read_plaintext_frame(envelope, &mut self.received)
             }
@@ -123,11 +132,11 @@ impl Channel {
         body: &mut Vec<u8>,
         out: &mut Vec<u8>,
     ) {
-        if let Kind::Outbound(at) = self.kind
+        if let Kind::Outbound { at, prefers_encryption } = self.kind
             && !body.is_empty()
         {
             self.kind = match envelope.local_session() {
-                Some(local) if envelope.encrypts_to(now, to, at) => {
+                Some(local) if prefers_encryption || envelope.encrypts_to(now, to, at) => {
                     let cipher = envelope.stream_cipher(now, to, at);
                     Kind::Encrypted(Box::new(Noise::initiate(local, to, cipher)))
                 }
@@ -135,7 +144,7 @@ impl Channel {
             };
         }
         match &mut self.kind {
-            Kind::Outbound(_) | Kind::Inbound => return,
+            Kind::Outbound { .. } | Kind::Inbound => return,
             Kind::Plaintext { .. } if body.is_empty() => return,
             Kind::Plaintext { hello_sent, .. } => {
                 if !std::mem::replace(hello_sent, true) {
@@ -175,7 +184,7 @@ impl Channel {
     /// encryption is required, or its key has been removed.
     pub fn is_revoked(&self, envelope: &Envelope) -> bool {
         match &self.kind {
-            Kind::Outbound(_) | Kind::Inbound => false,
+            Kind::Outbound { .. } | Kind::Inbound => false,
             Kind::Plaintext { .. } => !envelope.accepts_plaintext(),
             Kind::Encrypted(noise) => envelope
                 .local_session()
@@ -187,7 +196,7 @@ impl Channel {
     pub fn has_sent_hello(&self) -> bool {
         !matches!(
             self.kind,
-            Kind::Outbound(_) | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. }
+            Kind::Outbound { .. } | Kind::Inbound | Kind::Plaintext { hello_sent: false, .. }
         )
     }
 

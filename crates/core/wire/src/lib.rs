@@ -30,6 +30,7 @@ mod envelope;
 mod frames;
 mod header;
 mod keys;
+mod link;
 mod local_session;
 mod message;
 mod mismatch;
@@ -50,12 +51,13 @@ pub use encryption::{Arrival, is_encrypted};
 pub use envelope::{Envelope, Opened};
 pub use frames::{Hello, MAX_FRAME, StreamItem};
 pub use keys::{BadKeys, KeyId, KeyRing};
+pub use link::{LinkMessage, Transport};
 pub use message::{FIRST_LENGTH_PREFIXED_TAG, length_size, put_message, take_message};
 pub use mismatch::Mismatch;
 pub use notes::{Note, messages, notes};
 pub use packer::{DEFAULT_PACKET, MAX_PACKET, MIN_PACKET, Packer, TooLarge};
 pub use session_discovery::MAX_WAITING;
-pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED};
+pub use sessions::{MAX_NON_MEMBERS, MAX_RETIRED, REPLAYED};
 
 /// The revision of wire format 1 that this release understands. A node announces it in endpoint
 /// state.

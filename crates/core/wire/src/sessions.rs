@@ -5,6 +5,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+/// The error for a datagram that has already been received, or is too old to tell.
+pub const REPLAYED: Malformed = Malformed("encrypted packet replayed, or too late");
+
 /// The maximum number of peers without a member record whose sessions are kept: joining nodes and
 /// removed members. At 400 to 600 bytes each, including their boxes and index entries, 1,024 take
 /// 600 KiB.
@@ -144,15 +147,18 @@ impl Peer {
 
     /// Installs the session from a new record. Returns the sessions that it evicts.
     fn set_from_record(&mut self, recorded: PeerSession) -> Vec<PeerSession> {
-        let mut before = [self.recorded.replace(recorded), self.same_address.take().map(|k| *k)];
+        let unbox = |slot: &mut Option<Box<PeerSession>>| slot.take().map(|known| *known);
+        let mut before = [
+            self.recorded.replace(recorded),
+            unbox(&mut self.same_address),
+            unbox(&mut self.other_address),
+        ];
         // With duplicate names, the displaced process may be alive and using its latest session.
         // Accept both until a third appears. A session that only a record has named goes first,
         // since that record can revive it.
         before.sort_by_key(|known| Reverse(known.map(|k| (k.at.is_some(), k.last_active))));
-        let old =
-            [before[0], before[1], self.other_address.take().map(|k| *k)].into_iter().flatten();
         let mut evicted = Vec::new();
-        for old in old.filter(|old| old.session != recorded.session) {
+        for old in before.into_iter().flatten().filter(|old| old.session != recorded.session) {
             let slot = if recorded.shares_address(&old) {
                 &mut self.same_address
             } else {
@@ -245,9 +251,7 @@ impl Sessions {
         }
         let peer = self.owner(session).and_then(|peer| self.peers.get(&peer));
         match peer.and_then(|p| p.find(session)) {
-            Some(known) if !known.windows.unicast.is_fresh(counter) => {
-                Err(Malformed("encrypted packet replayed, or too late"))
-            }
+            Some(known) if !known.windows.unicast.is_fresh(counter) => Err(REPLAYED),
             _ => Ok(()),
         }
     }
@@ -400,6 +404,19 @@ mod tests {
 
     fn at(port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, 1], port))
+    }
+
+    /// The first packets on a link have the address of its connection.
+    #[test]
+    fn record_keeps_the_latest_session_wherever_it_was_first_seen() {
+        let mut table = Sessions::default();
+        table.set_peer_session(PEER, Some(1), Some(at(1)));
+        assert!(table.accept(PEER, 1, 0, at(1), true).is_ok());
+        // The next process has renewed its session 2.
+        assert!(table.accept(PEER, 3, 0, at(40_000), true).is_ok());
+        assert!(table.accept(PEER, 3, 1, at(1), true).is_ok());
+        table.set_peer_session(PEER, Some(2), Some(at(1)));
+        assert_eq!(table.accept(PEER, 3, 2, at(1), true), Ok(false));
     }
 
     #[test]

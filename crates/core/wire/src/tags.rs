@@ -22,6 +22,7 @@ macro_rules! tags {
     (hyparview) => { 96..=103 };
     (query) => { 104..=104 };
     (lifecycle_answer) => { 105..=105 };
+    (link) => { 106..=107 };
     (aggregate) => { 108..=115 };
     (ring) => { 116..=117 };
     (unicast) => { 118..=119 };
@@ -36,11 +37,11 @@ macro_rules! owners {
 /// The tag ranges in ascending order, each with the name of the protocol that owns it.
 pub const OWNERS: &[(RangeInclusive<u8>, &str)] = owners!(
     swim events history state rumor lifecycle multicast counters plumtree hyparview query
-    lifecycle_answer aggregate ring unicast kv user
+    lifecycle_answer link aggregate ring unicast kv user
 );
 
 /// The tags that no release sends. Every release skips them.
-pub const UNASSIGNED: &[RangeInclusive<u8>] = &[84..=87, 89..=95, 106..=107];
+pub const UNASSIGNED: &[RangeInclusive<u8>] = &[84..=87, 89..=95];
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,7 @@
 //! The inputs of a node that concern streams: the events of a connection, its hello and its frames.
 
 use super::Node;
+use super::link_input::opens_link;
 use crate::blocked_tcp::BlockedTcp;
 use crate::settings::Now;
 use crate::stream::{Reaction, Stream};
@@ -33,13 +34,16 @@ where
         self.enter(now);
         let Some(s) = self.effects.streams.get(stream).filter(|s| !s.open) else { return };
         s.open = true;
-        s.wants_write = true;
+        let is_known = s.known;
+        s.wants_write = is_known;
         s.update_timeout(|timeout| timeout.on_delay(now.mono));
         if let Some(diagnostics) = &mut self.effects.diagnostics {
             diagnostics.blocked_tcp = BlockedTcp::default();
         }
         self.effects.touch(stream);
-        self.turn(|p, cx| p.on_stream(cx, stream, StreamEvent::Opened));
+        if is_known {
+            self.turn(|p, cx| p.on_stream(cx, stream, StreamEvent::Opened));
+        }
         self.settle();
     }
 
@@ -54,11 +58,13 @@ where
         s.on_received(now.mono, bytes.len());
         let Some(mut channel) = self.effects.streams.take_channel(stream) else { return };
         channel.push(bytes);
-        self.read_frames(stream, &mut channel);
+        let mut packets = Vec::new();
+        self.read_frames(stream, &mut channel, &mut packets);
         if !self.effects.streams.restore_channel(stream, channel) {
             self.effects.counters.drop().held_full += 1;
             self.effects.touch(stream);
         }
+        self.receive_on_link(stream, &packets);
         self.settle();
     }
 
@@ -91,11 +97,21 @@ where
         self.settle();
     }
 
-    fn read_frames(&mut self, stream: StreamId, channel: &mut Channel) {
+    fn read_frames(&mut self, stream: StreamId, channel: &mut Channel, packets: &mut Vec<Vec<u8>>) {
         while let Some(s) = self.effects.streams.get(stream).filter(|s| s.accepts_input()) {
             match channel.next(&self.effects.envelope) {
                 Ok(None) => return,
                 Ok(Some(StreamItem::Hello(hello))) => self.on_hello(stream, hello),
+                Ok(Some(StreamItem::Body(body)))
+                    if !s.known && (s.link.is_some() || opens_link(body)) =>
+                {
+                    let address = s.address;
+                    self.effects.counters.streams.received += 1;
+                    if let Err(why) = self.read_link_frame(stream, body, packets) {
+                        self.effects.reject_from(None, address, why.0);
+                        self.effects.reset_stream(stream);
+                    }
+                }
                 Ok(Some(StreamItem::Body(body))) => {
                     s.update_timeout(|timeout| timeout.on_frame(self.effects.now));
                     s.known = true;
@@ -103,7 +119,7 @@ where
                         Origin { peer: Some(s.peer), path: Path::new(s.peer.0, Some(stream)) };
                     self.effects.counters.streams.received += 1;
                     if !self.deliver(origin, body) {
-                        self.reset_stream(stream);
+                        self.effects.reset_stream(stream);
                     }
                 }
                 Err(why) => {
@@ -112,7 +128,7 @@ where
                         Mismatch::of(why).or(is_first_reply.then_some(Mismatch::OtherProtocol));
                     let address = s.address;
                     self.effects.reject_from(None, address, why.0);
-                    self.reset_stream(stream);
+                    self.effects.reset_stream(stream);
                 }
             }
         }
@@ -129,7 +145,7 @@ where
         } else if is_wrong_peer {
             let address = s.address;
             self.effects.reject_from(None, address, "stream answered by another node");
-            self.reset_stream(stream);
+            self.effects.reset_stream(stream);
         } else {
             // An encrypted stream now has output: its side of the handshake, or messages that
             // waited for the handshake.
@@ -153,14 +169,7 @@ where
         } else {
             s.mismatch =
                 Some(if *own_id_stream > Some(stream) { Mismatch::Itself } else { Mismatch::Name });
-            self.reset_stream(stream);
-        }
-    }
-
-    pub(super) fn reset_stream(&mut self, stream: StreamId) {
-        if let Some(s) = self.effects.streams.get(stream) {
-            s.end(CloseReason::Reset);
-            self.effects.touch(stream);
+            self.effects.reset_stream(stream);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod encryption;
 mod group;
+mod links;
 mod mismatches;
 mod packets;
 mod robustness;
