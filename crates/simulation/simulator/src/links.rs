@@ -237,6 +237,8 @@ pub(crate) struct Network {
     pub(crate) udp_blocks: BTreeMap<u32, Direction>,
     /// The hosts whose firewall drops TCP segments.
     pub(crate) tcp_blocks: BTreeSet<u32>,
+    /// The hosts whose connections go through a local proxy.
+    pub(crate) sidecars: BTreeSet<u32>,
     /// The hosts behind a path that drops large packets.
     pub(crate) path_mtus: BTreeMap<u32, PathMtu>,
     /// The pairs of hosts with a fault between them, each in both orders.

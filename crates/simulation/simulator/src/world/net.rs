@@ -41,6 +41,8 @@ impl End {
 pub(crate) enum Segment {
     Syn,
     SynAck,
+    /// The answer of the dialling host's own sidecar.
+    SidecarAck,
     Data(Vec<u8>),
     Fin,
     Rst,

@@ -34,6 +34,13 @@ where
         self.shared.network.tcp_blocks.insert(i);
     }
 
+    /// Sends the connections of host `i` through a local proxy, as in a service mesh. Each is
+    /// accepted at once, and is reset if the proxy cannot connect. [`heal`](World::heal) keeps it.
+    pub fn add_sidecar(&mut self, i: u32) {
+        self.shared.log(|| format!("{i} has a sidecar"));
+        self.shared.network.sidecars.insert(i);
+    }
+
     /// Puts host `i` behind a path that silently drops IP packets of more than `bytes`, in both
     /// directions, like a tunnel with a wrong MTU. Small datagrams, TCP handshakes and small writes
     /// pass. Below 1,500 bytes, a stream stalls at its first full segment.

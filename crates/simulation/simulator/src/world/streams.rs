@@ -61,6 +61,8 @@ struct Half {
     /// The remote host, if one exists at the address.
     peer: Option<u32>,
     open: bool,
+    /// Whether a sidecar has accepted the connection, so that the node takes it for open.
+    is_proxied: bool,
     out: VecDeque<Out>,
     tries: u32,
     window: Window,
@@ -80,6 +82,7 @@ impl Half {
             stream,
             peer,
             open,
+            is_proxied: false,
             out: VecDeque::new(),
             tries: 0,
             window: Window::INITIAL,
@@ -138,7 +141,11 @@ impl Streams {
         self.dials += 1;
         net.traffic.dials += 1;
         let end = End { initiator: net.me, number: self.dials, is_acceptor: false };
-        self.insert(end, Half::new(stream, peer, false));
+        let is_proxied = net.network.sidecars.contains(&net.me);
+        self.insert(end, Half { is_proxied, ..Half::new(stream, peer, false) });
+        if is_proxied {
+            net.later(net.wheel.width(), Input::Segment(end, Segment::SidecarAck));
+        }
         self.send_syn(net, end);
     }
 
@@ -216,8 +223,13 @@ impl Streams {
                 half.open = true;
                 half.tries = 0;
                 half.retry = None;
-                Some(StreamEvent::Opened(stream))
+                if half.is_proxied {
+                    self.flush(net, end)
+                } else {
+                    Some(StreamEvent::Opened(stream))
+                }
             }
+            Segment::SidecarAck => Some(StreamEvent::Opened(stream)),
             Segment::Data(bytes) => {
                 net.traffic.stream_bytes_heard += bytes.len() as u64;
                 Some(StreamEvent::Received(stream, bytes))
@@ -228,7 +240,8 @@ impl Streams {
                 Some(StreamEvent::Ended(stream))
             }
             Segment::Rst => {
-                let reason = if half.open { CloseReason::Reset } else { CloseReason::Refused };
+                let is_open = half.open || half.is_proxied;
+                let reason = if is_open { CloseReason::Reset } else { CloseReason::Refused };
                 self.remove(end);
                 Some(StreamEvent::Failed(stream, reason))
             }
@@ -249,7 +262,7 @@ impl Streams {
         let (limit, reason) = if half.open {
             (MAX_RETRANSMITS, CloseReason::Reset)
         } else {
-            (SYN_RETRIES, CloseReason::Late)
+            (SYN_RETRIES, if half.is_proxied { CloseReason::Reset } else { CloseReason::Late })
         };
         if half.tries > limit {
             self.remove(end);
@@ -363,7 +376,8 @@ impl Streams {
 /// Answers a segment for an unknown connection with a reset, as a kernel does. A reset is never
 /// answered.
 pub(crate) fn refuse(net: &mut NetContext<'_>, from: u32, end: End, segment: &Segment) {
-    if *segment != Segment::Rst && net.network.connects(net.me, from) {
+    if !matches!(segment, Segment::Rst | Segment::SidecarAck) && net.network.connects(net.me, from)
+    {
         let queued = net.enqueue_reliably(from);
         let at = net.arrival(from, queued);
         net.at(at, from, Input::Segment(end.other(), Segment::Rst));
