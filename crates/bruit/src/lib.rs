@@ -175,8 +175,8 @@ pub mod lifecycle {
 
 pub use bruit_disk_log::Damage;
 pub use bruit_node::{
-    BadKeys, Counters, Direction, Dropped, Group, KeyId, KeyRing, Mismatch, TAP_CAPACITY,
-    Tally as EncryptionStats, Tapped, TransportCounters,
+    BadKeys, Counters, Direction, Dropped, Group, KeyId, KeyRing, LinkCounters, Mismatch,
+    TAP_CAPACITY, Tally as EncryptionStats, Tapped, Transport, TransportCounters,
 };
 /// The protocol interface, for implementing custom protocols.
 pub use bruit_proto as proto;

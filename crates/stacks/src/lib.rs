@@ -23,6 +23,7 @@ pub mod service;
 mod slot;
 pub mod stack;
 
+pub use bruit_wire::Transport;
 pub use carrier::{Carrier, Spread};
 pub use config::{CoreConfig, Membership};
 pub use event::Event;

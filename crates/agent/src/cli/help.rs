@@ -25,7 +25,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 const AGENT_OPTIONS: &[(&str, &[&str])] = &[
     ("First cluster", &["node", "bind", "join", "data-dir", "key-file", "http", "tag", "config"]),
     ("Start and stop", &["bootstrap", "bootstrap-expect", "leave-within"]),
-    ("Network", &["advertise", "label", "profile", "membership"]),
+    ("Network", &["advertise", "transport", "label", "profile", "membership"]),
     ("Failure detection", &["pause-tolerance", "outage-tolerance", "state-detector"]),
     (
         "Security",

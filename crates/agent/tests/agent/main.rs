@@ -92,6 +92,7 @@ mod sweep;
 mod systemd;
 mod tags;
 mod terminal;
+mod transport;
 mod wait;
 mod wait_command;
 mod watch;

@@ -72,6 +72,7 @@ pub(crate) struct Settings {
     pub(crate) join: Vec<String>,
     pub(crate) bootstrap: Bootstrap,
     pub(crate) bootstrap_expect: u32,
+    pub(crate) transport: bruit::Transport,
     /// The IP multicast group through which one datagram delivers an event to all nodes on the
     /// link.
     pub(crate) multicast: Option<SocketAddr>,

@@ -5,7 +5,7 @@ use crate::node::diagnosis::loopback_obstacle;
 use crate::runtime::address::{Addresses, list};
 use crate::runtime::failures::OTHER_CLUSTER;
 use crate::types::error::Stopped;
-use bruit_node::{Mismatch, Refusal};
+use bruit_node::{Mismatch, Refusal, Transport};
 use bruit_proto::{Malformed, PeerId, Peers};
 use bruit_stacks::swim::{Member, Unreachable};
 use ipnet::IpNet;
@@ -44,6 +44,7 @@ pub struct NetworkFault {
     /// The names of some members with which the fault was observed.
     pub peers: Vec<String>,
     advertised: Vec<SocketAddr>,
+    transport: Transport,
     is_inbound_blocked: bool,
     awaited: Vec<IpNet>,
 }
@@ -55,6 +56,7 @@ impl NetworkFault {
             is_local: true,
             peers: Vec::new(),
             advertised: Vec::new(),
+            transport: Transport::Udp,
             is_inbound_blocked: false,
             awaited: addresses.awaited()?,
         })
@@ -73,10 +75,17 @@ impl fmt::Display for NetworkFault {
                  suspecting it, so a firewall probably drops its incoming traffic; allow UDP and \
                  TCP from the other members to {advertised}"
             ),
+            NetworkFaultKind::UdpBlocked if self.transport == Transport::Tcp => write!(
+                f,
+                "probes of {peers} are answered on new connections but not on kept ones, so \
+                 updates are late and queries fail; `transport = \"tcp\"` needs release 0.9.0 on \
+                 both ends, and a network that lets connections stay open"
+            ),
             NetworkFaultKind::UdpBlocked => write!(
                 f,
                 "probes of {peers} are answered over TCP but not over UDP, so updates are late \
-                 and queries fail; allow UDP in both directions between {advertised} and {others}"
+                 and queries fail; allow UDP in both directions between {advertised} and \
+                 {others}, or restart this node with the setting `transport = \"tcp\"`"
             ),
             NetworkFaultKind::TcpBlocked if !self.is_local => write!(
                 f,
@@ -178,6 +187,7 @@ impl Node {
                 is_local,
                 peers,
                 advertised: swim.me().record.addresses().to_vec(),
+                transport: Transport::of(swim.me().record.tags()),
                 is_inbound_blocked: swim.diagnostics().is_inbound_blocked(),
                 awaited: Vec::new(),
             })

@@ -7,7 +7,7 @@ use crate::node::extension::FeatureSettings;
 use crate::runtime::driver::Driver;
 use crate::runtime::encrypt::Encrypt;
 use crate::types::address;
-use bruit_node::KeyRing;
+use bruit_node::{KeyRing, Transport};
 use bruit_stacks::events::MaxRate;
 use bruit_stacks::lifecycle::Bootstrap;
 use bruit_stacks::swim::{DEFAULT_PAUSE_TOLERANCE, Profile};
@@ -242,6 +242,16 @@ impl Builder {
     /// [`Event::Replayed`](crate::Event::Replayed).
     pub fn mark_events(mut self) -> Builder {
         self.marks_events = true;
+        self
+    }
+
+    /// Sets how the node's packets travel. The default is [`Transport::Udp`].
+    ///
+    /// [`Transport::Tcp`] is for networks that block UDP. Packets from and to this node then use
+    /// kept connections to the gossip port, so the nodes of a cluster need not agree. The node
+    /// announces the choice in the tag [`Transport::TAG`], which only this method sets.
+    pub fn transport(mut self, transport: Transport) -> Builder {
+        self.driver = self.driver.transport(transport);
         self
     }
 

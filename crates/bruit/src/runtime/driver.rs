@@ -73,6 +73,7 @@ pub struct Driver {
     advertise: Vec<Advertise>,
     seeds: Vec<String>,
     packet: usize,
+    transport: bruit_node::Transport,
     multicast: Option<SocketAddr>,
     keys: Keys,
     encrypt: Option<Encrypt>,
@@ -96,6 +97,7 @@ impl Driver {
             advertise: Vec::new(),
             seeds: Vec::new(),
             packet: 1200,
+            transport: bruit_node::Transport::Udp,
             multicast: None,
             keys: Keys::None,
             encrypt: None,
@@ -162,6 +164,14 @@ impl Driver {
     /// up to 1,200 bytes.
     pub fn max_packet_size(mut self, bytes: usize) -> Driver {
         self.packet = bytes;
+        self
+    }
+
+    /// Sets how the node's packets travel. See [`Builder::transport`](crate::Builder::transport).
+    /// The protocol must pass its own record and those of its peers to
+    /// [`set_peer_record`](bruit_proto::Context::set_peer_record).
+    pub fn transport(mut self, transport: bruit_node::Transport) -> Driver {
+        self.transport = transport;
         self
     }
 
@@ -310,6 +320,9 @@ impl Driver {
 
     /// Locks the data directory and binds the sockets.
     pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
+        if self.multicast.is_some() && self.transport == bruit_node::Transport::Tcp {
+            return Err(StartError::MulticastWithoutUdp);
+        }
         let platform = platform::current();
         // Lock first. If a second copy of the node is started, that is a clearer error than a port
         // in use.
@@ -354,7 +367,7 @@ impl Driver {
     }
 
     pub(crate) fn tags(&self) -> Tags {
-        self.tags.iter().cloned().collect()
+        self.transport.announce(&self.tags.iter().cloned().collect())
     }
 
     fn data_error(&self, source: io::Error) -> StartError {

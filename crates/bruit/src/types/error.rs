@@ -89,6 +89,9 @@ pub enum StartError {
         /// The configured group.
         group: SocketAddr,
     },
+    /// A multicast group is set together with [`Transport::Tcp`](crate::Transport::Tcp).
+    #[error("IP multicast needs UDP, but the transport is TCP; remove the multicast group")]
+    MulticastWithoutUdp,
     /// The multicast group cannot be joined on the link of the bound address.
     #[error(
         "cannot join the multicast group {group} from {bound}: {source}; bind an address of the \

@@ -10,6 +10,7 @@ use bruit_proto::{Context, PeerId, Protocol, StreamId, Tags, Wire};
 use bruit_state::{self as state, State};
 use bruit_swim as swim;
 use bruit_unicast::{DirectMessage, Undelivered};
+use bruit_wire::Transport;
 use std::net::SocketAddr;
 
 impl Stack {
@@ -129,11 +130,13 @@ impl Stack {
         result
     }
 
-    /// Replaces this node's tags. Event filters match the new tags immediately.
+    /// Replaces this node's tags. Event filters match the new tags immediately. The tag that
+    /// announces the transport stays as it was at the start.
     ///
     /// # Errors
     /// Fails if the tags are too large, or if this node is leaving.
     pub fn set_tags(&mut self, cx: Cx<'_, '_>, tags: Tags) -> Result<(), swim::Refused> {
+        let tags = Transport::of(self.swim().me().record.tags()).announce(&tags);
         let result = self.protocols.call_swim(cx, |swim, cx| swim.set_tags(cx, tags.clone()));
         if result.is_ok() {
             self.protocols.events.set_tags(tags);

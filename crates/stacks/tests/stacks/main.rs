@@ -44,6 +44,7 @@ mod state;
 mod state_churn;
 mod state_cost;
 mod suspend;
+mod tcp_transport;
 mod user_events;
 mod wide_area;
 mod wire_samples;

@@ -5,7 +5,7 @@ use super::fault::{Invalid, invalid};
 use super::value::{decode_tag, first_text, word as one_of};
 use super::{LogFilter, Settings, address};
 use axum::http::HeaderName;
-use bruit::{BadKeys, KeyFileError, KeyRing, Record, Tags};
+use bruit::{BadKeys, KeyFileError, KeyRing, Record, Tags, Transport};
 use ipnet::IpNet;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -172,6 +172,10 @@ pub(crate) fn log_filter(text: &str) -> Result<LogFilter, Invalid> {
 const LEVELS: [(&str, ()); 6] =
     [("error", ()), ("warn", ()), ("info", ()), ("debug", ()), ("trace", ()), ("off", ())];
 
+/// Why users cannot set [`Transport::TAG`].
+pub(crate) const RESERVED_TAG: &str =
+    "the tag bruit.transport is reserved; restart with the setting `transport` instead";
+
 /// Merges one layer's tags into those of the lower layers.
 pub(crate) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(), Invalid> {
     let mut all = settings.tags.clone();
@@ -180,6 +184,9 @@ pub(crate) fn tags(settings: &mut Settings, texts: &mut Vec<String>) -> Result<(
             message: format!("`{text}` is not key=value"),
             help: Some("expected a tag such as role=web".into()),
         })?;
+        if key == Transport::TAG {
+            return Err(invalid(RESERVED_TAG.to_owned()));
+        }
         all.insert(key.into(), value.into());
     }
     let size = all.iter().map(|(k, v)| k.len() + v.len()).sum::<usize>();

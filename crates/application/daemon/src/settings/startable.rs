@@ -80,7 +80,10 @@ pub(super) fn conflicts(settings: &Settings, values: &Values) -> Vec<Fault> {
         }
     }
     let (_, host, port) = &listeners[0];
-    if let (Some(group), Some(bound)) = (settings.multicast, ip(host)) {
+    if settings.multicast.is_some() && settings.transport == bruit::Transport::Tcp {
+        let message = "IP multicast needs UDP, but the transport is tcp".to_owned();
+        add("multicast", message, "remove one of the two settings");
+    } else if let (Some(group), Some(bound)) = (settings.multicast, ip(host)) {
         if group.is_ipv4() != bound.is_ipv4() && !(bound.is_ipv6() && bound.is_unspecified()) {
             let message = format!(
                 "the group {group} and the bound address {host} are of different IP versions"

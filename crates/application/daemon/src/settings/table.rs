@@ -6,7 +6,7 @@ use super::setting::Setting;
 use super::setting::Shape::{List, Table, Tables, Text, Word};
 use super::value::{choice, first_text, parse_duration};
 use crate::features::FEATURES;
-use bruit::{Encrypt, Membership, Profile};
+use bruit::{Encrypt, Membership, Profile, Transport};
 use std::sync::LazyLock;
 
 /// All settings, in display order. As in a TOML file, the top-level keys come before the tables.
@@ -21,6 +21,8 @@ pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| {
     });
     all
 });
+
+const TRANSPORTS: [(&str, Transport); 2] = [("udp", Transport::Udp), ("tcp", Transport::Tcp)];
 
 /// The settings of the agent as a whole.
 ///
@@ -52,6 +54,14 @@ const COMMON: &[Setting] = &[
             "Seed to join through: a member's address, or a DNS SRV service name. The default port \
              is 7946. Retried until it is a live member; names are resolved again every minute, \
              and sooner while a seed is missing",
+        ),
+    Setting::new("transport", Word, |s, v| choice(v, &TRANSPORTS).map(|x| s.transport = x))
+        .flag("--transport", "TRANSPORT")
+        .default("udp")
+        .takes("`udp`, `tcp`")
+        .help(
+            "How gossip packets travel from and to this node: udp, or tcp (on kept connections to \
+             the gossip port, for networks that block UDP). Nodes need not agree",
         ),
     Setting::new("multicast", Text, |s, v| read::group(v).map(|x| s.multicast = Some(x)))
         .flag("--multicast", "GROUP[:PORT]")

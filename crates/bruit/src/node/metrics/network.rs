@@ -3,6 +3,7 @@
 use crate::node::Node;
 use crate::node::metrics::Exposition;
 use crate::types::error::Stopped;
+use bruit_node::LinkCounters;
 
 pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stopped> {
     let fault = node.network_fault().await?;
@@ -49,6 +50,8 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
         ("inbound_full", d.inbound_full),
         ("receive_buffers_full", d.held_full),
         ("contact_evicted", d.contacts),
+        ("link_full", counters.links().packets_dropped),
+        ("link_dials_limited", counters.links().dials_limited),
     ];
     page.counters(
         "sends_dropped_total",
@@ -63,7 +66,27 @@ pub(super) async fn write(page: &mut Exposition, node: &Node) -> Result<(), Stop
         "Packets and messages from peers that were rejected, by reason.",
         rejected,
     );
+    links(page, node, counters.links()).await?;
     multicast(page, node).await
+}
+
+/// Writes the metrics of links, once the node has had one.
+async fn links(page: &mut Exposition, node: &Node, links: LinkCounters) -> Result<(), Stopped> {
+    if links == LinkCounters::default() {
+        return Ok(());
+    }
+    let open = node.handle().call(|node, _| node.links()).await?;
+    page.gauge("links", "Open connections that carry packets in place of UDP.", open);
+    let changes = [
+        ("dialled", links.dialled),
+        ("dial_failed", links.dials_failed),
+        ("accepted", links.accepted),
+        ("evicted", links.evicted),
+    ];
+    page.counters("link_events_total", "Links that were opened or lost, by kind.", "kind", changes);
+    let packets = [("out", links.packets_sent), ("in", links.packets_received)];
+    page.counters("link_packets_total", "Packets sent and received on links.", "dir", packets);
+    Ok(())
 }
 
 /// Writes the IP multicast metrics, if a group is configured.

@@ -13,6 +13,7 @@ pub(super) struct NetworkFeature;
 #[async_trait]
 impl Feature for NetworkFeature {
     fn configure(&self, mut node: Builder, launch: &Launch, _: &Prepared) -> Builder {
+        node = node.transport(launch.settings.transport);
         if let Some(group) = launch.settings.multicast {
             node = node.multicast(group);
         }

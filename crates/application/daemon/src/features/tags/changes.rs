@@ -6,7 +6,7 @@
 use crate::data_file::{self, DataFile};
 use crate::launch::Launch;
 use crate::settings::Settings;
-use bruit::{CallError, Node, Tags};
+use bruit::{CallError, Node, Tags, Transport};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -110,6 +110,8 @@ impl Restored {
 pub(crate) enum TagError {
     /// Nothing was changed.
     Refused(CallError),
+    /// Nothing was changed, because the command sets the tag of the transport.
+    Reserved,
     /// The tags were changed, but a restart would undo that.
     NotSaved(io::Error),
 }
@@ -166,6 +168,9 @@ impl AgentTags {
     async fn command(&self, change: impl FnOnce(Map) -> Map) -> Result<Map, TagError> {
         let configured = self.configured.lock().await;
         let tags = change(self.current().await.map_err(TagError::Refused)?);
+        if tags.contains_key(Transport::TAG) {
+            return Err(TagError::Reserved);
+        }
         self.node.set_tags(&tags).await.map_err(TagError::Refused)?;
         self.save(changes(&configured, &tags)).await.map_err(TagError::NotSaved)?;
         Ok(tags)
@@ -177,6 +182,7 @@ impl AgentTags {
             .tags()
             .await?
             .iter()
+            .filter(|(key, _)| *key != Transport::TAG)
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .collect())
     }

@@ -2,6 +2,7 @@
 
 use super::changes::TagError;
 use crate::agent::Agent;
+use crate::settings::read::RESERVED_TAG;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Json, routing};
@@ -34,6 +35,7 @@ fn tags_answer(outcome: Result<BTreeMap<String, String>, TagError>) -> JsonResul
     match outcome {
         Ok(tags) => Ok(Json(Tags(tags))),
         Err(TagError::Refused(error)) => Err(error.into()),
+        Err(TagError::Reserved) => Err(Problem::bad_request(RESERVED_TAG)),
         Err(TagError::NotSaved(error)) => {
             let detail = format!(
                 "the tags are changed, but a restart would undo that, because the data directory \
