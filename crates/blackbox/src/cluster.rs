@@ -53,6 +53,9 @@ impl Cluster {
             advance: Duration::ZERO,
             skews: BTreeMap::new(),
         };
+        if layout.without_udp {
+            cluster.network.remove_udp()?;
+        }
         layout.disks.iter().try_for_each(|node| cluster.disk(node).create())?;
         layout.fake_clocks.iter().try_for_each(|node| cluster.write_clock(node))?;
         let bruit = cluster.binaries.at(Node(0));
@@ -82,6 +85,9 @@ impl Cluster {
             agent.arg("--key-file").arg(key_file());
         } else {
             agent.args(["--encrypt", "off"]);
+        }
+        if self.layout.without_udp {
+            agent.args(["--transport", "tcp"]);
         }
         if self.layout.has_zones {
             agent.args(["--tag", ["zone=a", "zone=b"][node.0 % 2]]);

@@ -52,9 +52,12 @@ impl Options {
         };
         let selection = selection(&matches);
         if selection.has_mirrors()
-            && (selection.workloads.len() > 1 || selection.upgrade_from.is_some())
+            && (selection.workloads.len() > 1
+                || selection.upgrade_from.is_some()
+                || selection.without_udp)
         {
-            let message = "the workload `mirrors` runs alone; omit the others, and --upgrade-from";
+            let message = "the workload `mirrors` runs alone; omit the others, --upgrade-from and \
+                           --without-udp";
             command().error(ErrorKind::ArgumentConflict, message).exit();
         }
         if !selection.episodes.is_empty() && plan::usable_episodes(&selection).is_empty() {
@@ -88,6 +91,7 @@ fn selection(matches: &ArgMatches) -> Selection {
     selection.workloads.retain(|feature| is_selected("workloads", feature.name()));
     selection.episodes.retain(|name| is_selected("episodes", name));
     selection.upgrade_from = matches.get_one("upgrade-from").cloned();
+    selection.without_udp = matches.get_flag("without-udp");
     selection
 }
 
@@ -107,6 +111,11 @@ fn command() -> Command {
             option("upgrade-from", "PATH", "Begin each round with an upgrade from this binary")
                 .required_if_eq("episodes", plan::UPGRADE)
                 .value_parser(binary),
+            Arg::new("without-udp")
+                .long("without-udp")
+                .help("Block all UDP, and run the agents with `--transport tcp`")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("upgrade-from"),
             option("seed", "N|random", "The seed of the first round; later rounds count up")
                 .default_value("random")
                 .value_parser(seed),
@@ -189,6 +198,7 @@ mod tests {
                 workloads: vec![Feature::Kv, Feature::State],
                 episodes: vec!["crash", "pause"],
                 upgrade_from: None,
+                without_udp: false,
             }
         );
         assert_eq!(select(&some.arguments()), some);

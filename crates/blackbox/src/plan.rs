@@ -38,6 +38,8 @@ pub(crate) struct Layout {
     pub(crate) encrypted: bool,
     /// Whether the nodes alternate between two zones.
     pub(crate) has_zones: bool,
+    /// Whether all UDP is blocked, and the agents have `transport = "tcp"`.
+    pub(crate) without_udp: bool,
     /// Whether the agents run counters.
     pub(crate) has_counters: bool,
     /// The setting `ring_crash`, if the agents take part in the ring.
@@ -157,6 +159,7 @@ fn usable_scenarios(selection: &Selection) -> impl Iterator<Item = &'static Scen
     SCENARIOS.iter().filter(|scenario| {
         selection.episodes.contains(&scenario.name)
             && scenario.workload.is_none_or(|needed| selection.workloads.contains(&needed))
+            && !(selection.without_udp && scenarios::NEED_UDP.contains(&scenario.name))
     })
 }
 
@@ -259,6 +262,7 @@ impl Plan {
             on_ext4,
             encrypted,
             has_zones,
+            without_udp: selection.without_udp,
             has_counters: selection.workloads.contains(&Feature::Counters),
             ring_crash,
             mirror_hosts: NodeSet::EMPTY,

@@ -57,6 +57,8 @@ pub(crate) struct Selection {
     pub(crate) episodes: Vec<&'static str>,
     /// The binary of an earlier release. With it, every round begins with an upgrade.
     pub(crate) upgrade_from: Option<PathBuf>,
+    /// Whether all UDP is blocked, and the agents have `transport = "tcp"`.
+    pub(crate) without_udp: bool,
 }
 
 impl Selection {
@@ -65,6 +67,7 @@ impl Selection {
             workloads: Feature::ALL.into(),
             episodes: plan::episode_names().collect(),
             upgrade_from: None,
+            without_udp: false,
         }
     }
 
@@ -87,6 +90,9 @@ impl Selection {
         }
         if let Some(previous) = &self.upgrade_from {
             arguments.push(format!("--upgrade-from={}", previous.display()));
+        }
+        if self.without_udp {
+            arguments.push("--without-udp".into());
         }
         arguments
     }

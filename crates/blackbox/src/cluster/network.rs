@@ -66,6 +66,13 @@ impl Network {
         self.add_rules(node, &format!("udp dport {PORT} drop\n"))
     }
 
+    /// Blocks UDP at all nodes, beyond any [`heal`](Network::heal).
+    pub(super) fn remove_udp(&self) -> Result<()> {
+        self.nodes
+            .iter()
+            .try_for_each(|node| filter_input(node, "firewall", "ip protocol udp drop\n"))
+    }
+
     /// Stops the gossip connections that a node accepts and those that it opens.
     pub(crate) fn block_tcp(&mut self, node: Node) -> Result<()> {
         self.add_rules(node, &format!("tcp dport {PORT} drop\ntcp sport {PORT} drop\n"))
@@ -91,7 +98,7 @@ impl Network {
     pub(crate) fn heal(&mut self) -> Result<()> {
         for node in self.nodes.iter() {
             if self.filtered.contains(node) {
-                run(command_at(node, "nft").args(["flush", "ruleset"]), "")?;
+                run(command_at(node, "nft").arg("delete table ip faults"), "")?;
             }
             if self.throttled.contains(node) {
                 configure_link(node, "delete", "")?;
@@ -104,12 +111,15 @@ impl Network {
 
     fn add_rules(&mut self, node: Node, rules: &str) -> Result<()> {
         self.filtered = self.filtered.with(node);
-        let table = format!(
-            "table ip faults {{\nchain input {{\ntype filter hook input priority \
-             0\n{rules}}}\n}}\n"
-        );
-        run(command_at(node, "nft").arg(table), "")
+        filter_input(node, "faults", rules)
     }
+}
+
+fn filter_input(node: Node, table: &str, rules: &str) -> Result<()> {
+    let table = format!(
+        "table ip {table} {{\nchain input {{\ntype filter hook input priority 0\n{rules}}}\n}}\n"
+    );
+    run(command_at(node, "nft").arg(table), "")
 }
 
 /// Changes the root queueing discipline at both ends of a node's link.

@@ -46,6 +46,10 @@ pub(super) const PARTIAL_RETURN: &str = "partial-return";
 pub(super) const TURNOVER: &str = "turnover";
 pub(super) const EVENT_FLOOD: &str = "event-flood";
 pub(super) const WRONG_MTU: &str = "wrong-mtu";
+const BLOCKED_UDP: &str = "blocked-udp";
+const BLOCKED_TCP: &str = "blocked-tcp";
+/// The episodes that test how one transport makes up for the other.
+pub(super) const NEED_UDP: [&str; 3] = [BLOCKED_UDP, BLOCKED_TCP, WRONG_MTU];
 /// This episode is not drawn from [`SCENARIOS`], because it can only be the first of a round.
 pub(crate) const UPGRADE: &str = "upgrade";
 
@@ -54,13 +58,13 @@ pub(super) static SCENARIOS: [Scenario; 24] = [
     Scenario { name: "pause", needs_disk: false, workload: None, script: pause },
     Scenario { name: "partition", needs_disk: false, workload: None, script: partition },
     Scenario {
-        name: "blocked-udp",
+        name: BLOCKED_UDP,
         needs_disk: false,
         workload: None,
         script: |script| firewall(script, BlockUdp),
     },
     Scenario {
-        name: "blocked-tcp",
+        name: BLOCKED_TCP,
         needs_disk: false,
         workload: None,
         script: |script| firewall(script, BlockTcp),

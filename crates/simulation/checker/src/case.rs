@@ -2,8 +2,10 @@
 //! can be saved as JSON, replayed and shrunk.
 
 mod offer;
+mod transports;
 
 pub use offer::Offer;
+pub use transports::Transports;
 
 use bruit_sim::{Bandwidth, Delay, Links, PathFault, PathMtu};
 use bruit_stacks::Spread;
@@ -55,6 +57,9 @@ pub struct Case {
     /// The number of zones; 0 for nodes without the tag `zone`. Host `i` is in zone `i % zones`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub zones: u32,
+    /// The hosts without UDP.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub transports: Transports,
     /// Whether nodes use partial membership, in which each tracks only its neighbours.
     #[serde(default, skip_serializing_if = "is_default")]
     pub partial: bool,

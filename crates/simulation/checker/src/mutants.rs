@@ -182,6 +182,7 @@ fn interrupted_bootstrap(seed: u64) -> Case {
         carry: Dissemination::Backlog,
         segments: 0,
         zones: 0,
+        transports: Default::default(),
         partial: false,
         kv: true,
         ring: None,

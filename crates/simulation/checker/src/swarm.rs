@@ -13,7 +13,9 @@ mod slow_links;
 
 pub use copies::generate_mirrored;
 
-use crate::case::{Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US};
+use crate::case::{
+    Act, Case, CrashPolicy, Dissemination, Entry, MAX_TIMELY_SERVICE_US, Transports,
+};
 use bruit_proto::Rng;
 use bruit_sim::sort_by_key;
 use bruit_sim::{Bandwidth, Burst, Delay, Links};
@@ -55,7 +57,9 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
         3 => Dissemination::Mixed,
         _ => Dissemination::Backlog,
     };
+    let transports = Transports::draw(seed);
     let segments = match Rng::named(seed, bruit_proto::PeerId::NONE, "segments").below(8) {
+        _ if transports.uses_tcp() => 0,
         0 => 1,
         1 => 2,
         _ => 0,
@@ -160,6 +164,7 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
         carry,
         segments,
         zones,
+        transports,
         partial: false,
         ring: None,
         kv,

@@ -67,6 +67,7 @@ pub(in crate::plan) fn plan(rng: &mut Rng, selected: &[&str]) -> Plan {
         on_ext4: NodeSet::EMPTY,
         encrypted: true,
         has_zones: false,
+        without_udp: false,
         has_counters: false,
         ring_crash: None,
         mirror_hosts: hosts,

@@ -128,6 +128,7 @@ impl<'a> Run<'a> {
         let carry = case.carry;
         let ring = case.ring;
         let zones = case.zones;
+        let transports = case.transports;
         let has_state = restarts::has_state(case);
         let has_services = services::has_services(case);
         let queries = queries::Queries::new();
@@ -140,7 +141,7 @@ impl<'a> Run<'a> {
             let host = process.host;
             let name_of = host_names.borrow()[host as usize];
             process.name = name(name_of);
-            process.tags = Tags::from_iter(zone_tag(host, zones));
+            process.tags = transports.of(host).announce(&Tags::from_iter(zone_tag(host, zones)));
             process.config = CoreConfig { spread: carry.for_host(host), ..config.clone() };
             process.membership = membership;
             // The script decides what the history records.
@@ -167,6 +168,7 @@ impl<'a> Run<'a> {
         let hosts = Cluster::builder(case.nodes).seed(case.seed).links(case.links.clone());
         let mut cluster = hosts.encrypted(case.sealed).nodes(agent).build();
         cluster.set_segments(case.segments);
+        transports.apply(&mut cluster);
         let n = case.nodes as usize;
         Run {
             case,
@@ -307,6 +309,7 @@ impl<'a> Run<'a> {
 
     fn heal(&mut self) {
         self.cluster.heal();
+        self.case.transports.apply(&mut self.cluster);
         self.partition_interval.1 = self.partition_interval.1.min(self.cluster.now());
     }
 

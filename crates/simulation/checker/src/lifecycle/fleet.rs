@@ -18,6 +18,7 @@ use super::run::{Founding, Run, Step};
 use super::scenario::SeedList;
 use super::truth::{Agents, Setup};
 use super::{Excuse, Verdict, finish};
+use crate::case::Transports;
 use crate::check::Violation;
 use actions::Fleet;
 use bruit_proto::{PeerId, Rng};
@@ -195,6 +196,7 @@ fn draw_agents(seed: u64) -> Agents {
         zones: if rng.below(3) == 0 { 2 + rng.below(2) } else { 0 },
         wan: rng.below(8) == 0,
         phi: rng.below(8) == 0,
+        transports: Transports::draw(seed),
     }
 }
 

@@ -138,7 +138,8 @@ fn agent(
     written: Sender<WriteId>,
 ) -> Stack {
     process.name = name(settings.node);
-    process.tags = Tags::from_iter(zone_tag(process.host, settings.agents.zones));
+    let zone = Tags::from_iter(zone_tag(process.host, settings.agents.zones));
+    process.tags = settings.agents.transports.of(process.host).announce(&zone);
     process.config = CoreConfig::of(settings.agents.profile());
     process.lifecycle = settings.lifecycle;
     process.kv.disk = settings.has_disk;

@@ -76,8 +76,10 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) fn new(setup: Setup, seed: u64, rng: Rng) -> Run {
+        let mut hosts = Hosts::new(setup.addresses, seed);
+        setup.agents.transports.apply(&mut hosts.cluster);
         Run {
-            hosts: Hosts::new(setup.addresses, seed),
+            hosts,
             truth: Truth::new(setup),
             purges: Purges::default(),
             clients: Vec::new(),
@@ -182,6 +184,7 @@ impl Run {
     /// Ends all faults of the network and of DNS.
     pub(super) fn repair(&mut self) {
         self.hosts.cluster.heal();
+        self.truth.setup.agents.transports.apply(&mut self.hosts.cluster);
         self.hosts.cluster.set_site_link(&[], None);
         self.truth.fault = None;
         self.truth.partition.clear();

@@ -7,6 +7,7 @@
 use super::excuses::Excuse;
 use super::scenario::{Block, Fault, SeedList};
 use super::writes::Write;
+use crate::case::Transports;
 use bruit_swim::{self as swim, Profile};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub(super) struct Agents {
     pub(super) wan: bool,
     /// Whether `state.detector` is `phi`.
     pub(super) phi: bool,
+    /// The addresses without UDP.
+    pub(super) transports: Transports,
 }
 
 impl Agents {

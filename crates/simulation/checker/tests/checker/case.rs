@@ -32,6 +32,7 @@ fn case_round_trips_through_json() {
         carry: Dissemination::Mixed,
         segments: 2,
         zones: 2,
+        transports: Default::default(),
         partial: false,
         ring: None,
         kv: true,

@@ -43,6 +43,7 @@ fn with_a_slow_processor(service_us: u64) -> Case {
         calm_ms: 90_000,
         end_ms: 200_000,
         script,
+        transports: Default::default(),
         ..generated
     }
 }
@@ -104,6 +105,7 @@ fn slowly_resuming_node_does_not_resurrect_a_dead_member() {
             calm_ms: 170_000,
             end_ms: 300_000,
             script,
+            transports: Default::default(),
             ..generated
         }
     };

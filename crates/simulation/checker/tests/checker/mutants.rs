@@ -28,6 +28,7 @@ fn false_delivery_report_is_caught() {
             end_ms: 60_000,
             mutant,
             script,
+            transports: Default::default(),
             ..case
         }
     };

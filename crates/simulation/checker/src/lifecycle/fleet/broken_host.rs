@@ -26,7 +26,7 @@ impl Fleet<'_> {
         let broken = healthy.remove(0);
         let writer = healthy[0];
         let absent = healthy[1..=1 + self.run.rng.below(self.size - 2) as usize].to_vec();
-        let drops = self.run.choose(&[Drops::Tcp, Drops::LargePackets, Drops::LargePackets]);
+        let drops = self.choose_drops(&[Drops::Tcp, Drops::LargePackets, Drops::LargePackets]);
         let break_paths = Action::BreakPaths { node: broken, peers: healthy.clone(), drops };
         self.act(Action::Note(format!("n{broken} has broken paths, and {absent:?} miss writes")))?;
         self.act(break_paths.clone())?;
@@ -54,6 +54,12 @@ impl Fleet<'_> {
         }
         self.act(Action::Repair)?;
         self.act(Action::ExpectRecovery)
+    }
+
+    /// Chooses what a broken path drops. Without UDP, one that drops TCP would be a partition.
+    pub(super) fn choose_drops(&mut self, choices: &[Drops]) -> Drops {
+        let drops = self.run.choose(choices);
+        if self.run.truth.setup.agents.transports.uses_tcp() { Drops::LargePackets } else { drops }
     }
 
     fn miss_writes(&mut self, writer: u32) -> Step {

@@ -35,7 +35,7 @@ impl Fleet<'_> {
         if site.len() > 1 && self.one_in(2) {
             // The lowest id is the zone's gateway.
             healthy.sort_by_key(|node| id(*node));
-            let drops = self.run.choose(&[Drops::Tcp, Drops::LargePackets]);
+            let drops = self.choose_drops(&[Drops::Tcp, Drops::LargePackets]);
             self.act(Action::BreakPaths { node: healthy.remove(0), peers: others, drops })?;
         }
         for node in site {
