@@ -10,7 +10,9 @@ fn agents_with_different_transports_share_a_link() {
     let (b, _) = machine.start("b", &["--join", &address]);
     machine.wait_until_ready(&["a", "b"]);
     assert_exit(&machine.run("tags --set role=web --agent a"), 0);
-    assert_stderr(&machine.run("tags --set bruit.transport=udp --agent a"), 2, &["`transport`"]);
+    for change in ["--set bruit.transport=udp", "--delete bruit.transport"] {
+        assert_stderr(&machine.run(&format!("tags {change} --agent a")), 2, &["`transport`"]);
+    }
     assert_contains(&text(&machine.run("members --agent b").stdout), "bruit.transport=tcp");
     b.terminate();
     wait_for_metrics(&machine, &["bruit_links 0"]);

@@ -68,12 +68,13 @@ impl fmt::Display for NetworkFault {
         let peers = self.peers.join(", ");
         let advertised = list(&self.advertised);
         let others = if self.is_local { "the other members" } else { &peers };
+        let protocols = if self.transport == Transport::Tcp { "TCP" } else { "UDP and TCP" };
         match self.kind {
             NetworkFaultKind::UdpBlocked if self.is_inbound_blocked => write!(
                 f,
                 "this node can connect to {peers}, but it receives no datagrams and members keep \
-                 suspecting it, so a firewall probably drops its incoming traffic; allow UDP and \
-                 TCP from the other members to {advertised}"
+                 suspecting it, so a firewall probably drops its incoming traffic; allow \
+                 {protocols} from the other members to {advertised}"
             ),
             NetworkFaultKind::UdpBlocked if self.transport == Transport::Tcp => write!(
                 f,
@@ -108,7 +109,7 @@ impl fmt::Display for NetworkFault {
             NetworkFaultKind::NoDirectPath => write!(
                 f,
                 "for over a minute, probes of {peers} have been answered only through other \
-                 members, so queries and acknowledgements from there fail; allow UDP and TCP in \
+                 members, so queries and acknowledgements from there fail; allow {protocols} in \
                  both directions between {advertised} and {peers}"
             ),
             NetworkFaultKind::NoAddress => write!(
@@ -126,7 +127,7 @@ impl fmt::Display for NetworkFault {
                 f,
                 "members cannot reach this node at its advertised address {advertised} and keep \
                  suspecting it; set `advertise` to an address that they can reach, or allow \
-                 incoming UDP and TCP there"
+                 incoming {protocols} there"
             ),
         }
     }

@@ -110,10 +110,14 @@ impl Restored {
 pub(crate) enum TagError {
     /// Nothing was changed.
     Refused(CallError),
-    /// Nothing was changed, because the command sets the tag of the transport.
+    /// Nothing was changed, because the command names the tag of the transport.
     Reserved,
     /// The tags were changed, but a restart would undo that.
     NotSaved(io::Error),
+}
+
+fn check_reserved<V>(tags: &BTreeMap<String, V>) -> Result<(), TagError> {
+    if tags.contains_key(Transport::TAG) { Err(TagError::Reserved) } else { Ok(()) }
 }
 
 /// Changes the tags of a running node.
@@ -138,6 +142,7 @@ impl AgentTags {
 
     /// Replaces all tags.
     pub(crate) async fn replace(&self, tags: Map) -> Result<Map, TagError> {
+        check_reserved(&tags)?;
         self.command(|_| tags).await
     }
 
@@ -150,6 +155,7 @@ impl AgentTags {
         if patch.is_empty() {
             return self.current().await.map_err(TagError::Refused);
         }
+        check_reserved(&patch)?;
         self.command(|current| patched(current, patch)).await
     }
 
@@ -168,9 +174,6 @@ impl AgentTags {
     async fn command(&self, change: impl FnOnce(Map) -> Map) -> Result<Map, TagError> {
         let configured = self.configured.lock().await;
         let tags = change(self.current().await.map_err(TagError::Refused)?);
-        if tags.contains_key(Transport::TAG) {
-            return Err(TagError::Reserved);
-        }
         self.node.set_tags(&tags).await.map_err(TagError::Refused)?;
         self.save(changes(&configured, &tags)).await.map_err(TagError::NotSaved)?;
         Ok(tags)
