@@ -134,6 +134,10 @@ impl Builder {
         if is_manual {
             check_manual_bootstrap(&settings, membership, driver.has_data_dir())?;
         }
+        // An overlay does not know the tags of its neighbours, and so not their transport.
+        if driver.uses_tcp() && membership != Membership::Full {
+            return Err(StartError::Partial("the transport TCP"));
+        }
         if bootstrap_expect > 1 && membership == Membership::Partial {
             return Err(StartError::Partial("`bootstrap_expect`"));
         }

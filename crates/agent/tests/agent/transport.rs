@@ -23,6 +23,8 @@ fn settings_that_cannot_work_are_refused() {
     let machine = Machine::new();
     let multicast = machine.run("config validate --transport tcp --multicast 239.77.0.1");
     assert_stderr(&multicast, 78, &["IP multicast needs UDP"]);
+    let partial = machine.run("config validate --transport tcp --membership partial");
+    assert_stderr(&partial, 78, &["requires full membership"]);
     let tag = machine.run("config validate --tag bruit.transport=tcp");
     assert_stderr(&tag, 78, &["the setting `transport`"]);
 }

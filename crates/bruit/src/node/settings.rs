@@ -249,7 +249,8 @@ impl Builder {
     ///
     /// [`Transport::Tcp`] is for networks that block UDP. Packets from and to this node then use
     /// kept connections to the gossip port, so the nodes of a cluster need not agree. The node
-    /// announces the choice in the tag [`Transport::TAG`], which only this method sets.
+    /// announces the choice in the tag [`Transport::TAG`], which only this method sets. It needs
+    /// [`Membership::Full`].
     pub fn transport(mut self, transport: Transport) -> Builder {
         self.driver = self.driver.transport(transport);
         self

@@ -320,7 +320,7 @@ impl Driver {
 
     /// Locks the data directory and binds the sockets.
     pub(crate) async fn open(mut self) -> Result<Bound, StartError> {
-        if self.multicast.is_some() && self.transport == bruit_node::Transport::Tcp {
+        if self.multicast.is_some() && self.uses_tcp() {
             return Err(StartError::MulticastWithoutUdp);
         }
         let platform = platform::current();
@@ -360,6 +360,10 @@ impl Driver {
             local,
             settings: Settings { encryption, group, ..settings },
         })
+    }
+
+    pub(crate) fn uses_tcp(&self) -> bool {
+        self.transport == bruit_node::Transport::Tcp
     }
 
     pub(crate) fn has_data_dir(&self) -> bool {

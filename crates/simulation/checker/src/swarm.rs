@@ -185,6 +185,7 @@ fn generate_with(seed: u64, may_purge: bool) -> Case {
 pub fn generate_partial(seed: u64) -> Case {
     let mut case = Case {
         partial: true,
+        transports: Transports::default(),
         kv: false,
         carry: Dissemination::Backlog,
         ..generate_with(seed, false)

@@ -3,19 +3,17 @@
 use bruit_cluster::{Cluster, MS, Process, SECOND};
 use bruit_proto::{Peers, Tags};
 use bruit_sim::{Direction, Links};
-use bruit_stacks::{Membership, Stack, Transport};
+use bruit_stacks::{Stack, Transport};
 
-fn agents(transport: Transport, membership: Membership) -> impl Fn(Process) -> Stack {
+fn agents(transport: Transport) -> impl Fn(Process) -> Stack {
     move |mut process| {
         process.tags = transport.announce(&process.tags);
-        process.membership = membership;
         process.agent(|_| {})
     }
 }
 
-fn without_udp(n: u32, links: Links, membership: Membership) -> Cluster {
-    let agents = agents(Transport::Tcp, membership);
-    let mut cluster = Cluster::builder(n).links(links).nodes(agents).build();
+fn without_udp(n: u32, links: Links) -> Cluster {
+    let mut cluster = Cluster::builder(n).links(links).nodes(agents(Transport::Tcp)).build();
     for i in 0..n {
         cluster.block_udp(i, Direction::Both);
     }
@@ -41,7 +39,7 @@ fn assert_healthy(cluster: &Cluster) {
 
 #[test]
 fn idle_agents_stay_healthy_on_few_links() {
-    let mut cluster = without_udp(64, Links::default(), Membership::Full);
+    let mut cluster = without_udp(64, Links::default());
     let mut most = [0; 64];
     for _ in 0..70 {
         assert!(cluster.traffic_in(SECOND).bytes() < 64 * 1_600);
@@ -64,7 +62,7 @@ fn cold_links_cause_no_false_death() {
     let lossy = Links { loss_ppm: 50_000, ..Links::default() };
     let far = Links { floor_us: 140_000, spread_us: 20_000, ..Links::default() };
     for links in [lossy, far] {
-        let mut cluster = without_udp(64, links, Membership::Full);
+        let mut cluster = without_udp(64, links);
         cluster.run(200 * SECOND);
         assert_eq!(cluster.take_deaths(), 0);
         assert_healthy(&cluster);
@@ -72,15 +70,10 @@ fn cold_links_cause_no_false_death() {
 }
 
 #[test]
-fn partial_membership_needs_no_udp() {
-    assert_event_reaches_all(&mut without_udp(24, Links::default(), Membership::Partial));
-}
-
-#[test]
 fn transport_changes_one_agent_at_a_time() {
     let mut cluster = Cluster::builder(5).settled();
     for transport in [Transport::Tcp, Transport::Udp] {
-        cluster.set_nodes(agents(transport, Membership::Full));
+        cluster.set_nodes(agents(transport));
         for i in 0..5 {
             cluster.restart(i);
             cluster.run(3 * SECOND);
@@ -96,7 +89,7 @@ fn transport_changes_one_agent_at_a_time() {
 
 #[test]
 fn new_tags_keep_the_transport() {
-    let mut cluster = without_udp(3, Links::default(), Membership::Full);
+    let mut cluster = without_udp(3, Links::default());
     cluster.command(1, |stack, cx| stack.set_tags(cx, Tags::from_iter([("a", "b")]))).unwrap();
     cluster.run(20 * SECOND);
     let tags = cluster.protocol(0).swim().member(bruit_cluster::id(1)).unwrap().record.tags();

@@ -80,6 +80,11 @@ pub(super) fn conflicts(settings: &Settings, values: &Values) -> Vec<Fault> {
         }
     }
     let (_, host, port) = &listeners[0];
+    if settings.membership != bruit::Membership::Full && settings.transport == bruit::Transport::Tcp
+    {
+        let message = "the transport tcp requires full membership".to_owned();
+        add("transport", message, "set transport to `udp`, or membership to `full`");
+    }
     if settings.multicast.is_some() && settings.transport == bruit::Transport::Tcp {
         let message = "IP multicast needs UDP, but the transport is tcp".to_owned();
         add("multicast", message, "remove one of the two settings");
