@@ -148,17 +148,17 @@ impl Peer {
     /// Installs the session from a new record. Returns the sessions that it evicts.
     fn set_from_record(&mut self, recorded: PeerSession) -> Vec<PeerSession> {
         let unbox = |slot: &mut Option<Box<PeerSession>>| slot.take().map(|known| *known);
-        let mut before = [
-            self.recorded.replace(recorded),
-            unbox(&mut self.same_address),
-            unbox(&mut self.other_address),
-        ];
+        // A session at the record's address may have been first seen at the source of a link.
+        let mut moved = self.other_address.take_if(|known| recorded.shares_address(known));
+        let mut before =
+            [self.recorded.replace(recorded), unbox(&mut self.same_address), unbox(&mut moved)];
         // With duplicate names, the displaced process may be alive and using its latest session.
         // Accept both until a third appears. A session that only a record has named goes first,
         // since that record can revive it.
         before.sort_by_key(|known| Reverse(known.map(|k| (k.at.is_some(), k.last_active))));
+        let old = before.into_iter().chain([unbox(&mut self.other_address)]).flatten();
         let mut evicted = Vec::new();
-        for old in before.into_iter().flatten().filter(|old| old.session != recorded.session) {
+        for old in old.filter(|old| old.session != recorded.session) {
             let slot = if recorded.shares_address(&old) {
                 &mut self.same_address
             } else {
