@@ -61,7 +61,9 @@ fn requests() -> (Vec<String>, Vec<Option<String>>) {
             method == "GET" && PUBLIC.contains(&&*route),
             "{method} {route}"
         );
-        assert!(method == "GET" || scope != Some("read"), "{method} {route} needs only `read`");
+        // The key of a counter must not appear in a URL, so that read is a POST.
+        let is_read = method == "GET" || route == "/v1/counters/get";
+        assert!(is_read || scope != Some("read"), "{method} {route} needs only `read`");
         (format!("{method} {}?unknown=1", route.replace(['{', '}'], "")), scope.map(String::from))
     };
     routes.map(describe).unzip()
