@@ -1,8 +1,9 @@
-use crate::context::{Batch, Receipt, Sink};
+use crate::context::{Batch, Flush, Receipt, Sink};
 use crate::peer::{PeerId, Peers};
 use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::stream::{Class, Moved, Origin, Path, StreamEvent, StreamId};
+use crate::tick::Tick;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -101,6 +102,7 @@ pub struct Wiring<S> {
     events: VecDeque<S>,
     owners: Option<Box<Owners>>,
     reached: u32,
+    tick: Option<Tick>,
 }
 
 /// The owning part of each stream and receipt. Boxed, because an idle node has none.
@@ -112,7 +114,7 @@ struct Owners {
 
 impl<S> Default for Wiring<S> {
     fn default() -> Self {
-        Wiring { events: VecDeque::new(), owners: None, reached: 0 }
+        Wiring { events: VecDeque::new(), owners: None, reached: 0, tick: None }
     }
 }
 
@@ -230,11 +232,20 @@ impl<X: Part> Sink<X::Inner> for PartSink<'_, X> {
     fn cancel(&mut self, timer: <X::Inner as Protocol>::Timer) {
         self.outer.cancel(X::timer(timer));
     }
-    fn persist(&mut self, mut batch: Batch) -> Receipt {
+    fn set_tick(&mut self, tick: Tick) {
+        self.wiring.tick = Some(tick);
+    }
+    fn join_tick(&mut self) -> Option<Tick> {
+        self.outer.join_tick().or(self.wiring.tick)
+    }
+    fn persist(&mut self, batch: Batch) -> Receipt {
+        self.persist_with(batch, Flush::Now)
+    }
+    fn persist_with(&mut self, mut batch: Batch, flush: Flush) -> Receipt {
         for (key, _) in &mut batch {
             key.splice(..0, X::KEY_PREFIX.iter().copied());
         }
-        let receipt = self.outer.persist(batch);
+        let receipt = self.outer.persist_with(batch, flush);
         self.wiring.owners().receipts.push((receipt, X::INDEX));
         receipt
     }

@@ -5,6 +5,7 @@ use crate::protocol::Protocol;
 use crate::record::Record;
 use crate::rng::Rng;
 use crate::stream::{Class, Moved, Origin, Path, StreamId};
+use crate::tick::Tick;
 use crate::time::{Time, Wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,20 @@ pub struct PersistError;
 
 /// An atomic batch of writes. A key with a value is stored, and a key with `None` is deleted.
 pub type Batch = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+/// When a batch must become durable. It is appended to the log at once in both cases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Flush {
+    /// At once, together with all earlier batches of its protocol.
+    Now,
+    /// With the next batch that cannot wait, or after [`Flush::DELAY`].
+    Later,
+}
+
+impl Flush {
+    /// The longest that a flush is put off, which leaves the disk the rest of a second.
+    pub const DELAY: Duration = Duration::from_millis(900);
+}
 
 /// Receives the effects of a turn. Nodes, harnesses and compositions implement it; protocols use it
 /// through [`Context`].
@@ -45,8 +60,21 @@ pub trait Sink<P: Protocol> {
     fn set(&mut self, timer: P::Timer, after: Duration);
     /// Cancels a timer, for [`Context::cancel`].
     fn cancel(&mut self, timer: P::Timer);
+    /// Applies [`Context::set_tick`]. Only a composition has a tick.
+    #[doc(hidden)]
+    fn set_tick(&mut self, _tick: Tick) {}
+    /// Applies [`Context::join_tick`].
+    #[doc(hidden)]
+    fn join_tick(&mut self) -> Option<Tick> {
+        None
+    }
     /// Starts persisting a batch, for [`Context::persist`].
     fn persist(&mut self, batch: Batch) -> Receipt;
+    /// Starts persisting a batch, for [`Context::persist_with`]. By default it is flushed at once.
+    fn persist_with(&mut self, batch: Batch, flush: Flush) -> Receipt {
+        let _ = flush;
+        self.persist(batch)
+    }
     /// Writes a key ahead of later notifications, for [`Context::write_ahead`]. By default the key
     /// is dropped.
     fn write_ahead(&mut self, key: Vec<u8>) {
@@ -165,6 +193,26 @@ impl<'a, P: Protocol> Context<'a, P> {
         self.sink.set(timer, after);
     }
 
+    /// Tells the other protocols of the node that this one wakes it every `period` from now on.
+    #[doc(hidden)]
+    pub fn set_tick(&mut self, period: Duration) {
+        self.join_tick();
+        self.sink.set_tick(Tick { next: self.now + period, period });
+    }
+
+    /// Returns the node's tick, and marks this turn as periodic work. Such turns share a wake-up
+    /// but no packet, so that a path that drops large packets still passes a probe.
+    #[doc(hidden)]
+    pub fn join_tick(&mut self) -> Option<Tick> {
+        self.sink.join_tick()
+    }
+
+    /// Moves the `delay` of periodic work by up to half, to a time at which the node wakes for its
+    /// next probe.
+    pub fn round_to_tick(&mut self, delay: Duration) -> Duration {
+        self.join_tick().and_then(|tick| tick.round(self.now, delay)).unwrap_or(delay)
+    }
+
     /// Cancels a timer. Does nothing if the timer is not set.
     pub fn cancel(&mut self, timer: P::Timer) {
         self.sink.cancel(timer);
@@ -174,6 +222,12 @@ impl<'a, P: Protocol> Context<'a, P> {
     /// receipt.
     pub fn persist(&mut self, batch: Batch) -> Receipt {
         self.sink.persist(batch)
+    }
+
+    /// Like [`persist`](Context::persist), but lets a batch that nobody waits for share a later
+    /// flush of the disk. Its outcome arrives only after that flush.
+    pub fn persist_with(&mut self, batch: Batch, flush: Flush) -> Receipt {
+        self.sink.persist_with(batch, flush)
     }
 
     /// Writes a key, with an empty value, before the user receives any later notification. The key

@@ -4,7 +4,7 @@
 //! through the composition as bytes and timers as indices. Events go directly to a callback that
 //! the user supplies.
 
-use crate::context::{Batch, Context, PersistError, Receipt, Sink};
+use crate::context::{Batch, Context, Flush, PersistError, Receipt, Sink};
 use crate::notation::Notation;
 use crate::peer::{Change, PeerId, Peers};
 use crate::protocol::Protocol;
@@ -213,8 +213,14 @@ impl<P: Protocol<Message: Wire>> Sink<P> for EncodingSink<'_, P> {
             self.outer.cancel(Timer(slot));
         }
     }
+    fn join_tick(&mut self) -> Option<crate::Tick> {
+        self.outer.join_tick()
+    }
     fn persist(&mut self, batch: Batch) -> Receipt {
         self.outer.persist(batch)
+    }
+    fn persist_with(&mut self, batch: Batch, flush: Flush) -> Receipt {
+        self.outer.persist_with(batch, flush)
     }
     fn write_ahead(&mut self, key: Vec<u8>) {
         self.outer.write_ahead(key);

@@ -60,13 +60,14 @@ mod serialization;
 mod sorted_rows;
 mod stream;
 mod table;
+mod tick;
 mod time;
 mod timers;
 mod wire;
 
 #[doc(hidden)]
 pub use compose::{Composition, Part, Wiring};
-pub use context::{Batch, Context, PersistError, Receipt, Sink};
+pub use context::{Batch, Context, Flush, PersistError, Receipt, Sink};
 pub use mix::mix;
 #[doc(hidden)]
 pub use mutant::mutant;
@@ -85,6 +86,8 @@ pub use room::{Offer, Room};
 pub use sorted_rows::SortedRows;
 pub use std::time::Duration;
 pub use stream::{Class, CloseReason, Moved, Origin, Outlet, Path, StreamEvent, StreamId};
+#[doc(hidden)]
+pub use tick::Tick;
 pub use time::{Time, Wall};
 pub use timers::Timers;
 pub use wire::{Malformed, Reader, Wire, put_bytes, put_varint, varint_size};
