@@ -14,12 +14,12 @@
 //! * **No row stays in memory.** Rows are read once, when the table is opened, and belong to the
 //!   caller from then on.
 //! * **Pending batches are appended** together as one record, and are durable once the medium has
-//!   synced it.
+//!   synced it. A record that nobody waits for is synced with a later one.
 //! * **Compaction does not delay writes.** When the log is twice the size of its live rows, it is
 //!   rewritten into a second file, a slice at a time between batches (`compact.rs`). This takes up
 //!   to 64 MiB of memory.
-//! * **A torn tail** is the last record, left incomplete by a crash. It was never acknowledged, and
-//!   is dropped.
+//! * **A torn tail** is what a crash has left of the records since the last sync. They were never
+//!   acknowledged, and are dropped from the first gap on.
 //! * **A truncated log** is shorter than the [length](Table::record_length) in its first record,
 //!   and counts as corrupt.
 //! * **Corruption** is any other damage (`salvage.rs`), found at the start or by compaction. The

@@ -4,7 +4,7 @@ use crate::damage::Damage;
 use crate::log_entry::{self, Change, HEAD, HEADER, MAGIC, RAISED_MAGIC, UnsupportedFormat};
 use crate::medium::{LogFile, Medium};
 use crate::read_buffer::ReadBuffer;
-use crate::scan::{Found, Scan};
+use crate::scan::{Found, Scan, TORN};
 use bruit_proto::{SortedRows, mutant};
 use std::io;
 
@@ -55,14 +55,19 @@ pub(crate) fn read(medium: &mut impl Medium, file: LogFile, length: usize) -> io
         found.corrupt = true;
     }
     let mut load = Load::default();
-    let mut scan = Scan::new(file, found.start);
+    let mut scan = Scan::new(file, found.start).with_tags(recorded.is_some());
     loop {
         let record = scan.at();
         match scan.next(medium, length)? {
             None => break,
-            Some(Found::Damaged { why, length, torn }) => {
-                Damage::add(&mut found.damage, why, record, length);
-                if torn { found.length = record } else { found.corrupt = true }
+            Some(Found::Damaged { why, length: lost, torn }) => {
+                if torn || scan.is_torn_run(medium, record, length)? {
+                    Damage::add(&mut found.damage, TORN, record, length - record);
+                    found.length = record;
+                    break;
+                }
+                Damage::add(&mut found.damage, why, record, lost);
+                found.corrupt = true;
             }
             Some(Found::Record { changes, at }) => {
                 found.largest = found.largest.max(changes.len());

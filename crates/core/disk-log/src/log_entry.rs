@@ -31,6 +31,11 @@ pub(crate) const START_RECORD: usize = HEADER + TAG + 2 + 8;
 pub(crate) const HEAD: usize = MAGIC.len() + START_RECORD;
 pub(crate) const DELETE: u8 = 0;
 pub(crate) const VALUE: u8 = 1;
+/// The first change of the first record in a *run*, whose records are synced together. Like a
+/// position tag, it deletes a key that does not exist.
+pub(crate) const BEGINS_RUN: &[u8] = &[2, 0xff, 0xba, DELETE];
+/// The same for each later record of the run, the last of which is synced at once.
+pub(crate) const CONTINUES_RUN: &[u8] = &[2, 0xff, 0xb9, DELETE];
 /// The kind of change of a start record. Versions that do not know it refuse the log instead of
 /// misreading it.
 const START: u8 = 2;

@@ -1,5 +1,7 @@
 //! The storage interface of a table, and an in-memory implementation.
 
+use crate::salvage::SECTOR;
+use bruit_proto::Rng;
 use std::io;
 use std::ops::Range;
 
@@ -31,11 +33,19 @@ pub trait Medium {
     /// Returns any I/O error.
     fn read(&mut self, file: LogFile, at: usize, into: &mut [u8]) -> io::Result<usize>;
 
-    /// Appends to the log durably.
+    /// Appends to the log, and makes all of it durable.
     ///
     /// # Errors
     /// After an error, any part of `bytes` may have been written.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+
+    /// Appends to the log so that the bytes survive the process, but perhaps not a power cut.
+    ///
+    /// # Errors
+    /// After an error, any part of `bytes` may have been written.
+    fn append_unsynced(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.append(bytes)
+    }
 
     /// Truncates the log to `length` bytes. This must not require free space.
     ///
@@ -138,6 +148,8 @@ pub trait Medium {
 pub struct Memory {
     /// The current log.
     pub log: Option<Vec<u8>>,
+    /// The number of bytes at the end of the log that a [power cut](Memory::cut_power) can destroy.
+    pub unsynced: usize,
     /// The log that was most recently set aside.
     pub aside: Option<Vec<u8>>,
     /// The next log.
@@ -151,6 +163,20 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// Cuts the unsynced bytes of the log short at random, and turns some of their sectors into
+    /// zeros.
+    pub fn cut_power(&mut self, rng: &mut Rng) {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        let Some(log) = self.log.as_mut().filter(|_| unsynced > 0) else { return };
+        let synced = log.len() - unsynced;
+        log.truncate(synced + rng.below(unsynced as u32 + 1) as usize);
+        for (index, sector) in log.chunks_mut(SECTOR).enumerate().skip(synced / SECTOR) {
+            if rng.below(4) == 0 {
+                sector[synced.saturating_sub(index * SECTOR)..].fill(0);
+            }
+        }
+    }
+
     fn take(&mut self, bytes: usize) -> (usize, io::Result<()>) {
         let Some(free_space) = &mut self.free_space else { return (bytes, Ok(())) };
         let taken = bytes.min(*free_space);
@@ -175,14 +201,20 @@ impl Medium for Memory {
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.append_unsynced(bytes)?;
+        self.sync()
+    }
+
+    fn append_unsynced(&mut self, bytes: &[u8]) -> io::Result<()> {
         let (taken, outcome) = self.take(bytes.len());
         self.log.get_or_insert_default().extend_from_slice(&bytes[..taken]);
+        self.unsynced += taken;
         outcome
     }
 
     fn truncate(&mut self, length: usize) -> io::Result<()> {
         self.log.get_or_insert_default().truncate(length);
-        Ok(())
+        self.sync()
     }
 
     fn write_next(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -200,6 +232,11 @@ impl Medium for Memory {
         let mut next = self.next.take().ok_or(io::ErrorKind::NotFound)?;
         next.truncate(std::mem::take(&mut self.synced));
         self.log = Some(next);
+        self.sync()
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.unsynced = 0;
         Ok(())
     }
 

@@ -6,11 +6,13 @@
 //! continues at the next position tag that matches its own offset. That search is linear, and
 //! passes over records without a tag.
 //!
-//! An append is one record, and is synchronised before the next one begins. So only the last record
-//! can be torn, and only in two ways: it is cut short, or some of its sectors were never written
-//! and read as zeros.
+//! Only what was appended since the last sync can be torn: the last record, or the last *run* of
+//! records, which are marked as such. It is torn in only two ways: it is cut short, or some of its
+//! sectors were never written and read as zeros.
 
-use crate::log_entry::{DELETE, HEADER, MAX_BODY, TAG, VALUE, declared_size, syndrome, tag};
+use crate::log_entry::{
+    BEGINS_RUN, CONTINUES_RUN, DELETE, HEADER, MAX_BODY, TAG, VALUE, declared_size, syndrome, tag,
+};
 use crate::medium::Medium;
 use crate::read_buffer::{READ_SIZE, ReadBuffer};
 use bruit_proto::Reader;
@@ -18,7 +20,7 @@ use std::io;
 use std::ops::Range;
 
 /// The unit that a disk writes atomically.
-const SECTOR: usize = 512;
+pub(crate) const SECTOR: usize = 512;
 /// The longest encoding of a length within a record.
 const VARINT: usize = 4;
 /// The polynomial of CRC-32C, bit-reversed.
@@ -97,22 +99,34 @@ impl<'a, M: Medium> Salvage<'a, M> {
         let torn = match stated {
             _ if next < end => false,
             Some(stated) if stated > end => {
-                self.tagged || walk.reaches_end || self.blank_sectors()?.0
+                self.tagged || walk.reaches_end || self.blank_sectors(end)?.0
             }
-            // A value may contain a sector of zeros, which must not hide a flipped bit.
-            Some(stated) => {
-                stated == end
-                    && self.blank_sectors()?.0
-                    && !has_one_flipped_bit(self.get(at, end - at)?)
-            }
+            Some(stated) => stated == end && self.has_unwritten_sector(end)?,
             // Without position tags, whatever follows the zeros may be acknowledged records.
             None => {
                 blank_length
                     && end - at <= HEADER + MAX_BODY
-                    && (self.tagged || self.blank_sectors()?.1)
+                    && (self.tagged || self.blank_sectors(end)?.1)
             }
         };
         Ok((next, torn))
+    }
+
+    /// Returns whether the record is marked as part of a run, or its mark was never written.
+    pub(crate) fn may_be_in_run(&mut self) -> io::Result<bool> {
+        let mark = self.at + HEADER + TAG;
+        Ok([BEGINS_RUN, CONTINUES_RUN].contains(&self.get(mark, BEGINS_RUN.len())?)
+            || self.is_blank(mark)?
+            || self.is_blank(mark + BEGINS_RUN.len() - 1)?)
+    }
+
+    /// Returns whether sectors that were never written explain the damage up to offset `end`.
+    pub(crate) fn has_unwritten_sector(&mut self, end: usize) -> io::Result<bool> {
+        let at = self.at;
+        // A value may contain a sector of zeros, which must not hide a flipped bit.
+        Ok(end - at <= HEADER + MAX_BODY
+            && self.blank_sectors(end)?.0
+            && !has_one_flipped_bit(self.get(at, end - at)?))
     }
 
     /// Follows the changes of the record, up to offset `limit`.
@@ -219,16 +233,13 @@ impl<'a, M: Medium> Salvage<'a, M> {
         Ok(self.get(from, sector + SECTOR - from)?.iter().all(|byte| *byte == 0))
     }
 
-    /// Returns whether any, and whether all, of the sectors from the record to the end of the log
-    /// are blank.
-    fn blank_sectors(&mut self) -> io::Result<(bool, bool)> {
-        (self.at / SECTOR..self.end.div_ceil(SECTOR)).try_fold(
-            (false, true),
-            |(any, all), sector| {
-                let blank = self.is_blank(sector * SECTOR)?;
-                Ok((any || blank, all && blank))
-            },
-        )
+    /// Returns whether any, and whether all, of the sectors from the record to offset `end` are
+    /// blank.
+    fn blank_sectors(&mut self, end: usize) -> io::Result<(bool, bool)> {
+        (self.at / SECTOR..end.div_ceil(SECTOR)).try_fold((false, true), |(any, all), sector| {
+            let blank = self.is_blank(sector * SECTOR)?;
+            Ok((any || blank, all && blank))
+        })
     }
 }
 
@@ -240,6 +251,11 @@ fn has_one_flipped_bit(record: &[u8]) -> bool {
         return false;
     }
     let syndrome = syndrome(record);
+    if syndrome == 0 {
+        // Only the length field is wrong.
+        let stated = record.first_chunk().map_or(0, |length| u32::from_le_bytes(*length));
+        return (stated ^ (record.len() - HEADER) as u32).is_power_of_two();
+    }
     let shift =
         |register: &u32| Some(register >> 1 ^ if register & 1 == 1 { POLYNOMIAL } else { 0 });
     syndrome.is_power_of_two()

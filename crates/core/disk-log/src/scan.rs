@@ -1,4 +1,4 @@
-use crate::log_entry::{HEADER, TAG, declared_size, syndrome, tag};
+use crate::log_entry::{CONTINUES_RUN, HEADER, TAG, declared_size, syndrome, tag};
 use crate::medium::{LogFile, Medium};
 use crate::read_buffer::ReadBuffer;
 use crate::salvage::Salvage;
@@ -7,6 +7,9 @@ use std::io;
 /// Once a log has shown damage, the structure of a record above this size is checked before its
 /// checksum. Otherwise every corrupt length field could cost a checksum over 16 MiB.
 const STRUCTURE_CHECK_THRESHOLD: usize = 4 << 10;
+
+/// The description of damage that a crash can have caused.
+pub(crate) const TORN: &str = "a torn record";
 
 /// The result of reading a log at one offset.
 pub(crate) enum Found<'a> {
@@ -33,6 +36,11 @@ impl Scan {
         Scan { read_buffer: ReadBuffer::new(file), at, tagged: false, seen_damage: false }
     }
 
+    /// States whether the first record is known to have a position tag.
+    pub(crate) fn with_tags(self, tagged: bool) -> Scan {
+        Scan { tagged, ..self }
+    }
+
     /// Returns the offset of the next record.
     pub(crate) fn at(&self) -> usize {
         self.at
@@ -47,6 +55,33 @@ impl Scan {
     pub(crate) fn seek(&mut self, at: usize) {
         self.at = at;
         self.tagged = false;
+    }
+
+    /// Returns whether the log from offset `at` on is a run of unsynced records that a power cut
+    /// has left with gaps. Intact records behind a gap were never acknowledged either.
+    pub(crate) fn is_torn_run(
+        &self,
+        medium: &mut impl Medium,
+        at: usize,
+        end: usize,
+    ) -> io::Result<bool> {
+        let mut run = Scan { at, ..self.clone() };
+        loop {
+            let at = run.at;
+            let is_unsynced = match run.next(medium, end)? {
+                None | Some(Found::Damaged { torn: true, .. }) => return Ok(true),
+                Some(Found::Record { changes, .. }) => changes.starts_with(CONTINUES_RUN),
+                Some(Found::Damaged { length, .. }) => {
+                    let mut record = Salvage::new(&mut run.read_buffer, medium, at..end, true);
+                    run.tagged
+                        && record.may_be_in_run()?
+                        && record.has_unwritten_sector(at + length)?
+                }
+            };
+            if !is_unsynced {
+                return Ok(false);
+            }
+        }
     }
 
     /// Returns the next record or damaged range of a log that should be `end` bytes long.
@@ -81,7 +116,7 @@ impl Scan {
             self.at = next;
             self.seen_damage = true;
             let why = match (torn, size) {
-                (true, _) => "a torn record",
+                (true, _) => TORN,
                 (false, Some(_)) => "a record with a wrong checksum",
                 (false, None) => "a record with a wrong length",
             };

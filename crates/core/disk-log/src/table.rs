@@ -3,9 +3,9 @@ mod reclaim;
 use crate::compact::{Compaction, NextLog, Sink};
 use crate::damage::Damage;
 use crate::load::{self, Contents};
-use crate::log_entry::{self, HEAD, MAGIC, MAX_RECORD, RAISED_MAGIC};
+use crate::log_entry::{self, BEGINS_RUN, CONTINUES_RUN, HEAD, MAGIC, MAX_RECORD, RAISED_MAGIC};
 use crate::medium::{LogFile, Medium, Memory};
-use bruit_proto::{Batch, Rng, SortedRows};
+use bruit_proto::{Batch, Flush, Rng, SortedRows};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 
@@ -49,6 +49,9 @@ pub struct Table<M> {
     start: usize,
     /// The offset at which the log ends.
     length: usize,
+    /// The bytes at the end of the log that are not synced. Nothing else changes the log while
+    /// there are any.
+    unsynced: usize,
     /// The [size](Table::size) at which the log is compacted.
     compact_at: usize,
     /// The size of the changes of the largest record.
@@ -136,6 +139,7 @@ impl<M: Medium> Table<M> {
             magic: if is_raised { RAISED_MAGIC } else { MAGIC },
             start,
             length: intact,
+            unsynced: 0,
             // Compaction adds the position tags and the length that recovery depends on, and removes
             // a hole that earlier versions refuse.
             compact_at: if untagged || lacks_length || start > HEAD {
@@ -201,6 +205,7 @@ impl<M: Medium> Table<M> {
         if self.magic == RAISED_MAGIC {
             return Ok(());
         }
+        self.flush()?;
         self.ensure_writable()?;
         // A running compaction has written the old magic.
         self.abandon_compaction();
@@ -216,7 +221,8 @@ impl<M: Medium> Table<M> {
     /// a later state of another. If the write fails, the earlier length still holds.
     pub fn record_length(&mut self) {
         if self.start == HEAD && self.repair.is_none() {
-            let _ = self.medium.overwrite(MAGIC.len(), &log_entry::length_record(self.length));
+            let record = log_entry::length_record(self.length - self.unsynced);
+            let _ = self.medium.overwrite(MAGIC.len(), &record);
         }
     }
 
@@ -261,23 +267,50 @@ impl<M: Medium> Table<M> {
     /// Appends batches in order, atomically and durably.
     ///
     /// # Errors
-    /// Fails on an I/O error, or if the batches together exceed [`MAX_RECORD`]. None of them is
-    /// stored.
+    /// Fails in the same cases as [`write`](Table::write).
     pub fn commit(&mut self, batches: &[Batch]) -> io::Result<()> {
-        let changes = encode(batches)?;
-        let append = |table: &mut Table<M>| {
+        self.write(batches, Flush::Now)
+    }
+
+    /// Appends batches in order and atomically. With [`Flush::Later`], they may stay
+    /// [unflushed](Table::is_flushed), and then share the outcome of the next write.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, or if the batches together exceed [`MAX_RECORD`]. None of them is
+    /// stored, and the unflushed ones are dropped.
+    pub fn write(&mut self, batches: &[Batch], flush: Flush) -> io::Result<()> {
+        // A compaction must not copy records that may still be dropped.
+        let flush = if self.compaction.is_some() { Flush::Now } else { flush };
+        let append = |table: &mut Table<M>, changes: &[u8]| {
             table.ensure_writable()?;
             table.fill_reserve(changes.len())?;
-            table.append(&changes)
+            table.append(changes, flush)
         };
-        match append(self) {
+        let result = encode(batches).and_then(|changes| match append(self, &changes) {
             // The compaction may have taken the space.
             Err(_) if self.compaction.is_some() => {
                 self.postpone_compaction();
-                append(self)
+                append(self, &changes)
             }
             result => result,
+        });
+        if result.is_err() && !self.is_flushed() {
+            self.drop_unsynced();
         }
+        result
+    }
+
+    /// Returns whether all batches that have been written are durable.
+    pub fn is_flushed(&self) -> bool {
+        self.unsynced == 0
+    }
+
+    /// Makes all batches durable.
+    ///
+    /// # Errors
+    /// Returns the medium's I/O error. The unflushed batches are dropped.
+    pub fn flush(&mut self) -> io::Result<()> {
+        if self.is_flushed() { Ok(()) } else { self.commit(&[]) }
     }
 
     /// Compacts the log, one slice per call, once it is twice the size that its live rows had when
@@ -294,7 +327,8 @@ impl<M: Medium> Table<M> {
         if self.medium.release() {
             return true;
         }
-        if self.compaction.is_none() && (self.repair.is_some() || self.size() < self.compact_at) {
+        let can_begin = self.repair.is_none() && self.is_flushed();
+        if self.compaction.is_none() && (!can_begin || self.size() < self.compact_at) {
             return false;
         }
         self.compact().unwrap_or_else(|_| {
@@ -328,16 +362,35 @@ impl<M: Medium> Table<M> {
         Ok(())
     }
 
-    fn append(&mut self, changes: &[u8]) -> io::Result<()> {
-        let record = log_entry::record(self.length, changes);
-        if let Err(error) = self.medium.append(&record) {
-            self.truncate(self.length);
-            return Err(error);
-        }
+    fn next_record(&self, changes: &[u8], flush: Flush) -> Vec<u8> {
+        let mark = match flush {
+            _ if !self.is_flushed() => CONTINUES_RUN,
+            Flush::Later => BEGINS_RUN,
+            Flush::Now => return log_entry::record(self.length, changes),
+        };
+        log_entry::record(self.length, &[mark, changes].concat())
+    }
+
+    fn append(&mut self, changes: &[u8], flush: Flush) -> io::Result<()> {
+        let record = self.next_record(changes, flush);
+        let unsynced = match flush {
+            Flush::Now => self.medium.append(&record).map(|()| 0),
+            Flush::Later => {
+                self.medium.append_unsynced(&record).map(|()| self.unsynced + record.len())
+            }
+        };
+        self.unsynced = unsynced.inspect_err(|_| self.drop_unsynced())?;
         self.length += record.len();
         self.appended += record.len();
         self.largest = self.largest.max(changes.len());
         Ok(())
+    }
+
+    /// After a failed sync, the operating system may have discarded any of the unsynced bytes, and
+    /// yet report the next sync as a success.
+    fn drop_unsynced(&mut self) {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        self.truncate(self.length - unsynced);
     }
 
     /// Drops whatever follows the first `length` bytes of the log.
@@ -461,10 +514,11 @@ fn to_map(rows: SortedRows) -> Rows {
 }
 
 impl Table<Memory> {
-    /// Returns the rows of the log's intact records.
+    /// Returns the rows of the log's intact records that would survive a power cut.
     pub fn rows(&self) -> Rows {
         let Some(log) = &self.medium.log else { return Rows::new() };
-        let Ok(found) = load::read(&mut self.medium.clone(), LogFile::Log, log.len()) else {
+        let synced = log.len() - self.medium.unsynced;
+        let Ok(found) = load::read(&mut self.medium.clone(), LogFile::Log, synced) else {
             return Rows::new();
         };
         let mut rows = to_map(found.rows);
@@ -482,12 +536,12 @@ impl Table<Memory> {
         let mut changes = Vec::new();
         log_entry::put_batch(&mut changes, batch);
         let settled = self.ensure_writable();
-        let mut record = log_entry::record(self.length, &changes);
+        let mut record = self.next_record(&changes, Flush::Now);
         record.truncate(rng.below(record.len() as u32 + 1) as usize);
         if settled.is_ok() {
             self.repair = Some(Repair { source: LogFile::Log, corrupt: false });
             // A full medium may store only part of the prefix, or none.
-            let _ = self.medium.append(&record);
+            let _ = self.medium.append_unsynced(&record);
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::compact::{Compaction, Sink};
 use crate::index::Index;
 use crate::log_entry::{CHUNK, HEAD, HEADER, MAGIC, TAG, record, start_record};
 use crate::medium::Medium;
-use bruit_proto::{Batch, mix};
+use bruit_proto::{Batch, Flush, mix};
 use std::io;
 
 /// The reserve grows and shrinks in multiples of 64 KiB.
@@ -60,8 +60,8 @@ impl<M: Medium> Table<M> {
     pub fn reclaim(&mut self, batches: &[Batch]) -> bool {
         let Ok(changes) = encode(batches) else { return false };
         let attempt = fingerprint(self.length, batches);
-        if !self.options.reserve || self.repair.is_some() || self.futile_attempts.contains(&attempt)
-        {
+        let can_begin = self.options.reserve && self.repair.is_none() && self.is_flushed();
+        if !can_begin || self.futile_attempts.contains(&attempt) {
             return false;
         }
         self.postpone_compaction();
@@ -91,7 +91,7 @@ impl<M: Medium> Table<M> {
     fn append_and_shrink(&mut self, changes: &[u8], free: usize) -> bool {
         let start = self.start;
         let length = self.length;
-        if !changes.is_empty() && self.append(changes).is_err() {
+        if !changes.is_empty() && self.append(changes, Flush::Now).is_err() {
             return false;
         }
         if self.compact_now().is_ok() {

@@ -6,3 +6,4 @@ mod effort;
 mod full;
 mod recovery;
 mod table;
+mod unflushed;
