@@ -276,7 +276,7 @@ impl Cluster {
                             .map(|pipe| Transit::Reset { to: pipe.to }),
                     );
                 }
-                Output::Persist { receipt, batch } => {
+                Output::Persist { receipt, batch, .. } => {
                     for (key, value) in batch {
                         match value {
                             Some(value) => self.disks[index].insert(key, value),

@@ -148,7 +148,7 @@ pub(crate) async fn log_splits(commands: CommandSender<Stack>) {
     let mut was_split = false;
     let mut quiet_until = Time::ZERO;
     loop {
-        tokio::time::sleep(LOG_INTERVAL).await;
+        commands.idle_for(LOG_INTERVAL).await;
         let Ok(split) = find_split(&commands).await else { return };
         if !was_split && let Some(split) = split {
             warn!(target: LOG_TARGET, "{split}");

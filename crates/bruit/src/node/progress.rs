@@ -38,7 +38,7 @@ async fn read(commands: &CommandSender<Stack>) -> Result<Vec<StalledRepair>, Sto
 pub(crate) async fn log_stalls(commands: CommandSender<Stack>) {
     let mut previous: Vec<StalledRepair> = Vec::new();
     loop {
-        tokio::time::sleep(LOG_INTERVAL).await;
+        commands.idle_for(LOG_INTERVAL).await;
         let Ok(current) = read(&commands).await else { return };
         for stall in &current {
             if !previous.iter().any(|old| old.data == stall.data && old.cause == stall.cause) {

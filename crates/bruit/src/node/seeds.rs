@@ -19,7 +19,7 @@ use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 /// How often a node whose seeds are names checks whether their lookup has become due sooner.
@@ -155,7 +155,11 @@ impl SeedResolver {
             while let Some(remaining) =
                 interval.checked_sub(reported_at.elapsed()).filter(|remaining| !remaining.is_zero())
             {
-                sleep(if has_names { remaining.min(RESCHEDULE_INTERVAL) } else { remaining }).await;
+                if has_names {
+                    _ = timeout(remaining, self.commands.idle_for(RESCHEDULE_INTERVAL)).await;
+                } else {
+                    sleep(remaining).await;
+                }
                 interval = self.commands.call(|node, _| node.protocol().lookup_interval()).await?;
             }
             self.own.refresh(self.local.borrow().record.addresses());

@@ -13,7 +13,7 @@ mod writer;
 
 use crate::runtime::watch;
 use bruit_disk_log::{Damage, Medium, Options, Table};
-use bruit_proto::{Batch, PersistError, Receipt, Restored, SortedRows};
+use bruit_proto::{Batch, Flush, PersistError, Receipt, Restored, SortedRows};
 pub(crate) use data_directory::{DataDirectory, StartWriters, WriterSettings, Writers};
 use directory::unsupported_version;
 pub(crate) use directory::{Directory, LOCK_FILE, is_displaced, read_if_present, verify_identity};
@@ -33,8 +33,9 @@ use tokio::time::Instant;
 pub(crate) use writer::{LogWriter, VERIFY_INTERVAL, receive};
 
 /// The capacity of each log's queue, in batches. A node's protocols have at most 67 in flight: 64
-/// history entries, and one batch for each other protocol. The [separate log](Opened::open) has a
-/// few batches of up to 1 MiB. A batch that does not fit is reported to its protocol as lost.
+/// history entries, and one batch for each other protocol. The [separate log](Opened::open) has
+/// about 200 small batches, or a few of up to 1 MiB. A batch that does not fit is reported to its
+/// protocol as lost.
 const QUEUE_CAPACITY: usize = 256;
 /// The file name of the main log.
 const MAIN_LOG: &str = "table";
@@ -48,6 +49,7 @@ pub(crate) type Outcome = (Receipt, Result<(), PersistError>);
 pub(crate) struct Queued {
     receipt: Receipt,
     batch: Batch,
+    flush: Flush,
     /// The value of [`DiskState::markers`] that the node had been informed of when it made the
     /// batch.
     markers_seen: u64,
@@ -218,6 +220,8 @@ impl<M: Medium + Send + 'static> Opened<M> {
                 index,
                 marked: mark.clone(),
                 reclaim_after: Instant::now(),
+                unflushed: Vec::new(),
+                flush_at: None,
             })?;
             io::Result::Ok(batches)
         };
@@ -239,6 +243,7 @@ impl Disk {
         &self,
         receipt: Receipt,
         batch: Batch,
+        flush: Flush,
     ) -> Option<Result<(), PersistError>> {
         let Disk::Threads { table, separate, state, markers_seen, .. } = self else {
             return Some(Ok(()));
@@ -252,7 +257,8 @@ impl Disk {
                 log
             }
         };
-        log.try_send(Queued { receipt, batch, markers_seen: *markers_seen }).err().map(|_| {
+        let queued = Queued { receipt, batch, flush, markers_seen: *markers_seen };
+        log.try_send(queued).err().map(|_| {
             state.send_modify(|state| state.lost += 1);
             Err(PersistError)
         })

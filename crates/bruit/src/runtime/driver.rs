@@ -543,7 +543,7 @@ impl Bound {
         let (opened, start) = oneshot::channel();
         let gate = Gate { opened, subscribers: Arc::clone(&subscribers) };
         let handle = Handle::new(Inner {
-            commands: CommandSender::new(commands),
+            commands: CommandSender::new(commands, task.ticks.subscribe()),
             subscribers,
             meter,
             clock: Arc::clone(&task.clock),

@@ -8,8 +8,9 @@ use crate::runtime::faults::Faults;
 use crate::runtime::owned_task::OwnedTask;
 use crate::runtime::platform::Platform;
 use crate::runtime::subscribers::{Events, Notification, Subscribers};
-use crate::runtime::task::ControlMessage;
+use crate::runtime::task::{ControlMessage, TICK_PRECISION};
 use crate::runtime::traffic::{Meter, Traffic};
+use crate::runtime::watch;
 use crate::types::error::{CallError, Stopped};
 use bruit_disk_log::Damage;
 use bruit_node::{Counters, Group, KeyId, KeyRing, Mismatch, Node, Now, Tally, Tapped};
@@ -22,7 +23,7 @@ use tokio::runtime;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span};
 
 /// How long [`Handle::stop`] waits for pending disk writes.
@@ -311,6 +312,14 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
         self.0.clock.now()
     }
 
+    /// Waits for about `interval` and at most twice as long, until the node wakes for a timer of
+    /// its own or has stopped. A periodic check then adds no wake-up to an idle node. Not part of
+    /// the stable API.
+    #[doc(hidden)]
+    pub async fn idle_for(&self, interval: Duration) {
+        self.0.commands.idle_for(interval).await;
+    }
+
     pub(crate) fn clock(&self) -> &Arc<Clock> {
         &self.0.clock
     }
@@ -429,17 +438,27 @@ impl<P: Stack, E: SubscriberEvent> Handle<P, E> {
 pub(crate) struct CommandSender<P: Stack>(
     pub(crate) mpsc::Sender<ControlMessage<P>>,
     runtime::Handle,
+    watch::Receiver<Instant>,
 );
 
 impl<P: Stack> Clone for CommandSender<P> {
     fn clone(&self) -> Self {
-        CommandSender(self.0.clone(), self.1.clone())
+        CommandSender(self.0.clone(), self.1.clone(), self.2.clone())
     }
 }
 
 impl<P: Stack> CommandSender<P> {
-    pub(super) fn new(queue: mpsc::Sender<ControlMessage<P>>) -> Self {
-        CommandSender(queue, runtime::Handle::current())
+    pub(super) fn new(
+        queue: mpsc::Sender<ControlMessage<P>>,
+        ticks: watch::Receiver<Instant>,
+    ) -> Self {
+        CommandSender(queue, runtime::Handle::current(), ticks)
+    }
+
+    /// See [`Handle::idle_for`].
+    pub(crate) async fn idle_for(&self, interval: Duration) {
+        let end = Instant::now() + interval.saturating_sub(TICK_PRECISION);
+        _ = timeout(2 * interval, self.2.clone().wait_for(|tick| *tick >= end)).await;
     }
 
     pub(crate) async fn call<R: Send + 'static>(

@@ -5,19 +5,24 @@
 //! incoming connection or the next deadline. It handles a bounded amount of that input, runs the
 //! timers that are due, and executes the node's outputs. Nothing else wakes the task.
 
+mod control;
+
+pub(crate) use self::control::ControlMessage;
+
 use crate::runtime::clock::Clock;
 use crate::runtime::connection::{Connection, ConnectionContext, ConnectionEvent, EVENT_CAPACITY};
 use crate::runtime::disk::{Disk, Outcome};
 use crate::runtime::driver::{MapEvent, MapMismatch, Stack, SubscriberEvent};
 use crate::runtime::failures::{self, FailureContext};
-use crate::runtime::faults::{Direction, InjectedFaults, Partition};
+use crate::runtime::faults::{Direction, InjectedFaults};
 use crate::runtime::platform::Platform;
 use crate::runtime::subscribers::Subscribers;
 use crate::runtime::traffic::Meter;
 use crate::runtime::transport::{SocketKind, Stream, Transport};
+use crate::runtime::watch;
 use crate::runtime::write_ahead::WriteAhead;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{CloseReason, PeerId, StreamId, Time};
+use bruit_proto::{PeerId, StreamId, Time};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::{Future, poll_fn};
@@ -42,6 +47,8 @@ const MAX_STREAM_BYTES_PER_TURN: usize = 4 << 10;
 /// The task yields after a turn of this length. By its end the next input is often ready, as in the
 /// steps of a purge, so the runtime would otherwise not get to poll for I/O.
 const LONG_TURN: Duration = Duration::from_millis(1);
+/// The shortest time between two reports of a tick, which bounds their cost on a busy node.
+pub(crate) const TICK_PRECISION: Duration = Duration::from_millis(250);
 /// The number of input sources: the unicast socket, commands, connection events, the disk, the
 /// multicast socket, the listener.
 const SOURCES: u8 = 6;
@@ -58,9 +65,6 @@ thread_local! {
     /// nodes.
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
-
-/// A closure that runs in the node's task.
-pub(crate) type Command<P> = Box<dyn FnOnce(&mut Node<P>, Now) + Send>;
 
 /// Inspects the protocol after each turn, for a notification that its own event type has no variant
 /// for.
@@ -81,23 +85,10 @@ pub(crate) struct Hooks<P: Stack, E> {
     pub(crate) must_stop: fn(&P) -> bool,
 }
 
-/// A request from a handle to the node's task.
-pub(crate) enum ControlMessage<P: Stack> {
-    Command(Command<P>),
-    Pause {
-        paused: oneshot::Sender<()>,
-        until: oneshot::Receiver<()>,
-    },
-    Partition(Partition),
-    SetPacketLoss(u32),
-    /// Ends the task, once the subscribers have the events that it has recorded as delivered.
-    Finish,
-}
-
 /// The input that starts a turn.
 enum Wake<P: Stack> {
     Packets,
-    Control(Option<ControlMessage<P>>),
+    Control(ControlMessage<P>),
     Report(Option<(StreamId, ConnectionEvent)>),
     Stored(Outcome),
     Damaged,
@@ -129,6 +120,8 @@ pub(crate) struct Task<P: Stack, E: SubscriberEvent> {
     disk: Disk,
     write_ahead: WriteAhead<E>,
     pub(crate) clock: Arc<Clock>,
+    /// When timers have last run, to within [`TICK_PRECISION`].
+    pub(crate) ticks: watch::Sender<Instant>,
     /// The suspended time that has been reported to the node.
     suspended: Duration,
     /// The index of the input source to poll next.
@@ -163,6 +156,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             disk,
             write_ahead,
             clock,
+            ticks: watch::Sender::new(Instant::now()),
             suspended: Duration::ZERO,
             next_source: 0,
             timer: Box::pin(sleep_until(Instant::now())),
@@ -183,7 +177,7 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             self.execute_outputs();
             self.publish_mismatches();
             self.log_failures();
-            if (self.hooks.must_stop)(self.node.protocol()) {
+            if self.must_stop() {
                 return self.write_ahead.settle().await;
             }
             let is_due = self.is_due();
@@ -199,15 +193,15 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                     self.receive_packets(SocketKind::Multicast)
                         | self.receive_packets(SocketKind::Unicast)
                 }
-                Wake::Control(None | Some(ControlMessage::Finish)) => {
-                    return self.write_ahead.settle().await;
-                }
-                Wake::Control(Some(ControlMessage::Pause { paused, until })) => {
-                    let _ = paused.send(());
-                    let _ = until.await;
-                    self.receive_packets(SocketKind::Unicast)
-                }
-                Wake::Control(Some(control)) => self.handle_control(control),
+                Wake::Control(first) => match self.handle_controls(first, started) {
+                    Some(ControlMessage::Finish) => return self.write_ahead.settle().await,
+                    Some(ControlMessage::Pause { paused, until }) => {
+                        let _ = paused.send(());
+                        let _ = until.await;
+                        self.receive_packets(SocketKind::Unicast)
+                    }
+                    _ => false,
+                },
                 Wake::Report(report) => report.is_some_and(|first| self.handle_reports(first)),
                 Wake::Stored((receipt, outcome)) => {
                     let now = self.now();
@@ -230,9 +224,16 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
             if self.is_due() {
                 let now = self.now();
                 self.node.tick(now);
+                if started >= *self.ticks.borrow() + TICK_PRECISION {
+                    self.ticks.send_replace(started);
+                }
             }
             more |= started.elapsed() >= LONG_TURN;
         }
+    }
+
+    fn must_stop(&self) -> bool {
+        (self.hooks.must_stop)(self.node.protocol())
     }
 
     /// Returns whether the node's deadline has come.
@@ -250,7 +251,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         for _ in 0..SOURCES {
             let wake = match self.next_source {
                 0 => self.poll_packets(cx, SocketKind::Unicast),
-                1 => self.commands.poll_recv(cx).map(Wake::Control),
+                1 => (self.commands.poll_recv(cx))
+                    .map(|control| Wake::Control(control.unwrap_or(ControlMessage::Finish))),
                 2 => self.reports.poll_recv(cx).map(Wake::Report),
                 3 if self.disk.poll_marked(cx).is_ready() => Poll::Ready(Wake::Damaged),
                 3 => self.disk.poll_outcome(cx).map(Wake::Stored),
@@ -315,39 +317,6 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
         match kind {
             SocketKind::Unicast => self.node.receive(now, from, bytes),
             SocketKind::Multicast => self.node.receive_group(now, from, bytes),
-        }
-    }
-
-    fn handle_control(&mut self, control: ControlMessage<P>) -> bool {
-        match control {
-            ControlMessage::Command(f) => {
-                let now = self.now();
-                f(&mut self.node, now);
-            }
-            ControlMessage::SetPacketLoss(ppm) => self.faults.loss_ppm = ppm,
-            ControlMessage::Partition(partition) => {
-                self.faults.partition = partition;
-                self.sockets.set_listening(self.faults.accepts_connections());
-                self.reset_partitioned_streams();
-            }
-            ControlMessage::Pause { .. } | ControlMessage::Finish => {
-                unreachable!("`run` handles these itself")
-            }
-        }
-        false
-    }
-
-    /// Resets the connections that cross the injected partition.
-    fn reset_partitioned_streams(&mut self) {
-        let now = self.now();
-        let broken: Vec<StreamId> = self
-            .streams
-            .iter()
-            .filter(|x| self.faults.blocks_connections(x.1.peer))
-            .map(|x| *x.0)
-            .collect();
-        for stream in broken {
-            self.node.stream_failed(now, stream, CloseReason::Reset);
         }
     }
 
@@ -442,8 +411,8 @@ impl<P: Stack, E: SubscriberEvent> Task<P, E> {
                     }
                 }
                 Output::Drop { stream } => drop(self.streams.remove(&stream)),
-                Output::Persist { receipt, batch } => {
-                    if let Some(outcome) = self.disk.persist(receipt, batch) {
+                Output::Persist { receipt, batch, flush } => {
+                    if let Some(outcome) = self.disk.persist(receipt, batch, flush) {
                         let now = *completed_at.get_or_insert_with(|| self.now());
                         self.node.stored(now, receipt, outcome);
                     }

@@ -9,8 +9,8 @@ use crate::streams::{MAX_OUTBOUND, Streams};
 use crate::tap::{Direction, Tap, Tapped};
 use bruit_proto::boundary::{Boundary, Mark};
 use bruit_proto::{
-    Batch, Class, CloseReason, MAX_PER_TURN, Malformed, Moved, Origin, Path, PeerId, Peers,
-    Protocol, Receipt, Record, Sink, StreamId, Time, Timers, Wire,
+    Batch, Class, CloseReason, Flush, MAX_PER_TURN, Malformed, Moved, Origin, Path, PeerId, Peers,
+    Protocol, Receipt, Record, Sink, StreamId, Tick, Time, Timers, Wire,
 };
 use bruit_wire::{DEFAULT_PACKET, Envelope, Packer, is_encrypted};
 use std::net::SocketAddr;
@@ -44,6 +44,8 @@ pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) boundary: Option<Box<Boundary>>,
     receipts: u64,
     effect_count: u32,
+    /// Whether the current turn is periodic work, which shares no packet with the next.
+    pub(crate) is_periodic: bool,
 }
 
 impl<P: Protocol> EffectSink<P> {
@@ -69,12 +71,14 @@ impl<P: Protocol> EffectSink<P> {
             boundary: None,
             receipts: 0,
             effect_count: 0,
+            is_periodic: false,
         }
     }
 
     /// Resets the effect count at the start of a turn.
     pub(crate) fn begin_turn(&mut self) {
         self.effect_count = 0;
+        self.is_periodic = false;
     }
 
     fn mark(&self, to: PeerId) -> Option<Mark> {
@@ -357,11 +361,20 @@ where
         self.timers.cancel(timer);
     }
 
+    fn join_tick(&mut self) -> Option<Tick> {
+        self.is_periodic = true;
+        None
+    }
+
     fn persist(&mut self, batch: Batch) -> Receipt {
+        self.persist_with(batch, Flush::Now)
+    }
+
+    fn persist_with(&mut self, batch: Batch, flush: Flush) -> Receipt {
         self.count_effect();
         self.receipts += 1;
         let receipt = Receipt(self.receipts);
-        self.output(Output::Persist { receipt, batch });
+        self.output(Output::Persist { receipt, batch, flush });
         receipt
     }
 
@@ -371,16 +384,16 @@ where
     }
 
     fn know(&mut self, peer: PeerId, record: Option<&Arc<Record>>) {
-        if let Some(diagnostics) = &mut self.diagnostics
-            && self.book.record(peer).map(|old| old.session()) != record.map(|new| new.session())
-        {
+        let session = record.map(|record| record.session());
+        let is_new_process = self.session_of(peer) != session;
+        if is_new_process && let Some(diagnostics) = &mut self.diagnostics {
             diagnostics.blocked_tcp.forget(peer);
         }
         if let Some(record) = record {
-            self.prepare_links(record);
+            self.prepare_links(record, is_new_process);
         }
         self.book.set_record(peer, record);
-        self.envelope.set_peer_session(peer, record.map(|r| r.session()), self.book.find(peer));
+        self.envelope.set_peer_session(peer, session, self.book.find(peer));
     }
 
     fn reject(&mut self, from: Origin, why: &'static str) {

@@ -75,18 +75,16 @@ impl<P: Protocol> EffectSink<P> {
         self.book.record(peer).is_some_and(|record| Transport::of(record.tags()) == Transport::Tcp)
     }
 
-    fn session_of(&self, peer: PeerId) -> Option<u64> {
+    pub(crate) fn session_of(&self, peer: PeerId) -> Option<u64> {
         self.book.record(peer).map(|record| record.session())
     }
 
     /// Prepares for a member's new record, before the address book has it.
-    pub(crate) fn prepare_links(&mut self, record: &Record) {
+    pub(crate) fn prepare_links(&mut self, record: &Record, is_new_process: bool) {
         if Transport::of(record.tags()) == Transport::Tcp {
             self.book.ensure_dialler(self.now);
         }
-        if self.session_of(record.id()) != Some(record.session())
-            && let Some(dialler) = self.book.dialler()
-        {
+        if is_new_process && let Some(dialler) = self.book.dialler() {
             dialler.failures.retain(|failure| !record.addresses().contains(&failure.address));
         }
     }

@@ -339,6 +339,8 @@ where
         encryption: Option<EncryptionConfig>,
     ) {
         self.enter(now);
+        // Open packets have left room only for the present envelope.
+        self.release_packets();
         let was_required = self.requires_encryption();
         self.set_encryption(label, encryption);
         let is_weakened = was_required && !self.requires_encryption();
@@ -482,6 +484,9 @@ where
         self.enter(now);
         while let Some(timer) = self.effects.timers.take_due(now.mono) {
             self.turn(|p, cx| p.on_timer(cx, timer));
+            if self.effects.is_periodic {
+                self.settle();
+            }
         }
         for stream in self.effects.streams.expire(now.mono) {
             self.effects.touch(stream);

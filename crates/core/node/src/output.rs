@@ -1,4 +1,4 @@
-use bruit_proto::{Batch, Receipt, StreamId};
+use bruit_proto::{Batch, Flush, Receipt, StreamId};
 use std::net::SocketAddr;
 
 /// An action for the driver to execute. Outputs must be executed in order.
@@ -45,6 +45,8 @@ pub enum Output<E> {
         receipt: Receipt,
         /// The changes, which must be written atomically.
         batch: Batch,
+        /// When they must become durable.
+        flush: Flush,
     },
     /// Write this key to the disk, without syncing, before passing any later `Event` to the user.
     WriteAhead(Vec<u8>),

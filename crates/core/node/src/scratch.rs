@@ -19,13 +19,20 @@ pub(crate) struct Draft {
 #[derive(Debug)]
 pub struct Scratch<E> {
     pub(crate) drafts: Vec<Draft>,
+    /// Whether the drafts stay open for the next call.
+    pub(crate) holds_drafts: bool,
     touched: Vec<StreamId>,
     pub(crate) outputs: VecDeque<Output<E>>,
 }
 
 impl<E> Default for Scratch<E> {
     fn default() -> Self {
-        Scratch { drafts: Vec::new(), touched: Vec::new(), outputs: VecDeque::new() }
+        Scratch {
+            drafts: Vec::new(),
+            holds_drafts: false,
+            touched: Vec::new(),
+            outputs: VecDeque::new(),
+        }
     }
 }
 

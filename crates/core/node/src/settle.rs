@@ -18,6 +18,18 @@ impl<P: Protocol> Node<P>
 where
     P::Message: Wire,
 {
+    /// Lets the following calls share packets, until [`release_packets`](Node::release_packets).
+    /// Full packets and all other outputs are not held back.
+    pub fn hold_packets(&mut self) {
+        self.effects.scratch.get_or_insert_default().holds_drafts = true;
+    }
+
+    /// Outputs the packets that [`hold_packets`](Node::hold_packets) has kept open.
+    pub fn release_packets(&mut self) {
+        self.effects.scratch.get_or_insert_default().holds_drafts = false;
+        self.settle();
+    }
+
     pub(crate) fn settle(&mut self) {
         // A close notification may make the protocol mark other streams. Each stream closes only
         // once, so the loops end. Packets mark the links that carry them.
@@ -133,7 +145,9 @@ where
 
     /// Offers the spare room of this call's packets for piggybacking, then sends them.
     fn send_drafts(&mut self) {
-        let Some(scratch) = &mut self.effects.scratch else { return };
+        let Some(scratch) = self.effects.scratch.as_mut().filter(|it| !it.holds_drafts) else {
+            return;
+        };
         let mut drafts = std::mem::take(&mut scratch.drafts);
         for mut draft in drafts.drain(..) {
             if !draft.packer.is_empty() {

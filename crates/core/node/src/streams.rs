@@ -29,8 +29,9 @@ pub(crate) struct Streams {
 struct Table {
     /// The streams, sorted by id and therefore by age.
     list: Vec<(StreamId, Box<Stream>)>,
-    /// The numbers of outbound and of inbound streams, without links.
-    counts: [usize; 2],
+    /// The numbers of streams in each direction, without links.
+    outbound: usize,
+    inbound: usize,
     /// The bytes of incomplete frames over all streams.
     partial_bytes: usize,
     /// A lower bound on all deadlines. If its stream has since been extended or closed, the wake-up
@@ -43,11 +44,15 @@ const NEVER: (Time, StreamId) = (Time::MAX, StreamId(u64::MAX));
 
 impl Default for Table {
     fn default() -> Self {
-        Table { list: Vec::new(), counts: [0; 2], partial_bytes: 0, soonest: NEVER }
+        Table { list: Vec::new(), outbound: 0, inbound: 0, partial_bytes: 0, soonest: NEVER }
     }
 }
 
 impl Table {
+    fn count_of(&mut self, stream: &Stream) -> &mut usize {
+        if stream.inbound { &mut self.inbound } else { &mut self.outbound }
+    }
+
     fn position(&self, id: StreamId) -> Result<usize, usize> {
         self.list.binary_search_by_key(&id, |x| x.0)
     }
@@ -86,7 +91,7 @@ impl Streams {
             unreachable!("{:?} is already in the table", stream.id)
         };
         table.soonest = table.soonest.min((stream.deadline.0, stream.id));
-        table.counts[usize::from(stream.inbound)] += usize::from(stream.link.is_none());
+        *table.count_of(&stream) += usize::from(stream.link.is_none());
         table.partial_bytes += stream.channel.buffered();
         table.list.insert(i, (stream.id, stream));
     }
@@ -95,7 +100,7 @@ impl Streams {
         let table = self.table.as_mut()?;
         let i = table.position(id).ok()?;
         let (_, stream) = table.list.remove(i);
-        table.counts[usize::from(stream.inbound)] -= usize::from(stream.link.is_none());
+        *table.count_of(&stream) -= usize::from(stream.link.is_none());
         table.partial_bytes -= stream.channel.buffered();
         if table.list.is_empty() {
             self.table = None;
@@ -104,11 +109,11 @@ impl Streams {
     }
 
     pub(crate) fn inbound(&self) -> usize {
-        self.table.as_ref().map_or(0, |table| table.counts[1])
+        self.table.as_ref().map_or(0, |table| table.inbound)
     }
 
     pub(crate) fn outbound(&self) -> usize {
-        self.table.as_ref().map_or(0, |table| table.counts[0])
+        self.table.as_ref().map_or(0, |table| table.outbound)
     }
 
     pub(crate) fn links(&self) -> impl Iterator<Item = (&Stream, Link)> {

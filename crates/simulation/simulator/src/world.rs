@@ -16,6 +16,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod writer;
 
 use crate::links::{GROUP, HostStatus, LinkModel, Links, Network, PORT};
 use crate::sort_by_key;
@@ -315,7 +316,7 @@ where
     pub fn unplug(&mut self, i: u32) {
         self.shared.log(|| format!("{i} is unplugged"));
         self.kill_silently(i);
-        self.hosts[i as usize].disk.cut_power();
+        self.hosts[i as usize].cut_power();
         self.shared.network.hosts[i as usize] = HostStatus::Gone;
     }
 

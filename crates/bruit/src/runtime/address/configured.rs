@@ -11,7 +11,6 @@ use ipnet::IpNet;
 use std::cell::LazyCell;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::time::sleep;
 
 /// An entry of the setting `advertise`.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +75,7 @@ impl Configured {
     /// A node whose machine has lost all addresses in the networks keeps advertising the last ones.
     pub(super) async fn follow(&self, node: &CommandSender<Stack>) -> Result<(), Stopped> {
         while self.bound.ip().is_unspecified() && self.networks().next().is_some() {
-            sleep(CHECK_INTERVAL).await;
+            node.idle_for(CHECK_INTERVAL).await;
             let addresses = self.resolve();
             if !addresses.is_empty() {
                 advertise(node, addresses).await?;

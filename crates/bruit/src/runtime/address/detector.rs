@@ -64,7 +64,7 @@ impl Detector {
         let repeat = async {
             loop {
                 self.revise(node, Destinations::of(&self.seeds), Memory::Kept).await?;
-                sleep(CHECK_INTERVAL).await;
+                node.idle_for(CHECK_INTERVAL).await;
             }
         };
         // A slow disk does not delay the checks.

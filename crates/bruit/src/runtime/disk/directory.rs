@@ -101,6 +101,15 @@ pub(crate) fn is_displaced(error: &io::Error) -> bool {
     error.get_ref().is_some_and(|cause| cause.is::<Displaced>())
 }
 
+/// Copies the kind and text of an error, and whether it [reports such a file](is_displaced).
+pub(super) fn copy_error(error: &io::Error) -> io::Error {
+    if is_displaced(error) {
+        io::Error::other(Displaced(error.to_string()))
+    } else {
+        io::Error::new(error.kind(), error.to_string())
+    }
+}
+
 /// Fails unless `path` still leads to the open `file`, and that has the expected length.
 pub(crate) fn verify_identity(file: &File, path: &Path, length: Option<u64>) -> io::Result<()> {
     let open = file.metadata()?;

@@ -136,6 +136,16 @@ impl Medium for Files {
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.append_unsynced(bytes)?;
+        self.attempt("append", |files| {
+            files.appended.as_ref().map_or(Ok(()), File::sync_data)?;
+            // Writing to a deleted file succeeds, and the file may have been deleted during the
+            // write.
+            files.check_identity()
+        })
+    }
+
+    fn append_unsynced(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.attempt("append", |files| {
             files.check_identity()?;
             if files.is_rename_pending {
@@ -149,11 +159,8 @@ impl Medium for Files {
             let before = files.length.take();
             log.write_all(bytes)?;
             files.length = before.map(|length| length + bytes.len() as u64);
-            log.sync_data()?;
             files.appended = Some(log);
-            // Writing to a deleted file succeeds, and the file may have been deleted during the
-            // write.
-            files.check_identity()
+            Ok(())
         })
     }
 

@@ -13,7 +13,8 @@ const FRAMING: usize = 18;
 /// A timeout that only turns a hang into a failure.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// An in-memory medium that the test can also access, with a hook that runs before each append.
+/// An in-memory medium that the test can also access, with a hook that runs before each durable
+/// append and after any other.
 struct Shared(Arc<Mutex<Memory>>, Box<dyn FnMut(usize) + Send>);
 
 impl Medium for Shared {
@@ -26,6 +27,11 @@ impl Medium for Shared {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         (self.1)(bytes.len());
         self.0.lock().unwrap().append(bytes)
+    }
+    fn append_unsynced(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let result = self.0.lock().unwrap().append_unsynced(bytes);
+        (self.1)(bytes.len());
+        result
     }
     fn truncate(&mut self, length: usize) -> io::Result<()> {
         self.0.lock().unwrap().truncate(length)
@@ -80,7 +86,7 @@ async fn full_disk_and_its_recovery_are_reported() {
     assert_eq!(watch.now(), Storage::default());
     memory.lock().unwrap().free_space = Some(10);
     for n in 0..2 {
-        assert_eq!(disk.persist(Receipt(n), batch(n)), None);
+        assert_eq!(disk.persist(Receipt(n), batch(n), Flush::Now), None);
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Err(PersistError)));
     }
     let failing = watch.wait_for_failing(true).await.unwrap();
@@ -89,8 +95,48 @@ async fn full_disk_and_its_recovery_are_reported() {
     // Recovery is detected even without further writes.
     let works = timeout(TIMEOUT, watch.wait_for_failing(false)).await.expect("timed out").unwrap();
     assert_eq!(works, Storage { lost: 2, failing: None });
-    assert_eq!(disk.persist(Receipt(2), batch(2)), None);
+    assert_eq!(disk.persist(Receipt(2), batch(2), Flush::Now), None);
     assert_eq!(outcome(&mut disk).await, (Receipt(2), Ok(())));
+}
+
+#[tokio::test]
+async fn an_unflushed_batch_ends_with_the_next_flush() {
+    let memory = Arc::default();
+    let (appended, appends) = sync_channel(16);
+    let table = log(&memory, move |_| _ = appended.send(()));
+    let (ended, end) = mpsc::channel(1);
+    let mut disk = Opened { table, separate: None }.run(end).unwrap();
+    let append = |disk: &Disk, n| {
+        while appends.try_recv().is_ok() {}
+        assert_eq!(disk.persist(Receipt(n), batch(n), Flush::Later), None);
+        appends.recv().unwrap();
+    };
+    let unsynced = || memory.lock().unwrap().unsynced;
+
+    append(&disk, 0);
+    assert_eq!((outcome(&mut disk).await, unsynced()), ((Receipt(0), Ok(())), 0));
+
+    append(&disk, 1);
+    disk.persist(Receipt(2), batch(2), Flush::Now);
+    for n in [1, 2] {
+        assert_eq!((outcome(&mut disk).await, unsynced()), ((Receipt(n), Ok(())), 0));
+    }
+
+    append(&disk, 3);
+    drop(disk);
+    ended.closed().await;
+    assert_eq!(unsynced(), 0);
+}
+
+#[tokio::test]
+async fn an_unflushed_batch_is_lost_with_a_failed_flush() {
+    let memory: Arc<Mutex<Memory>> = Arc::default();
+    let shared = Arc::clone(&memory);
+    let table = log(&memory, move |_| shared.lock().unwrap().free_space = Some(0));
+    let mut disk = Opened { table, separate: None }.run(mpsc::channel(1).1).unwrap();
+    disk.persist(Receipt(0), batch(0), Flush::Later);
+    assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
+    assert!(disk.watch().now().failing.is_some());
 }
 
 #[tokio::test]
@@ -98,15 +144,15 @@ async fn stalled_disk_does_not_block_and_queued_batches_share_one_record() {
     let (slow, begins, resume) = slow();
     let (ended, end) = mpsc::channel(1);
     let mut disk = Opened { table: slow, separate: None }.run(end).unwrap();
-    assert_eq!(disk.persist(Receipt(0), batch(0)), None);
+    assert_eq!(disk.persist(Receipt(0), batch(0), Flush::Now), None);
     let one = begins.recv().unwrap();
     let queue = QUEUE_CAPACITY as u64;
     assert!(
-        (1..=queue).all(|n| disk.persist(Receipt(n), batch(n)).is_none()),
+        (1..=queue).all(|n| disk.persist(Receipt(n), batch(n), Flush::Now).is_none()),
         "batches are queued without blocking"
     );
     assert_eq!(
-        disk.persist(Receipt(999), batch(999)),
+        disk.persist(Receipt(999), batch(999), Flush::Now),
         Some(Err(PersistError)),
         "a batch that overflows the queue is lost immediately"
     );
@@ -131,10 +177,10 @@ async fn stalled_log_does_not_delay_the_other() {
     let mut disk =
         Opened { table: log(&memory, |_| {}), separate: Some((8, slow)) }.run(end).unwrap();
     let separate = |n: u8| vec![(vec![8, n], Some(vec![1; 10])), (vec![8], None)];
-    assert_eq!(disk.persist(Receipt(0), separate(0)), None);
+    assert_eq!(disk.persist(Receipt(0), separate(0), Flush::Now), None);
     begins.recv().unwrap();
     for n in 1..10 {
-        assert_eq!(disk.persist(Receipt(n), batch(n)), None);
+        assert_eq!(disk.persist(Receipt(n), batch(n), Flush::Now), None);
         assert_eq!(outcome(&mut disk).await, (Receipt(n), Ok(())));
     }
     resume.send(()).unwrap();
@@ -156,7 +202,7 @@ async fn both_logs_are_watched() {
     let watch = disk.watch();
     for (i, key) in [0, 8].into_iter().enumerate() {
         memories[i].lock().unwrap().free_space = Some(0);
-        assert_eq!(disk.persist(Receipt(0), vec![(vec![key], None)]), None);
+        assert_eq!(disk.persist(Receipt(0), vec![(vec![key], None)], Flush::Now), None);
         assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
         assert_eq!(watch.wait_for_failing(true).await.unwrap().lost, i as u64 + 1);
         memories[i].lock().unwrap().free_space = None;
@@ -169,7 +215,7 @@ async fn both_logs_are_watched() {
 async fn batch_that_spans_both_logs_panics() {
     let [table, separate] = [(); 2].map(|()| log(&Arc::default(), |_| {}));
     let disk = Opened { table, separate: Some((8, separate)) }.run(mpsc::channel(1).1).unwrap();
-    disk.persist(Receipt(0), vec![(vec![8], None), (vec![0], None)]);
+    disk.persist(Receipt(0), vec![(vec![8], None), (vec![0], None)], Flush::Now);
 }
 
 #[tokio::test]
@@ -195,7 +241,7 @@ async fn separate_log_is_created_by_its_first_row_and_both_logs_are_restored() {
         let (ended, end) = mpsc::channel(1);
         let mut disk = opened.run(end).unwrap();
         for key in [vec![7], vec![9], vec![8, 0], vec![8, 1]].into_iter().take([2, 4, 0][run]) {
-            assert_eq!(disk.persist(Receipt(0), vec![(key, Some(vec![1]))]), None);
+            assert_eq!(disk.persist(Receipt(0), vec![(key, Some(vec![1]))], Flush::Now), None);
             assert_eq!(outcome(&mut disk).await, (Receipt(0), Ok(())));
         }
         drop(disk);
@@ -220,7 +266,7 @@ async fn a_marker_is_deleted_only_by_a_batch_made_after_its_damage_was_reported(
     };
     let mut disk = opened.run(mpsc::channel(1).1).unwrap();
     let write = async |disk: &mut Disk, key: &[u8], value| {
-        assert_eq!(disk.persist(Receipt(0), vec![(key.to_vec(), value)]), None);
+        assert_eq!(disk.persist(Receipt(0), vec![(key.to_vec(), value)], Flush::Now), None);
         assert_eq!(outcome(disk).await, (Receipt(0), Ok(())));
     };
     let is_marked = || Table::open(memory.lock().unwrap().clone()).unwrap().1.contains_key(&marker);
@@ -247,7 +293,7 @@ async fn generation_is_not_written_unless_the_format_was_raised() {
     let purges = PurgeTracker::new(b"g", &SortedRows::default());
     let table = Log { purges, ..log(&memory, |_| {}) };
     let mut disk = Opened { table, separate: None }.run(mpsc::channel(1).1).unwrap();
-    assert_eq!(disk.persist(Receipt(0), vec![(b"g".to_vec(), Some(vec![1]))]), None);
+    assert_eq!(disk.persist(Receipt(0), vec![(b"g".to_vec(), Some(vec![1]))], Flush::Now), None);
     assert_eq!(outcome(&mut disk).await, (Receipt(0), Err(PersistError)));
     assert!(Table::open(memory.lock().unwrap().clone()).unwrap().1.is_empty());
 }

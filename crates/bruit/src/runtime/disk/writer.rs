@@ -1,9 +1,10 @@
+use super::directory::copy_error;
 use super::purges::PurgeTracker;
 use super::storage::LogReporter;
 use super::{DiskState, Outcome, QUEUE_CAPACITY, Queued};
 use crate::runtime::watch;
 use bruit_disk_log::{Medium, Table};
-use bruit_proto::{Batch, PersistError};
+use bruit_proto::{Batch, Flush, PersistError, Receipt};
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -40,6 +41,10 @@ pub(crate) struct LogWriter<M> {
     pub(super) marked: mpsc::Sender<()>,
     /// No space is reclaimed before this time.
     pub(super) reclaim_after: Instant,
+    /// The batches that are in the log but not durable yet, and when they are flushed at the
+    /// latest.
+    pub(super) unflushed: Vec<Receipt>,
+    pub(super) flush_at: Option<Instant>,
 }
 
 impl<M: Medium> LogWriter<M> {
@@ -53,13 +58,21 @@ impl<M: Medium> LogWriter<M> {
                 let _ = self.done.blocking_send(outcome);
             }
         }
+        self.commit(Vec::new());
         self.table.record_length();
     }
 
-    /// Writes batches, and reports any failure to the watchers of the disk.
+    /// Writes batches, or only flushes the log if there are none. Returns the outcomes that are
+    /// known, and reports any failure to the watchers of the disk.
     fn commit(&mut self, taken: Vec<Queued>) -> Vec<Outcome> {
-        let receipts: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
+        let new: Vec<_> = taken.iter().map(|queued| queued.receipt).collect();
         let outcomes = self.watched("a write", |writer| writer.write(taken));
+        self.unflushed.extend(new);
+        if !self.table.is_flushed() {
+            self.flush_at.get_or_insert_with(|| Instant::now() + Flush::DELAY);
+            return Vec::new();
+        }
+        self.flush_at = None;
         self.state.send_if_modified(|state| {
             for error in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
                 state.lost += 1;
@@ -67,23 +80,33 @@ impl<M: Medium> LogWriter<M> {
             }
             outcomes.iter().any(Result::is_err)
         });
-        receipts
-            .into_iter()
+        self.unflushed
+            .drain(..)
             .zip(outcomes.into_iter().map(|outcome| outcome.map_err(|_| PersistError)))
             .collect()
     }
 
-    /// Waits for batches, and returns false once the node has stopped. Small batches may still fit
-    /// on a full disk, so it counts as working again only when there is space for a large one.
+    fn is_failing(&self) -> bool {
+        self.state.borrow().logs[self.index].failing.is_some()
+    }
+
+    fn is_flush_due(&self) -> bool {
+        self.is_failing() || self.flush_at.is_some_and(|at| at <= Instant::now())
+    }
+
+    /// Waits until there are batches or a flush is due, and returns false once the node has
+    /// stopped. Small batches may still fit on a full disk, so it counts as working again only when
+    /// there is space for a large one.
     fn take(&mut self, taken: &mut Vec<Queued>) -> bool {
         loop {
             // This comes first, or a log under constant load would never be compacted.
             let is_compacting = self.watched("compaction", LogWriter::step);
-            let failing = self.state.borrow().logs[self.index].failing.is_some();
+            if !self.table.is_flushed() && self.is_flush_due() {
+                return true;
+            }
+            let failing = self.is_failing();
             if !is_compacting && !failing {
-                let timeout = self
-                    .purges
-                    .compaction_due()
+                let timeout = (self.flush_at.or(self.purges.compaction_due()))
                     .map_or(VERIFY_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
                 if let Some(count) = receive(&mut self.queue, taken, QUEUE_CAPACITY, timeout) {
                     return count > 0;
@@ -145,25 +168,41 @@ impl<M: Medium> LogWriter<M> {
         }
     }
 
-    /// Appends batches, each atomically, and returns the outcome of each.
+    /// Appends batches, each atomically. Returns the outcome of each unflushed batch, and then that
+    /// of each new one.
     fn write(&mut self, mut queued: Vec<Queued>) -> Vec<io::Result<()>> {
+        let earlier = self.unflushed.len();
+        if queued.is_empty() {
+            return copies(&self.table.flush(), earlier);
+        }
         // A pending repair can find damage, which has to be known before the batches are checked
         // against it.
         let _ = self.table.ensure_writable();
         self.protect_marker(&mut queued);
         let batches: Vec<Batch> =
             queued.iter_mut().map(|queued| std::mem::take(&mut queued.batch)).collect();
-        if let Err(error) = self.purges.prepare(&mut self.table, &batches) {
-            let copy = || io::Error::new(error.kind(), error.to_string());
-            let mut outcomes: Vec<_> = batches.iter().skip(1).map(|_| Err(copy())).collect();
-            outcomes.push(Err(error));
-            return outcomes;
+        let prepared = self.purges.prepare(&mut self.table, &batches);
+        if prepared.is_err() {
+            return copies(&prepared, earlier + batches.len());
         }
-        let together = self.table.commit(&batches);
+        let can_wait = queued.iter().all(|it| it.flush == Flush::Later) && !self.is_flush_due();
+        let together = self.table.write(&batches, if can_wait { Flush::Later } else { Flush::Now });
+        let mut outcomes = copies(&together, earlier);
+        outcomes.extend(self.retry(together, queued, batches));
+        outcomes
+    }
+
+    /// Writes the batches again if they have failed `together`. Returns the outcome of each.
+    fn retry(
+        &mut self,
+        together: io::Result<()>,
+        queued: Vec<Queued>,
+        batches: Vec<Batch>,
+    ) -> Vec<io::Result<()>> {
         let began = Instant::now();
         let allowed_after = self.reclaim_after;
         if together.is_ok() || self.reclaim(&together, &batches) {
-            return batches.iter().map(|_| Ok(())).collect();
+            return copies(&Ok(()), batches.len());
         }
         if batches.len() == 1 {
             return vec![together];
@@ -234,7 +273,13 @@ impl<M: Medium> LogWriter<M> {
         latency: impl FnOnce() -> F,
     ) -> bool {
         let mut taken = Vec::new();
-        if self.queue.recv_many(&mut taken, QUEUE_CAPACITY).await == 0 {
+        let receive = self.queue.recv_many(&mut taken, QUEUE_CAPACITY);
+        let count = match self.flush_at {
+            Some(at) => tokio::time::timeout_at(at, receive).await.ok(),
+            None => Some(receive.await),
+        };
+        if count == Some(0) {
+            self.commit(taken);
             return false;
         }
         latency().await;
@@ -280,6 +325,11 @@ impl Wake for Unpark {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }
+}
+
+fn copies(outcome: &io::Result<()>, count: usize) -> Vec<io::Result<()>> {
+    let copy = |_| outcome.as_ref().copied().map_err(copy_error);
+    (0..count).map(copy).collect()
 }
 
 fn is_full(outcome: &io::Result<()>) -> bool {

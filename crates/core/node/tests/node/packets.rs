@@ -27,6 +27,20 @@ fn one_call_sends_one_packet_per_peer_with_piggybacking() {
 }
 
 #[test]
+fn calls_share_packets_while_those_are_held() {
+    let mut w = World::new(2);
+    w.node(1).hold_packets();
+    for _ in 0..3 {
+        w.turn(1, |_, cx| cx.send(id(2), TestMessage::Ping(7)));
+    }
+    assert!(w.sent.is_empty());
+    w.node(1).release_packets();
+    w.turn(1, |_, cx| cx.send(id(2), TestMessage::Ping(7)));
+    let sizes: Vec<_> = w.sent.iter().map(|x| x.2.len() - Envelope::HEADER).collect();
+    assert_eq!(sizes, [3 * 3, 3]);
+}
+
+#[test]
 fn several_messages_in_one_packet_are_answered_by_one_packet() {
     let mut w = World::new(2);
     w.turn(1, |_, cx| (0..5).for_each(|n| cx.send(id(2), TestMessage::Ping(n))));

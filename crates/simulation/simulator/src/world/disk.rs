@@ -1,5 +1,5 @@
 use bruit_disk_log::{Memory, Options, Rows, Table};
-use bruit_proto::{Batch, PersistError, Restored, Rng};
+use bruit_proto::{Batch, Flush, PersistError, Restored, Rng};
 use std::collections::VecDeque;
 
 /// The length of the magic line at the start of a log, in bytes.
@@ -26,7 +26,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Returns all persisted rows, by key.
+    /// Returns all durable rows, by key.
     pub fn rows(&self) -> Rows {
         self.table.as_ref().map(|table| table.rows()).unwrap_or_default()
     }
@@ -74,11 +74,22 @@ impl Disk {
         self.table.get_or_insert_with(fresh)
     }
 
-    pub(crate) fn persist(&mut self, batch: Batch) -> Result<(), PersistError> {
+    pub(crate) fn write(&mut self, batch: Batch, flush: Flush) -> Result<(), PersistError> {
         let table = self.table();
-        let result = table.commit(&[batch]);
+        let result = table.write(&[batch], flush);
         table.step();
         result.map_err(|_| PersistError)
+    }
+
+    pub(crate) fn flush(&mut self) -> Result<(), PersistError> {
+        let Some(table) = self.table.as_mut().filter(|it| !it.is_flushed()) else { return Ok(()) };
+        let result = table.flush();
+        table.step();
+        result.map_err(|_| PersistError)
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.table.as_ref().is_none_or(|table| table.is_flushed())
     }
 
     pub(crate) fn write_ahead(&mut self, key: Vec<u8>) {
@@ -91,8 +102,11 @@ impl Disk {
         self.write_ahead.push_back(key);
     }
 
-    /// Drops everything that was not synced.
-    pub(crate) fn cut_power(&mut self) {
+    /// Drops the write-ahead keys that were not synced, and part of such records.
+    pub(crate) fn cut_power(&mut self, rng: &mut Rng) {
+        if let Some(table) = &mut self.table {
+            table.medium_mut().cut_power(rng);
+        }
         self.write_ahead.clone_from(&self.synced_write_ahead);
     }
 

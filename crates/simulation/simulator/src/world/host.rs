@@ -6,12 +6,13 @@ use super::net::{End, Input, NetContext, Segment};
 use super::slow::Slow;
 use super::streams::{StreamEvent, Streams, refuse, send_syn_ack};
 use super::traffic::Traffic;
+use super::writer::{Progress, Writer};
 use super::{NodeEvent, OutputFilter, Shared};
 use crate::clock::Clock;
 use crate::links::{GROUP, HostStatus, Uplink};
 use crate::wheel::Entry;
 use bruit_node::{Node, Now, Output};
-use bruit_proto::{Batch, PeerId, Protocol, Receipt, Rng, Time, Wire, mix, mutant};
+use bruit_proto::{Flush, PeerId, Protocol, Rng, Time, Wire, mix, mutant};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -21,9 +22,6 @@ use std::time::Duration;
 const SOCKET_BUFFER: usize = 256;
 /// The number of inputs that a driver processes before it checks its timers.
 pub(super) const BATCH: usize = 64;
-/// The latencies from which a disk write draws, in microseconds: usually 1 ms, occasionally up to
-/// 100 ms.
-const DISK_LATENCY: [u64; 8] = [1_000, 1_000, 1_000, 1_000, 1_000, 5_000, 20_000, 100_000];
 /// The maximum number of consecutive ticks at one instant. Reaching it means that the node is in a
 /// busy loop.
 const MAX_TICKS: u32 = 10_000;
@@ -34,11 +32,7 @@ pub(crate) struct Host<P: Protocol> {
     pub(crate) node: Option<Box<Node<P>>>,
     pub(crate) clock: Clock,
     pub(crate) disk: Disk,
-    disk_rng: Rng,
-    /// The pending disk writes, in order.
-    writing: VecDeque<(Receipt, Batch)>,
-    /// The time at which the last pending write completes, in microseconds.
-    written_at: u64,
+    writer: Writer,
     pub(crate) streams: Streams,
     pub(crate) traffic: Traffic,
     /// The number of processes that this host has started.
@@ -72,9 +66,7 @@ where
             node: None,
             clock: Clock::new(0, 0),
             disk: Disk::default(),
-            disk_rng: Rng::named(seed, PeerId(u64::from(me)), "disk"),
-            writing: VecDeque::new(),
-            written_at: 0,
+            writer: Writer::new(Rng::named(seed, PeerId(u64::from(me)), "disk")),
             streams: Streams::default(),
             traffic: Traffic::default(),
             generation: 0,
@@ -105,12 +97,7 @@ where
         self.node = None;
         self.output_filter = None;
         self.suspended_at = None;
-        // The first pending batch may be partially written. The later ones are lost.
-        if let Some((_, batch)) = self.writing.pop_front() {
-            self.disk.tear(&batch, &mut self.disk_rng);
-        }
-        self.writing.clear();
-        self.written_at = 0;
+        self.writer.abort(&mut self.disk);
         self.paused = None;
         self.wake = None;
         self.held_packets = 0;
@@ -131,12 +118,15 @@ where
 
     /// Ends the process after its pending writes, and returns its node.
     pub(crate) fn exit(&mut self, at: u64, shared: &mut Shared<P::Event>) -> Option<Node<P>> {
-        for (_, batch) in self.writing.drain(..) {
-            _ = self.disk.persist(batch);
-        }
+        self.writer.finish(&mut self.disk);
         let node = self.node.take().map(|node| *node);
         self.stop(at, shared);
         node
+    }
+
+    /// Cuts the power to the disk, after the process has ended.
+    pub(crate) fn cut_power(&mut self) {
+        self.writer.cut_power(&mut self.disk);
     }
 
     /// Runs a command in the process, which must be running.
@@ -309,7 +299,7 @@ where
         match entry.item {
             Input::Packet(_) | Input::Group(_) => self.traffic.unheard += 1,
             Input::Wake | Input::Segment(_, Segment::Syn) => {}
-            Input::Segment(..) | Input::Retry(_) | Input::Stored { .. } => {
+            Input::Segment(..) | Input::Retry(_) | Input::Stored { .. } | Input::Flush { .. } => {
                 self.held.push_back(entry)
             }
         }
@@ -390,12 +380,14 @@ where
                 self.deliver_stream_event(at, event, shared);
             }
             Input::Stored { generation } if generation == self.generation => {
-                let (receipt, batch) = self.writing.pop_front().expect("each write completes once");
-                let outcome = self.disk.persist(batch);
-                self.add_to_trace(at, 4, receipt.0);
-                self.turn(at, shared, |node, now| node.stored(now, receipt, outcome));
+                let progress = self.writer.write_next(&mut self.disk);
+                self.on_disk(at, progress, shared);
             }
-            Input::Stored { .. } => {}
+            Input::Flush { generation } if generation == self.generation => {
+                let progress = self.writer.flush(&mut self.disk);
+                self.on_disk(at, progress, shared);
+            }
+            Input::Stored { .. } | Input::Flush { .. } => {}
         }
     }
 
@@ -495,8 +487,10 @@ where
                     streams.drop(&mut net, stream);
                     None
                 }
-                Output::Persist { receipt, batch } => {
-                    self.persist(at, receipt, batch, shared);
+                Output::Persist { receipt, batch, flush } => {
+                    let after = self.writer.push(at, receipt, batch, flush);
+                    let generation = self.generation;
+                    self.net(at, shared).0.later(after, Input::Stored { generation });
                     None
                 }
                 Output::WriteAhead(key) => {
@@ -517,15 +511,20 @@ where
         }
     }
 
-    /// Queues a disk write. Writes complete one at a time, in order.
-    fn persist(&mut self, at: u64, receipt: Receipt, batch: Batch, shared: &mut Shared<P::Event>) {
-        let takes = DISK_LATENCY[self.disk_rng.below(DISK_LATENCY.len() as u32) as usize];
-        self.written_at = self.written_at.max(at) + takes;
-        self.writing.push_back((receipt, batch));
-        let after = self.written_at - at;
-        let generation = self.generation;
-        let (mut net, _) = self.net(at, shared);
-        net.later(after, Input::Stored { generation });
+    fn on_disk(&mut self, at: u64, progress: Progress, shared: &mut Shared<P::Event>) {
+        match progress {
+            Progress::Ended(receipts, outcome) => {
+                for receipt in receipts {
+                    self.add_to_trace(at, 4, receipt.0);
+                    self.turn(at, shared, |node, now| node.stored(now, receipt, outcome));
+                }
+            }
+            Progress::NeedsFlush => {
+                let flush = Input::Flush { generation: self.generation };
+                self.net(at, shared).0.later(Flush::DELAY.as_micros() as u64, flush);
+            }
+            Progress::Appended => {}
+        }
     }
 
     /// Returns the node's next deadline, in virtual time.

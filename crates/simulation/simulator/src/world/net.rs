@@ -20,6 +20,8 @@ pub(crate) enum Input {
     Retry(End),
     /// The disk has completed the oldest pending write of process number `generation`.
     Stored { generation: u32 },
+    /// The writes that this process has left unflushed are due.
+    Flush { generation: u32 },
 }
 
 /// One end of a connection, identified by the initiating host, its connection number, and the side.

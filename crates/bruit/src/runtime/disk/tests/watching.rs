@@ -50,7 +50,8 @@ async fn a_stalled_write_or_compaction_is_a_failure() {
     assert_eq!(
         disk.persist(
             Receipt(0),
-            vec![(vec![1], Some(vec![1; bruit_disk_log::MIN_COMPACTION_SIZE]))]
+            vec![(vec![1], Some(vec![1; bruit_disk_log::MIN_COMPACTION_SIZE]))],
+            Flush::Now
         ),
         None
     );
@@ -79,7 +80,7 @@ impl Running {
     }
 
     async fn write(&mut self) -> Result<(), PersistError> {
-        assert_eq!(self.disk.persist(Receipt(0), batch(0)), None);
+        assert_eq!(self.disk.persist(Receipt(0), batch(0), Flush::Now), None);
         outcome(&mut self.disk).await.1
     }
 }
