@@ -102,7 +102,8 @@ impl<L: Ledger<Key: Wire, Item: Wire>> Reconciler<L> {
                 self.cycle_bytes = 0;
                 self.update_transfers(cx);
                 ledger.expire(cx.wall);
-                cx.set(Timer::Cycle, self.config.every);
+                let delay = cx.round_to_tick(self.config.every);
+                cx.set(Timer::Cycle, delay);
                 if self.pace.next(checksum_of(ledger, Part::ALL), self.config.rest) {
                     self.on_cycle(cx, ledger);
                 }

@@ -173,7 +173,8 @@ impl Counters {
         let has_work = !self.table.is_empty() || !self.is_ready();
         if has_work && !self.is_round_set {
             self.is_round_set = true;
-            cx.set(Timer::Round, ROUND);
+            let delay = cx.round_to_tick(ROUND);
+            cx.set(Timer::Round, delay);
         }
     }
 

@@ -151,9 +151,10 @@ impl Tally {
         limit: Limit,
         wall: Wall,
     ) -> Result<Usage, Error> {
-        let mut usage = self.decide(id, amount, limit, wall)?;
+        let window = self.current_window(limit, wall)?;
+        let mut usage = limit.decide(self.counts(window, id), amount, wall)?;
         if usage.allowed {
-            self.add(id, amount, limit, wall)?;
+            self.count(window, id, amount, wall)?;
             usage.used += amount;
             usage.remaining -= amount;
         }
@@ -173,25 +174,40 @@ impl Tally {
         limit: Limit,
         wall: Wall,
     ) -> Result<(), Error> {
-        let window = limit.window_at(wall)?;
-        self.unavailable.map_or(Ok(()), Err)?;
+        self.count(self.current_window(limit, wall)?, id, amount, wall)
+    }
+
+    fn count(
+        &mut self,
+        window: Window,
+        id: CounterId,
+        amount: u64,
+        wall: Wall,
+    ) -> Result<(), Error> {
         if amount == 0 {
             return Ok(());
         }
-        let is_new_cell = self.sum(window, id).is_none_or(|sum| sum.own == 0);
-        if is_new_cell && !self.allocate_cell(window, id, self.config.max / 2) {
-            self.stats.failed += 1;
-            self.last_problem = Some((Problem::Full, wall));
-            return Err(Error::Full);
-        }
+        let found = self.windows.get(&window).and_then(|sums| sums.counters.get_full(&id));
+        let index = match found.filter(|(.., sum)| sum.own > 0).map(|(index, ..)| index) {
+            Some(index) => index,
+            None if self.allocate_cell(window, id, self.config.max / 2) => {
+                let entry = self.sums(window).counters.entry(id);
+                let index = entry.index();
+                entry.or_default();
+                index
+            }
+            None => {
+                self.stats.failed += 1;
+                self.last_problem = Some((Problem::Full, wall));
+                return Err(Error::Full);
+            }
+        };
         let sums = self.sums(window);
-        let entry = sums.counters.entry(id);
-        let index = entry.index() as u32;
-        let sum = entry.or_default();
+        let sum = &mut sums.counters[index];
         sum.total = sum.total.saturating_add(amount);
         sum.own = sum.own.saturating_add(amount);
         if !std::mem::replace(&mut sum.is_unsent, true) {
-            sums.unsent.push_back(index);
+            sums.unsent.push_back(index as u32);
         }
         if self.flush == Flush::Idle {
             self.flush = Flush::NeedsWake;
@@ -204,7 +220,7 @@ impl Tally {
     /// # Errors
     /// Fails if the limit is invalid, or the node is not synced or has stopped.
     pub fn get(&self, id: CounterId, limit: Limit, wall: Wall) -> Result<Usage, Error> {
-        self.decide(id, 1, limit, wall)
+        limit.decide(self.counts(self.current_window(limit, wall)?, id), 1, wall)
     }
 
     /// Returns whether the caller of `take` or `add` must now call
@@ -236,12 +252,15 @@ impl Tally {
         (wall.0.abs_diff(at.0) < PROBLEM_MS).then_some(problem)
     }
 
-    fn decide(&self, id: CounterId, amount: u64, limit: Limit, wall: Wall) -> Result<Usage, Error> {
+    /// Returns the window in which a call counts, unless calls fail.
+    fn current_window(&self, limit: Limit, wall: Wall) -> Result<Window, Error> {
         let window = limit.window_at(wall)?;
-        self.unavailable.map_or(Ok(()), Err)?;
+        self.unavailable.map_or(Ok(window), Err)
+    }
+
+    fn counts(&self, window: Window, id: CounterId) -> Counts {
         let count = |window| self.sum(window, id).map_or(0, |sum| sum.total);
-        let counts = Counts { current: count(window), previous: count(window.offset(-1)) };
-        limit.decide(counts, amount, wall)
+        Counts { current: count(window), previous: count(window.offset(-1)) }
     }
 
     fn sum(&self, window: Window, id: CounterId) -> Option<&Sum> {

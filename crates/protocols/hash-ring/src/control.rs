@@ -407,7 +407,8 @@ impl Protocol for Control {
                 if self.needs_store {
                     self.store(cx);
                 }
-                cx.set(Timer::Tick, TICK_INTERVAL);
+                let delay = cx.round_to_tick(TICK_INTERVAL);
+                cx.set(Timer::Tick, delay);
             }
             Timer::DrainDeadline => _ = self.command(cx, RingStatus::Left, None, self.lifetime),
             Timer::StoreTimeout => self.is_blocked = false,

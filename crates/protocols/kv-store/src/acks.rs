@@ -108,13 +108,22 @@ impl Acks {
 
     /// Answers the client once a write has enough copies or has timed out, and until then keeps
     /// asking for acknowledgements. A write that times out is not rolled back.
-    pub(crate) fn advance_writes(&mut self, cx: Cx, store: &Store, links: &mut Links) {
+    ///
+    /// The first requests share packets with the updates, which leave at `send_at`.
+    pub(crate) fn advance_writes(
+        &mut self,
+        cx: Cx,
+        store: &Store,
+        links: &mut Links,
+        send_at: Option<Time>,
+    ) {
         let now = cx.now;
         for write in self.writes.extract_if(.., |write| write.is_done() || now >= write.deadline) {
             cx.notify(write.outcome());
         }
         for write in &mut self.writes {
-            if write.missing_acks() > 0 && now >= write.retry_at {
+            let first = send_at.unwrap_or(now);
+            if now >= *write.ask_at.get_or_insert(first) && write.missing_acks() > 0 {
                 send_requests(cx, store, links, write);
             }
         }
@@ -267,6 +276,11 @@ impl Acks {
         self.writes.iter().map(PendingWrite::next_timeout).min()
     }
 
+    /// Returns `true` if a client or a peer waits for the local disk.
+    pub(crate) fn waits_for_disk(&self) -> bool {
+        !self.requests.is_empty() || self.writes.iter().any(|write| !write.is_persisted)
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.writes.len() >= MAX_PENDING_WRITES
     }
@@ -303,7 +317,8 @@ struct PendingWrite {
     /// When the write was made, or a request was last answered.
     active_at: Time,
     deadline: Time,
-    retry_at: Time,
+    /// When to send requests next. It is set at the end of the write's first turn.
+    ask_at: Option<Time>,
     /// When to test the paths, unless that is done.
     test_at: Option<Time>,
 }
@@ -328,7 +343,7 @@ impl PendingWrite {
             has_asked: false,
             active_at: now,
             deadline: now + ack.within,
-            retry_at: now,
+            ask_at: None,
             test_at: Some(now + PATH_TEST_DELAY),
         }
     }
@@ -350,7 +365,8 @@ impl PendingWrite {
     }
 
     fn next_timeout(&self) -> Time {
-        if self.missing_acks() > 0 { self.retry_at.min(self.deadline) } else { self.deadline }
+        let ask_at = self.ask_at.filter(|_| self.missing_acks() > 0);
+        ask_at.map_or(self.deadline, |at| at.min(self.deadline))
     }
 
     /// Returns `true` if `peer` has now answered all requests.
@@ -386,7 +402,7 @@ impl PendingWrite {
     fn on_requests_sent(&mut self, cx: Cx, peers: &[PeerId]) {
         let round_trip = peers.iter().map(|peer| cx.peers.round_trip(*peer)).min();
         let backoff = (cx.now.since(self.active_at) / 4).clamp(RETRY_INTERVAL, MAX_RETRY_INTERVAL);
-        self.retry_at = cx.now + backoff.max(round_trip.unwrap_or_default());
+        self.ask_at = Some(cx.now + backoff.max(round_trip.unwrap_or_default()));
         self.has_asked |= !peers.is_empty();
     }
 
@@ -416,12 +432,13 @@ mod tests {
         let write = node.put("a", 1, None).unwrap();
         let ack = Ack { nodes: 2, within: Duration::from_secs(1) };
         let id = acks.add(&node.store, &mut node.links, node.now, &write, Some(ack));
-        let asked = node.turn(0, |cx, store, links| acks.advance_writes(cx, store, links));
+        let asked = node.turn(0, |cx, store, links| acks.advance_writes(cx, store, links, None));
         assert_eq!(asked.matches("kv.ack-request").count(), 2);
         acks.on_persisted(write.position(), true);
         for (peer, on_disk, expected) in [(2, false, ""), (3, true, "done:2")] {
             node.turn(1, |cx, store, _| acks.on_ack(cx, store, PeerId(peer), id, on_disk));
-            assert_eq!(node.turn(0, |cx, it, links| acks.advance_writes(cx, it, links)), expected);
+            let answer = node.turn(0, |cx, it, links| acks.advance_writes(cx, it, links, None));
+            assert_eq!(answer, expected);
         }
     }
 

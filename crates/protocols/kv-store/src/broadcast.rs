@@ -137,8 +137,13 @@ impl Broadcast {
         self.outbox = Outbox::default();
     }
 
+    /// Returns when the queued updates leave, if there are any.
+    pub(crate) fn next_updates(&self) -> Option<Time> {
+        self.outbox.next_send()
+    }
+
     pub(crate) fn next_send(&self) -> Option<Time> {
-        self.outbox.next_send().into_iter().chain(self.unconfirmed.next_timeout()).min()
+        self.next_updates().into_iter().chain(self.unconfirmed.next_timeout()).min()
     }
 
     /// Adds the counters of the tree to `counters`.

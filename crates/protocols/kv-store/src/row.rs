@@ -47,19 +47,29 @@ impl Row {
         key: &str,
         value: &[u8],
     ) -> Row {
-        let mut row = Vec::with_capacity(HEADER_SIZE + LIFETIME_SIZE + key.len() + value.len());
-        row.extend_from_slice(&version.at.0.to_be_bytes());
-        row.extend_from_slice(&version.by.0.to_be_bytes());
         let ttl_flag = if lifetime.is_some() { HAS_TTL } else { 0 };
-        row.extend_from_slice(&(key.len() as u16 | ttl_flag).to_be_bytes());
-        row.extend_from_slice(&[0; SENDER.end - SENDER.start]);
-        if let Some(Lifetime { until, horizon }) = lifetime {
-            row.extend_from_slice(&until.to_be_bytes());
-            row.extend_from_slice(&horizon.to_be_bytes());
-        }
-        row.extend_from_slice(key.as_bytes());
-        row.extend_from_slice(value);
-        Row(row.into())
+        let deadlines = lifetime.map(|it| [it.until.to_be_bytes(), it.horizon.to_be_bytes()]);
+        Row::concat(&[
+            &version.at.0.to_be_bytes(),
+            &version.by.0.to_be_bytes(),
+            &(key.len() as u16 | ttl_flag).to_be_bytes(),
+            &[0; SENDER.end - SENDER.start],
+            deadlines.as_ref().map_or(&[], |deadlines| deadlines.as_flattened()),
+            key.as_bytes(),
+            value,
+        ])
+    }
+
+    /// Joins the parts of a row in one allocation. A `Vec` would be copied into a second one.
+    fn concat(parts: &[&[u8]]) -> Row {
+        let size = parts.iter().map(|part| part.len()).sum();
+        let mut row: Arc<[u8]> = std::iter::repeat_n(0, size).collect();
+        parts.iter().fold(Arc::make_mut(&mut row), |rest, part| {
+            let (target, rest) = rest.split_at_mut(part.len());
+            target.copy_from_slice(part);
+            rest
+        });
+        Row(row)
     }
 
     /// Returns a copy with the id of a generation, or without one if `generation` is zero.

@@ -2,13 +2,13 @@
 //!
 //! | row | value |
 //! |---|---|
-//! | `v` + key hash | an [`Item`], with deadlines in node time. A tombstone that a sweep must spare is followed by the id of that generation |
-//! | `h` + key hash | a zero byte and an [`Item`] that a merge holds back |
-//! | `l` + key hash + version | whether it was a delete, and an [`Item`] that has been discarded. A byte of 1 follows if a purge was the cause, and of 2 if an operator's merge was |
+//! | `v` + key hash | an [`Item`](crate::Item), with deadlines in node time. A tombstone that a sweep must spare is followed by the id of that generation |
+//! | `h` + key hash | a zero byte and an item that a merge holds back |
+//! | `l` + key hash + version | whether it was a delete, and an item that has been discarded. A byte of 1 follows if a purge was the cause, and of 2 if an operator's merge was |
 //! | `x` | the timestamp at which the node last learned of an operator's merge |
 //! | `m` | present while `v` rows may belong to the database before a merge, and have yet to be held back |
 //! | `o` | the [`Origin`]; its age is the creation time in node time, and `whole` means that the log holds a complete copy. The [`Admission`] follows, which earlier releases ignore and omit |
-//! | `g` | the [`StoredGeneration`], from the first purge on. It is always written together with `o` |
+//! | `g` | the [`StoredGeneration`](crate::generation::StoredGeneration), from the first purge on. It is always written together with `o` |
 //! | `p` | the wall time of the last comparison that protects the replica from purges, or zero. Each [`Refusal`] follows |
 //! | `r` | the [`Rivals`], if there are any: the id of each, and that of its generation |
 //! | `c` | a timestamp above all that the clock has issued |
@@ -16,24 +16,28 @@
 //! | `s` | node time and wall time at the last batch, and whether local writes may be unreplicated. Downtime that is not reported yet follows, if there is any |
 //! | `d` | present while the log is known to have lost records; written by the storage layer |
 
+mod restore;
+
 use crate::admission::Admission;
 use crate::clock::RESERVATION;
-use crate::generation::{Refusal, StoredGeneration};
-use crate::item::Item;
+use crate::generation::Refusal;
 use crate::key_hash::KeyHash;
 use crate::origin::Origin;
 use crate::sides::Rivals;
 use crate::table::{RowId, Table};
 use crate::unsaved::DirtyKey;
 use bruit_data_structures::{Hlc, Ledger, Order, Span};
-use bruit_proto::{Batch, Reader, Receipt, Restored, Wall, Wire};
+use bruit_proto::{Batch, Flush, Receipt, Wall, Wire, mutant};
 use std::collections::VecDeque;
 
 /// A batch ends at 256 KiB, which take a millisecond to encode, plus the rest of a write that began
 /// in it.
 const BATCH_BYTES: usize = 256 << 10;
-/// The maximum number of batches in flight: one being written and one waiting.
-const MAX_IN_FLIGHT: usize = 2;
+/// The maximum number of flushes in flight: one that is running and one that waits.
+const MAX_FLUSHES: usize = 2;
+/// A flush follows after this many batches that nobody waits for, or after [`BATCH_BYTES`] of them.
+/// It then adds a hundredth of a page to each.
+const MAX_UNFLUSHED: usize = 100;
 /// A rewrite queues this many entries at a time, so that it neither doubles the memory nor crowds
 /// out writes.
 const REWRITE_STEP: usize = 1000;
@@ -64,6 +68,8 @@ pub(crate) struct Saver {
     in_flight: VecDeque<InFlight>,
     /// All changes up to this position are on disk.
     persisted: u64,
+    /// Someone waits for the changes up to this position.
+    awaited: u64,
     /// The timestamp in the clock row.
     clock: Hlc,
     /// Wall time minus node time in the status row, wrapping.
@@ -115,6 +121,8 @@ pub(crate) struct InFlight {
     receipt: Receipt,
     /// The position of its last change.
     position: u64,
+    size: usize,
+    flush: Flush,
     hashes: Vec<KeyHash>,
     displaced: Vec<RowId>,
     ends_holding: bool,
@@ -123,90 +131,13 @@ pub(crate) struct InFlight {
     is_done: bool,
 }
 
-impl Saver {
-    /// Loads the rows into `table`, freeing each as it is read. Returns the saver and the database
-    /// that the log belongs to.
-    pub(crate) fn restore(table: &mut Table, restored: Restored) -> (Saver, Option<Origin>) {
-        let mut saver = Saver::default();
-        let mut origin = None;
-        let mut time = None;
-        let mut status = None;
-        let mut generation = None;
-        let mut retained = Vec::new();
-        for (key, value) in restored.into_rows() {
-            let mut input = Reader::new(&value);
-            match key.first() {
-                Some(&ITEM) => match Item::decode(&mut input) {
-                    Ok(item) => {
-                        retained.extend(input.u64().map(|id| (item.version().key, id)));
-                        table.restore(item);
-                    }
-                    Err(_) => saver.damage = Damage::RepairedAt(0),
-                },
-                Some(kind @ (&HELD | &LOST)) => {
-                    match table.displaced.restore(*kind == LOST, &mut input) {
-                        Ok(()) => {}
-                        Err(_) => saver.damage = Damage::RepairedAt(0),
-                    }
-                }
-                Some(&GENERATION_KEY) => match StoredGeneration::decode(&mut input) {
-                    Ok(stored) => generation = Some(stored),
-                    Err(_) => saver.damage = Damage::RepairedAt(0),
-                },
-                Some(&MERGING) => saver.held_at = Some(0),
-                Some(&MERGED_AT) => {
-                    table.displaced.set_merged_at(Hlc(input.u64().unwrap_or_default()))
-                }
-                Some(&PROTECTION) => {
-                    saver.compared_at = Wall(input.u64().unwrap_or_default());
-                    saver.refusals =
-                        Some(std::iter::from_fn(|| Refusal::decode(&mut input).ok()).collect());
-                }
-                Some(&RIVALS) => saver.rivals = Some(Rivals::from_row(&value)),
-                Some(&CLOCK) => table.clock.restore(Hlc(input.u64().unwrap_or_default())),
-                Some(&TIME) => time = input.u64().ok(),
-                Some(&STATUS) => {
-                    status = input.u64().and_then(|now| Ok((now, input.u64()?, input.u8()?))).ok();
-                    saver.unreported_downtime = input.u64().unwrap_or_default();
-                }
-                Some(&ORIGIN) => {
-                    origin = Origin::decode(&mut input).ok().filter(Origin::has_database);
-                    if origin.is_some() {
-                        saver.admission = Admission::decode(&mut input).ok();
-                    }
-                }
-                Some(&DAMAGE_KEY) => saver.damage = Damage::RepairedAt(0),
-                _ => {}
-            }
-        }
-        table.finish_restore();
-        if let Some(now) = time {
-            // Releases without the status row kept node time equal to wall time.
-            let (_, wall, unreplicated) =
-                status.filter(|status| status.0 == now).unwrap_or((now, now, 0));
-            table.restore_time(now, wall);
-            saver.wall_offset = wall.wrapping_sub(now);
-            saver.has_unreplicated_writes = unreplicated != 0;
-        }
-        if let Some(mut stored) = generation {
-            // Damage can lose any row, or uncover an earlier version of it.
-            stored.is_partial |= saver.is_damaged();
-            stored.is_sweeping &= !saver.is_damaged();
-            if origin.as_ref().is_none_or(|origin| origin.id != stored.database) {
-                origin = Some(Origin { id: stored.database, age: table.now, ..Origin::NONE });
-            }
-            table.restore_generation(stored, &retained);
-            saver.held_at = None;
-        }
-        if saver.is_holding() {
-            table.hold_all();
-            saver.begin_holding(table);
-        }
-        saver.marked_complete = origin.as_ref().is_some_and(|origin| origin.whole);
-        saver.complete_at = (saver.marked_complete && !saver.is_damaged()).then_some(0);
-        (saver, origin)
+impl InFlight {
+    pub(crate) fn flush(&self) -> Flush {
+        self.flush
     }
+}
 
+impl Saver {
     pub(crate) fn persisted(&self) -> u64 {
         self.persisted
     }
@@ -282,6 +213,30 @@ impl Saver {
         self.generation_changed = true;
     }
 
+    /// Has the changes so far flushed at once.
+    pub(crate) fn request_flush(&mut self, table: &Table) {
+        self.awaited = table.unsaved.last();
+    }
+
+    /// Returns `true` if someone waits for a change that no flush covers yet.
+    fn needs_flush(&self) -> bool {
+        let repaired_at = if let Damage::RepairedAt(at) = self.damage { Some(at) } else { None };
+        let own = self.complete_at.max(self.held_at).max(repaired_at).unwrap_or_default();
+        let covered = self.flushes().next_back().map_or(self.persisted, |batch| batch.position);
+        covered < self.awaited.max(self.barrier).max(own)
+    }
+
+    fn flushes(&self) -> impl DoubleEndedIterator<Item = &InFlight> {
+        self.in_flight.iter().filter(|batch| batch.flush == Flush::Now)
+    }
+
+    /// Returns `true` if a further batch of this size may stay unflushed.
+    fn has_room_unflushed(&self, size: usize) -> bool {
+        let unflushed = self.in_flight.iter().rev().take_while(|it| it.flush == Flush::Later);
+        let (count, bytes) = unflushed.fold((1, size), |(n, sum), it| (n + 1, sum + it.size));
+        count < MAX_UNFLUSHED && bytes < BATCH_BYTES
+    }
+
     pub(crate) fn set_barrier(&mut self, table: &Table) {
         self.barrier = table.unsaved.last();
     }
@@ -339,7 +294,7 @@ impl Saver {
         table: &mut Table,
         origin: impl FnOnce() -> Origin,
     ) -> Option<(Batch, InFlight)> {
-        if self.is_paused || self.in_flight.len() >= MAX_IN_FLIGHT {
+        if self.is_paused || self.flushes().count() >= MAX_FLUSHES {
             return None;
         }
         self.continue_rewrite(table);
@@ -363,7 +318,10 @@ impl Saver {
                 row
             });
             size += 17 + value.as_ref().map_or(0, Vec::len);
-            batch.push(([&[ITEM][..], &hash.0.to_be_bytes()].concat(), value));
+            // The stack adds a prefix to the key.
+            let mut key = Vec::with_capacity(24);
+            key.push(ITEM);
+            batch.push((encoded(key, &hash), value));
             while let Some((id, value)) = table.displaced.take_dirty(hash) {
                 size += value.as_ref().map_or(0, Vec::len);
                 batch.push((displaced_key(id), value));
@@ -372,6 +330,7 @@ impl Saver {
         }
         // An earlier batch can still be lost while this one is kept.
         let reached = if self.in_flight.is_empty() { position } else { self.persisted };
+        let entries = batch.len();
         let ends_holding = self.held_at.take_if(|at| *at <= self.persisted).is_some();
         if ends_holding || (self.is_holding() && (self.metadata_changed || !batch.is_empty())) {
             batch.push((vec![MERGING], (!ends_holding).then(Vec::new)));
@@ -404,15 +363,21 @@ impl Saver {
             }
             batch.push((vec![ORIGIN], Some(row)));
         }
-        if batch.is_empty() {
+        // Metadata is rare, and the next process depends on it. A batch of only the clocks flushes
+        // the earlier ones.
+        let is_urgent = self.needs_flush() || batch.len() > entries;
+        if batch.is_empty() && !is_urgent {
             return None;
         }
+        let can_wait = !is_urgent && self.has_room_unflushed(size);
         self.add_clocks(table, &mut batch);
         Some((
             batch,
             InFlight {
                 receipt: Receipt::default(),
                 position,
+                size,
+                flush: if can_wait { Flush::Later } else { Flush::Now },
                 hashes,
                 displaced,
                 ends_holding,
@@ -464,6 +429,13 @@ impl Saver {
     /// Records that the disk has been given a batch, and returns the position of its last change.
     pub(crate) fn begin(&mut self, batch: InFlight, receipt: Receipt) -> u64 {
         let position = batch.position;
+        if self.flushes().next().is_none()
+            && batch.flush == Flush::Later
+            && mutant("unflushed batch counts as stored")
+        {
+            self.persisted = position;
+            return position;
+        }
         self.in_flight.push_back(InFlight { receipt, ..batch });
         position
     }

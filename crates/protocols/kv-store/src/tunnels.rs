@@ -267,6 +267,10 @@ impl Sink<Kv> for TunnelSink<'_, '_> {
         self.cx.cancel(timer);
     }
 
+    fn join_tick(&mut self) -> Option<bruit_proto::Tick> {
+        self.cx.join_tick()
+    }
+
     fn persist(&mut self, batch: Batch) -> Receipt {
         self.cx.persist(batch)
     }

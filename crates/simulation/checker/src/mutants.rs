@@ -24,7 +24,7 @@ pub struct Mutant {
 
 /// All mutants. Their names appear in case files and in JSON output, so a former name must stay
 /// accepted.
-pub const ALL: [Mutant; 66] = [
+pub const ALL: [Mutant; 67] = [
     Mutant { name: "refute forgotten", expected_invariants: &[M9, M5] },
     Mutant { name: "replaced entry keeps its size", expected_invariants: &[P1] },
     Mutant { name: "endpoint miscounts its size", expected_invariants: &[P1] },
@@ -60,6 +60,7 @@ pub const ALL: [Mutant; 66] = [
     Mutant { name: "earlier of two writes wins", expected_invariants: &[K1] },
     Mutant { name: "write acknowledged before the disk has it", expected_invariants: &[K2] },
     // A replica acknowledges a peer's write before persisting it.
+    Mutant { name: "unflushed batch counts as stored", expected_invariants: &[K2] },
     Mutant { name: "kept said before the disk has it", expected_invariants: &[K2] },
     // The version clock is not restored after a restart.
     Mutant { name: "stamps begin anew with each process", expected_invariants: &[K5, K4] },

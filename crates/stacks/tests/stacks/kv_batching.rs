@@ -3,6 +3,7 @@
 use bruit_cluster::{Cluster, SECOND};
 use bruit_proto::Duration;
 use bruit_sim::Links;
+use bruit_stacks::kv::{Ack, Mutation};
 
 const LATENCY: Duration = Duration::from_micros(100);
 
@@ -38,4 +39,18 @@ fn concurrent_writes_share_packets() {
     assert_eq!(cluster.kv(1).table().len(), 20);
     let packets = (cluster.traffic(0) - before).packets;
     assert!(packets <= 6, "{packets}");
+}
+
+#[test]
+fn requests_for_acknowledgements_travel_with_their_updates() {
+    let mut cluster = nearby();
+    let before = cluster.traffic(0);
+    for key in 0..20 {
+        let put = Mutation { key: key.to_string(), value: Some(vec![]), ttl: None, only_if: None };
+        cluster.write(0, &[put], Some(Ack { nodes: 2, within: SECOND }));
+    }
+    cluster.run(20 * LATENCY);
+    assert_eq!(cluster.kv(1).table().len(), 20);
+    let packets = (cluster.traffic(0) - before).packets;
+    assert!(packets <= 8, "{packets}");
 }

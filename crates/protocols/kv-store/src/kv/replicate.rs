@@ -1,10 +1,11 @@
 //! Replication of the key-value store: how a write reaches every replica.
 //!
 //! 1. The writer gives the write a version, and applies it to its own replica (`store/write.rs`).
-//! 2. At the end of the turn (`turn.rs`), it hands the write to its disk, and sends the update to
-//!    its children in a broadcast tree (`broadcast.rs`).
+//! 2. After the commands that were queued with it (`turn.rs`), it hands the write to its disk,
+//!    and sends the update to its children in a broadcast tree (`broadcast.rs`).
 //! 3. Each replica receives the update (`dispatch.rs`), stores and saves it unless it has a later
-//!    version of the key, and relays it to its own children.
+//!    version of the key, and relays it to its own children. It flushes its disk within a second,
+//!    or at once if someone waits.
 //! 4. Acknowledgements do not climb the tree: the writer requests them from one more replica than
 //!    it needs (`acks.rs`). It answers its client once enough have arrived, and its own disk has
 //!    the write (`on_stored` in `kv.rs`).
@@ -39,8 +40,11 @@ impl Kv {
     ) -> Result<Accepted, Refused> {
         self.store.expire(cx);
         let accepted = self.accept(cx, mutations, ack);
-        // Flush even after a refusal, to report the entries that have just expired.
-        self.flush(cx);
+        match accepted {
+            Ok(_) => self.schedule.flush_soon(cx),
+            // This reports the entries that have just expired, which may be the cause.
+            Err(_) => self.flush(cx),
+        }
         accepted
     }
 
@@ -107,6 +111,10 @@ impl Kv {
                 self.repair.early_sync_mut().request_with_any();
             } else if stored.is_none_or(|stored| wins_over(version, stored)) {
                 self.store_update(item);
+                // If the writer has no disk, this may be the first one to get the write.
+                if !self.links.disks().is_announced(root.id()) {
+                    self.store.request_flush();
+                }
             } else {
                 // A duplicate or superseded update is dropped, unless an audit is waiting for it.
                 self.store.table_mut().offer_to_audit(item);

@@ -6,8 +6,9 @@
 //!    so the latter rests while the former runs. A handover depends on all of them.
 //! 3. **Save and publish** the result. The origin goes first, because peers accept updates only
 //!    from a database that they know. The changes then go to the disk and down the tree at once.
-//!    The writes that have enough copies are answered, and the others ask for them. Sending to a
-//!    presumed replica requests a handshake, so the contacts follow.
+//!    The writes that have enough copies are answered, and the others ask for them. A request
+//!    precedes its update, so that the replica knows to flush it. Sending to a presumed replica
+//!    requests a handshake, so the contacts follow.
 //! 4. **Report** to the peers that await acknowledgements, and the changes to the application.
 
 use super::{Cx, Event, Kv, TICK, Timer};
@@ -21,7 +22,7 @@ use std::mem::{Discriminant, discriminant};
 /// When the next turn is due, and what the earlier ones have reported.
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
-    last_tick: Time,
+    next_tick: Time,
     /// When [`Timer::Wake`] fires.
     armed: Option<Time>,
     /// The state that was last reported to the application.
@@ -40,7 +41,13 @@ struct Reported {
 impl Schedule {
     pub(super) fn new(now: Time, cursor: Cursor) -> Schedule {
         let reported = Reported { cursor, ..Reported::default() };
-        Schedule { last_tick: now, armed: None, reported }
+        Schedule { next_tick: now + TICK, armed: None, reported }
+    }
+
+    /// Requests a turn without delay, which the commands that are queued until then share.
+    pub(super) fn flush_soon(&mut self, cx: Cx) {
+        self.armed = Some(cx.now);
+        cx.set(Timer::Wake, Duration::ZERO);
     }
 
     pub(super) fn on_wake(&mut self) {
@@ -62,7 +69,9 @@ impl Kv {
 
         self.repair.note_transfers(cx, &self.store);
         self.handle_repair_events(cx);
-        if cx.now.since(self.schedule.last_tick) >= TICK {
+        // Only the turn of its own timer runs the tick. Anti-entropy is due at the same time, and
+        // the replies to a shared packet would be too large for a broken path.
+        if self.schedule.armed.is_none() && cx.now >= self.schedule.next_tick {
             self.tick(cx);
         }
 
@@ -79,18 +88,21 @@ impl Kv {
         let audit = self.expiry.advance(cx, &mut self.store, &self.links, is_receiving);
 
         self.links.send_announcement(cx, &self.store);
-        // The steps of a put are `save`, `disseminate`, `advance_writes` and `answer_requests`.
+        // The steps of a put are `save`, `advance_writes`, `disseminate` and `answer_requests`.
+        if self.acks.waits_for_disk() {
+            self.store.request_flush();
+        }
         let saving = self.store.save(cx);
         if mutant("write acknowledged before the disk has it")
             && let Some(position) = saving
         {
             self.acks.on_persisted(position, self.store.config().disk);
         }
+        self.acks.advance_writes(cx, &self.store, &mut self.links, self.broadcast.next_updates());
         self.broadcast.disseminate(cx, &self.store, &mut self.links);
         let transfers = self.repair.reconciler().transfers();
         let notice = self.broadcast.advance_notices(cx, &mut self.links, transfers);
         self.repair.await_tree(&self.store, cx.now, self.broadcast.arrival(transfers));
-        self.acks.advance_writes(cx, &self.store, &mut self.links);
         let contacts = self.advance_contacts(cx);
         let requested_sync = self.repair.run_early_sync(cx, &self.store, &self.links);
 
@@ -110,7 +122,7 @@ impl Kv {
             self.acks.next_timeout(),
             expiry,
         ];
-        let next = deadlines.into_iter().flatten().fold(self.schedule.last_tick + TICK, Time::min);
+        let next = deadlines.into_iter().flatten().fold(self.schedule.next_tick, Time::min);
         if self.schedule.armed.replace(next) != Some(next) {
             cx.set(Timer::Wake, next.since(cx.now));
         }
@@ -199,7 +211,7 @@ impl Kv {
     }
 
     fn tick(&mut self, cx: Cx) {
-        self.schedule.last_tick = cx.now;
+        self.schedule.next_tick = cx.now + cx.round_to_tick(TICK);
         self.store.saver_mut().resume();
         self.lineage.request_review();
         if self.store.detect_clock_step() {

@@ -60,6 +60,11 @@ impl Disks {
         }
     }
 
+    /// Returns `true` if `member` has announced a disk.
+    pub(crate) fn is_announced(&self, member: PeerId) -> bool {
+        self.announced.contains(&member)
+    }
+
     /// Returns the other members that [have a disk](Disks::set_has_disk).
     pub fn members_with_disk(&self) -> impl Iterator<Item = PeerId> {
         let listed = self.reported.iter().filter(|(_, is_listed)| **is_listed);

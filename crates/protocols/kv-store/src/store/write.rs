@@ -146,9 +146,16 @@ impl Store {
         let mut position = None;
         let origin = || self.origin.to_stored(self.set_aside, self.created_at);
         while let Some((batch, pending)) = self.saver.next_batch(&mut self.table, origin) {
-            position = Some(self.saver.begin(pending, cx.persist(batch)));
+            let receipt = cx.persist_with(batch, pending.flush());
+            position = Some(self.saver.begin(pending, receipt));
         }
         position
+    }
+
+    /// Has the changes so far flushed at once, because someone waits for them. Others reach the log
+    /// at once too, but are flushed within a second.
+    pub(crate) fn request_flush(&mut self) {
+        self.saver.request_flush(&self.table);
     }
 
     /// Handles the disk's answer to a batch. Returns the position that the log has reached.

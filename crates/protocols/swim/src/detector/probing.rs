@@ -32,7 +32,9 @@ impl Detector {
         if view.expire_round_trips(cx.now) {
             self.follow_timing(cx, view);
         }
-        cx.set(Timer::Probe, view.timing().probe_period());
+        let period = view.timing().probe_period();
+        cx.set(Timer::Probe, period);
+        cx.set_tick(period);
     }
 
     /// Starts the probe of a new period, unless that of a slow member has to continue.
