@@ -116,10 +116,13 @@ async fn apply_budget(
 
 /// Returns whether `path` is `prefix` or lies below it.
 fn is_below(path: &str, prefix: &str) -> bool {
+    // Every request is compared with all prefixes, and most differ within a few bytes.
+    let mut literal = path.bytes().zip(prefix.bytes().take_while(|byte| *byte != b'*'));
     let mut segments = path.split('/');
-    prefix.split('/').all(|expected| {
-        segments.next().is_some_and(|segment| expected == segment || expected == "*")
-    })
+    literal.all(|(byte, expected)| byte == expected)
+        && prefix.split('/').all(|expected| {
+            segments.next().is_some_and(|segment| expected == segment || expected == "*")
+        })
 }
 
 /// Returns the rules that the features declare for a path.

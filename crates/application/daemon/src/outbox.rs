@@ -11,6 +11,9 @@ use std::time::Duration;
 const MAX_QUEUED_BYTES: usize = 256 << 10;
 /// How long to wait for the queue to drain when the process exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the thread stays alert after its last message. Waking it for each message of a busy
+/// agent would cost more than the delivery.
+const LINGER: Duration = Duration::from_millis(2);
 
 /// The producer side of the queue.
 #[derive(Clone)]
@@ -31,6 +34,8 @@ struct State {
     /// are dropped until the queue drains, so that the gap is contiguous.
     gap: u64,
     dropped: u64,
+    /// Whether the thread must be woken for the next message.
+    is_asleep: bool,
 }
 
 impl Outbox {
@@ -56,7 +61,9 @@ impl Outbox {
         } else if !message.is_empty() {
             state.bytes += message.len();
             state.queue.push_back(message.to_vec());
-            self.0.changed.notify_all();
+            if std::mem::take(&mut state.is_asleep) {
+                self.0.changed.notify_all();
+            }
         }
     }
 
@@ -81,13 +88,7 @@ impl Shared {
 
     fn run(&self, mut deliver: impl FnMut(&[u8]) -> io::Result<()>, on_gap: impl Fn(u64)) {
         loop {
-            let state = self.lock();
-            let waited = self.changed.wait_while(state, |state| state.queue.is_empty());
-            let message = waited
-                .unwrap_or_else(PoisonError::into_inner)
-                .queue
-                .pop_front()
-                .unwrap_or_default();
+            let message = self.next_message();
             let lost = deliver(&message).is_err();
             let mut state = self.lock();
             state.bytes -= message.len();
@@ -97,8 +98,21 @@ impl Shared {
             if gap > 0 {
                 on_gap(gap);
             }
-            self.changed.notify_all();
         }
+    }
+
+    fn next_message(&self) -> Vec<u8> {
+        let mut state = self.lock();
+        if state.queue.is_empty() {
+            self.changed.notify_all();
+            state =
+                self.changed.wait_timeout(state, LINGER).unwrap_or_else(PoisonError::into_inner).0;
+        }
+        let waited = self.changed.wait_while(state, |state| {
+            state.is_asleep = state.queue.is_empty();
+            state.is_asleep
+        });
+        waited.unwrap_or_else(PoisonError::into_inner).queue.pop_front().unwrap_or_default()
     }
 }
 

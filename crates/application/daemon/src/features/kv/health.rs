@@ -420,6 +420,6 @@ pub(super) async fn log_sync_state(node: Node) {
                 _ => info!(target: LOG, "the key-value store is available"),
             }
         }
-        tokio::time::sleep(LOG_INTERVAL).await;
+        node.handle().idle_for(LOG_INTERVAL).await;
     }
 }

@@ -184,7 +184,10 @@ pub(super) async fn save_continually(agent: Arc<Agent>) {
         }
         overwritten.save(&agent).await;
         lost_file.paused.notify_waiters();
-        _ = tokio::time::timeout(INTERVAL, lost_file.save_now.notified()).await;
+        tokio::select! {
+            () = lost_file.save_now.notified() => {}
+            () = agent.node.handle().idle_for(INTERVAL) => {}
+        }
     }
 }
 

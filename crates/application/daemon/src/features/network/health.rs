@@ -64,7 +64,7 @@ pub(super) async fn log_merges(agent: Arc<Agent>) {
                  key"
             );
         }
-        tokio::time::sleep(LOG_INTERVAL).await;
+        agent.node.handle().idle_for(LOG_INTERVAL).await;
     }
 }
 
@@ -79,6 +79,6 @@ pub(super) async fn log_faults(agent: Arc<Agent>) {
                 None => info!(target: LOG, "the network fault is no longer observed"),
             }
         }
-        tokio::time::sleep(LOG_INTERVAL).await;
+        agent.node.handle().idle_for(LOG_INTERVAL).await;
     }
 }
