@@ -31,6 +31,21 @@ pub(super) async fn serve(router: Router) -> Result<SocketAddr> {
     Ok(address)
 }
 
+/// Makes numbered calls until `end`, and at least one. Returns their latencies in microseconds.
+pub(super) async fn time_calls(
+    end: Instant,
+    mut call: impl AsyncFnMut(u64) -> Result<()>,
+) -> Result<Vec<f64>> {
+    let mut latencies = Vec::new();
+    while latencies.is_empty() || Instant::now() < end {
+        let start = Instant::now();
+        let call = call(latencies.len() as u64);
+        timeout(REQUEST_TIMEOUT, call).await.context("a request timed out")??;
+        latencies.push(start.elapsed().as_secs_f64() * 1e6);
+    }
+    Ok(latencies)
+}
+
 /// A client that sends successive requests on one connection.
 pub(super) struct ApiClient(SendRequest<Full<Bytes>>);
 
@@ -79,25 +94,6 @@ impl ApiClient {
         let status = response.status();
         response.into_body().collect().await?;
         index.with_context(|| format!("GET {path}: {status} without an index"))
-    }
-
-    /// Sends numbered requests until `end`, and at least one. Returns their latencies in
-    /// microseconds.
-    pub(super) async fn time_requests(
-        &mut self,
-        end: Instant,
-        request: impl Fn(u64) -> Request,
-    ) -> Result<Vec<f64>> {
-        let mut latencies = Vec::new();
-        while latencies.is_empty() || Instant::now() < end {
-            let (method, path, body) = request(latencies.len() as u64);
-            let start = Instant::now();
-            timeout(REQUEST_TIMEOUT, self.send(method, &path, body))
-                .await
-                .context("a request timed out")??;
-            latencies.push(start.elapsed().as_secs_f64() * 1e6);
-        }
-        Ok(latencies)
     }
 
     async fn open(

@@ -1,16 +1,17 @@
 //! `bruit bench requests`: compares the key-value store with etcd, request forwarding with nginx's,
 //! the library's requests with hyper's, and rate limits with those of Redis.
 //!
-//! The servers of the first two are processes on loopback, and receive HTTP/1.1 requests on
-//! persistent connections from the same client code.
+//! The servers of the first two are processes on loopback, and receive requests on persistent
+//! connections: etcd through gRPC, and the others through HTTP/1.1.
 
 mod counters;
+mod etcd;
 mod library;
 mod redis;
 mod servers;
 
 use super::child::{find_program, interruptible};
-use super::client::{ApiClient, Request, serve};
+use super::client::{ApiClient, serve, time_calls};
 use super::comparison::{Comparison, Peer};
 use super::{percentile, step};
 use crate::cli::{Format, RequestsOptions};
@@ -24,7 +25,7 @@ use hyper::body::Bytes;
 use indicatif::ProgressBar;
 use serde::Deserialize;
 use serde_json::json;
-use servers::{Servers, StoreApi};
+use servers::{PREFIX, Servers, VALUE, key};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -97,12 +98,11 @@ async fn measure(
     .await?;
     for _ in 0..options.trials {
         step(bar, "bruit: store");
-        puts.ours.push(store(&Servers::agents().await?, &servers::BRUIT, options.span).await?);
+        puts.ours.push(store(&Servers::agents().await?, options.span).await?);
         if let Some(etcd) = &puts.peer {
             step(bar, "etcd: store");
-            puts.theirs.push(
-                store(&Servers::etcd(&etcd.program).await?, &servers::ETCD, options.span).await?,
-            );
+            let servers = Servers::etcd(&etcd.program).await?;
+            puts.theirs.push(etcd::measure(&servers, options.span).await?);
         }
         step(bar, "bruit: forward");
         forwarding.ours.push(forward(&Servers::forwarder(upstream).await?, options.span).await?);
@@ -135,57 +135,85 @@ async fn measure_limits(
     Ok(())
 }
 
-async fn store(servers: &Servers, api: &StoreApi, span: Duration) -> Result<Sample> {
-    let mut load = Load { servers, span, sample: Sample::default() };
-    let keys =
-        load.run("put", 1, api.put).await? + load.run("put_64_clients", CLIENTS, api.put).await?;
-    sleep(SETTLE_TIME).await;
-    load.run_over_keys("list", keys, api.list).await?;
-    load.run_over_keys("delete_prefix", keys, api.delete).await?;
+async fn store(servers: &Servers, span: Duration) -> Result<Sample> {
+    let mut load = Load::new(servers, span);
+    let connect = async || ApiClient::connect_tcp(servers.address).await;
+    let put = async |api: &mut ApiClient, number| {
+        api.send("PUT", &format!("/v1/kv/{}?ack=2", key(number)), VALUE.into()).await.map(drop)
+    };
+    // HTTP/1.1 cannot share a connection, so the last two differ only for etcd.
+    let keys = load.run("put", 1, connect, put).await?
+        + load.run("put_64_clients", CLIENTS, connect, put).await?
+        + load.run("put_64_clients_shared", CLIENTS, connect, put).await?;
+    let mut api = connect().await?;
+    let list = format!("/v1/kv?prefix={PREFIX}");
+    load.run_over_keys("list", keys, send_for_each_page(&mut api, "GET", &list)).await?;
+    let delete = format!("{list}&ack=2");
+    load.run_over_keys("delete_prefix", keys, send_for_each_page(&mut api, "DELETE", &delete))
+        .await?;
     Ok(load.sample)
+}
+
+async fn send_for_each_page(api: &mut ApiClient, method: &str, path: &str) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Page {
+        next: Option<String>,
+    }
+
+    let mut page = path.to_owned();
+    loop {
+        let response = api.send(method, &page, Bytes::new()).await?;
+        let Some(after) = serde_json::from_slice::<Page>(&response)?.next else { return Ok(()) };
+        page = format!("{path}&after={after}");
+    }
 }
 
 async fn forward(servers: &Servers, span: Duration) -> Result<Sample> {
-    let mut load = Load { servers, span, sample: Sample::default() };
-    load.run("small", 1, |_| ("GET", "/".into(), Bytes::new())).await?;
-    load.run("small_64_clients", CLIENTS, |_| ("GET", "/".into(), Bytes::new())).await?;
-    load.run("large", 1, |_| ("GET", "/large".into(), Bytes::new())).await?;
+    let mut load = Load::new(servers, span);
+    let connect = async || ApiClient::connect_tcp(servers.address).await;
+    for (name, clients, path) in
+        [("small", 1, "/"), ("small_64_clients", CLIENTS, "/"), ("large", 1, "/large")]
+    {
+        let get = async |api: &mut ApiClient, _| api.get(path).await.map(drop);
+        load.run(name, clients, connect, get).await?;
+    }
     Ok(load.sample)
 }
 
-/// A response, with the key after which the next page begins.
-#[derive(Deserialize)]
-struct Continued {
-    next: Option<String>,
-}
-
+/// The measurements of one system.
 struct Load<'a> {
     servers: &'a Servers,
     span: Duration,
     sample: Sample,
+    /// The number of clients so far. Each numbers its calls in a range of its own.
+    clients: u64,
 }
 
 impl Load<'_> {
-    /// Sends requests from concurrent clients in a closed loop. Records their latency, and the CPU
+    fn new(servers: &Servers, span: Duration) -> Load<'_> {
+        Load { servers, span, sample: Sample::default(), clients: 0 }
+    }
+
+    /// Makes calls from concurrent clients in a closed loop. Records their latency, and the CPU
     /// time of all servers. Returns their number.
-    async fn run(
+    async fn run<C>(
         &mut self,
         name: &str,
         clients: usize,
-        request: fn(u64) -> Request,
+        connect: impl AsyncFn() -> Result<C>,
+        call: impl AsyncFn(&mut C, u64) -> Result<()>,
     ) -> Result<usize> {
         let cpu_before = self.servers.processes.cpu()?;
         let end = Instant::now() + self.span;
-        // Each client of each measurement numbers its requests in its own range.
-        let first = |client| ((clients + client) as u64) << 32;
-        let run_client = async |client| {
-            let mut api = ApiClient::connect_tcp(self.servers.address).await?;
-            api.time_requests(end, |number| request(first(client) + number)).await
+        let run_client = async |index: u64| {
+            let mut client = connect().await?;
+            time_calls(end, async |number| call(&mut client, (index << 32) + number).await).await
         };
-        let mut latencies = try_join_all((0..clients).map(&run_client))
+        let mut latencies = try_join_all((self.clients..).take(clients).map(&run_client))
             .await
             .with_context(|| format!("cannot measure {name}"))?
             .concat();
+        self.clients += clients as u64;
         let cpu = self.servers.processes.cpu()? - cpu_before;
         self.sample.record(&format!("{name}_p50_us"), percentile(&mut latencies, 50));
         self.sample.record(&format!("{name}_p99_us"), percentile(&mut latencies, 99));
@@ -194,21 +222,17 @@ impl Load<'_> {
         Ok(latencies.len())
     }
 
-    /// Sends a request that concerns all `keys`, page by page. Records the time for each key.
+    /// Runs `work`, which concerns all `keys`. Records the time for each key.
     async fn run_over_keys(
         &mut self,
         name: &str,
         keys: usize,
-        request: fn(&str) -> Request,
+        work: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let mut api = ApiClient::connect_tcp(self.servers.address).await?;
+        sleep(SETTLE_TIME).await;
         let cpu_before = self.servers.processes.cpu()?;
         let start = Instant::now();
-        let mut next = Some(String::new());
-        while let Some(after) = next {
-            let (method, path, body) = request(&after);
-            next = serde_json::from_slice::<Continued>(&api.send(method, &path, body).await?)?.next;
-        }
+        work.await?;
         let elapsed = start.elapsed();
         sleep(SETTLE_TIME).await;
         let cpu = self.servers.processes.cpu()? - cpu_before;

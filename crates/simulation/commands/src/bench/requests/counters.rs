@@ -20,7 +20,7 @@ pub(super) const NODES: usize = 5;
 /// The number of keys, over which the calls are spread evenly.
 pub(super) const KEYS: u64 = 100_000;
 /// This many clients each call once a millisecond, which makes 10,000 calls a second.
-pub(super) const CLIENTS: u64 = 10;
+const CLIENTS: u64 = 10;
 /// A limit that the measurements of cost never reach, so that every call is an admission.
 const GENEROUS: Limit = Limit::new(1_000_000_000, Duration::from_secs(3600));
 /// A limit whose window outlasts the measurement of accuracy.
@@ -32,19 +32,27 @@ pub(super) fn key(call: u64) -> String {
     format!("client-{:06}", call * 7919 % KEYS)
 }
 
-/// Makes one client call once a millisecond for `span`. Returns the number of calls.
-pub(super) async fn paced(
+/// Returns the microseconds of CPU time that the process `pid` takes for a call, at 10,000 a
+/// second.
+pub(super) async fn cpu_per_call<C>(
+    pid: u32,
     span: Duration,
-    client: u64,
-    mut call: impl AsyncFnMut(u64) -> Result<()>,
-) -> Result<u64> {
+    connect: impl AsyncFn() -> Result<C>,
+    call: impl AsyncFn(&mut C, u64) -> Result<()>,
+) -> Result<f64> {
     let calls = (span.as_millis() as u64).max(1);
-    let mut ticks = interval(Duration::from_millis(1));
-    for number in 0..calls {
-        ticks.tick().await;
-        call(number * CLIENTS + client).await?;
-    }
-    Ok(calls)
+    let run_client = async |index| {
+        let mut client = connect().await?;
+        let mut ticks = interval(Duration::from_millis(1));
+        for number in 0..calls {
+            ticks.tick().await;
+            call(&mut client, number * CLIENTS + index).await?;
+        }
+        anyhow::Ok(())
+    };
+    let before = process::cpu_of(pid)?;
+    try_join_all((0..CLIENTS).map(&run_client)).await?;
+    Ok((process::cpu_of(pid)? - before).as_micros() as f64 / (calls * CLIENTS) as f64)
 }
 
 /// A node whose thread ends when this is dropped.
@@ -142,28 +150,19 @@ async fn call_time(gateway: &Gateway) -> Result<f64> {
 /// second.
 async fn admission_cpu(gateways: &[Gateway], span: Duration) -> Result<f64> {
     let counters = gateways.iter().map(|it| it.counter(GENEROUS)).collect::<Result<Vec<_>>>()?;
-    let before = process::cpu_of(std::process::id())?;
-    let take = async |call| Ok(_ = counters[call as usize % NODES].take(key(call), 1)?);
-    let calls = try_join_all((0..CLIENTS).map(|client| paced(span, client, take))).await?;
-    let cpu = process::cpu_of(std::process::id())? - before;
-    Ok(cpu.as_micros() as f64 / calls.iter().sum::<u64>() as f64)
+    let take = async |_: &mut (), call| Ok(_ = counters[call as usize % NODES].take(key(call), 1)?);
+    cpu_per_call(std::process::id(), span, async || Ok(()), take).await
 }
 
 /// The same for the one of five agents that receives the calls over HTTP.
 async fn http_cpu(span: Duration) -> Result<f64> {
     let servers = Servers::gateways().await?;
-    let before = process::cpu_of(servers.processes.id(0))?;
-    let run_client = async |client| {
-        let mut api = ApiClient::connect_tcp(servers.address).await?;
-        let take = async |call| {
-            let body = json!({ "name": "api", "key": key(call), "limit": 1000, "window": "1h" });
-            api.post("/v1/counters/take", &body).await.map(drop)
-        };
-        paced(span, client, take).await
+    let connect = async || ApiClient::connect_tcp(servers.address).await;
+    let take = async |api: &mut ApiClient, call| {
+        let body = json!({ "name": "api", "key": key(call), "limit": 1000, "window": "1h" });
+        api.post("/v1/counters/take", &body).await.map(drop)
     };
-    let calls = try_join_all((0..CLIENTS).map(&run_client)).await?;
-    let cpu = process::cpu_of(servers.processes.id(0))? - before;
-    Ok(cpu.as_micros() as f64 / calls.iter().sum::<u64>() as f64)
+    cpu_per_call(servers.processes.id(0), span, connect, take).await
 }
 
 /// Restarts each node, which gets no calls in the meantime.

@@ -2,7 +2,7 @@
 //! process and its one thread.
 
 use super::{CLIENTS, SMALL_RESPONSE};
-use crate::bench::client::{ApiClient, serve};
+use crate::bench::client::{ApiClient, serve, time_calls};
 use crate::bench::percentile;
 use anyhow::Result;
 use axum::Router;
@@ -27,24 +27,20 @@ pub(super) async fn nodes(span: Duration) -> Result<Sample> {
             query.answer(answer);
         }
     });
-    let run_client = async |end| {
-        let mut latencies = Vec::new();
-        while latencies.is_empty() || Instant::now() < end {
-            let start = Instant::now();
-            client.request("server", "echo", SMALL_RESPONSE, DEFAULT_TIMEOUT).await?;
-            latencies.push(start.elapsed().as_secs_f64() * 1e6);
-        }
-        Ok(latencies)
+    let request = async |_| {
+        client.request("server", "echo", SMALL_RESPONSE, DEFAULT_TIMEOUT).await?;
+        Ok(())
     };
-    measure(span, run_client).await
+    measure(span, async |end| time_calls(end, request).await).await
 }
 
 /// Measures plaintext requests from hyper's client to axum.
 pub(super) async fn http(span: Duration) -> Result<Sample> {
     let address = serve(Router::new().fallback(async |body: Bytes| body)).await?;
-    let request = |_| ("POST", "/".into(), Bytes::from_static(SMALL_RESPONSE));
     measure(span, async |end| {
-        ApiClient::connect_tcp(address).await?.time_requests(end, request).await
+        let mut api = ApiClient::connect_tcp(address).await?;
+        time_calls(end, async |_| api.send("POST", "/", SMALL_RESPONSE.into()).await.map(drop))
+            .await
     })
     .await
 }

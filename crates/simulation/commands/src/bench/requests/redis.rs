@@ -1,10 +1,9 @@
 //! Measures a rate limit in Redis or Valkey: a script of `INCR` and `EXPIRE`, without pipelining.
 
-use super::counters::{CLIENTS, KEYS, key, paced};
+use super::counters::{KEYS, cpu_per_call, key};
 use super::servers::Servers;
 use anyhow::{Result, ensure};
 use bruit_lab::bench::Sample;
-use futures_util::future::try_join_all;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -64,13 +63,8 @@ pub(super) async fn measure(program: &Path, span: Duration) -> Result<Sample> {
     }
     sample.record("library_call_ns", start.elapsed().as_nanos() as f64 / calls as f64);
 
-    let before = servers.processes.cpu()?;
-    let run_client = async |number| {
-        let mut client = Client::connect(servers.address).await?;
-        paced(span, number, async |call| client.take(call).await).await
-    };
-    let calls: u64 = try_join_all((0..CLIENTS).map(&run_client)).await?.iter().sum();
-    let cpu = (servers.processes.cpu()? - before).as_micros() as f64 / calls as f64;
+    let connect = async || Client::connect(servers.address).await;
+    let cpu = cpu_per_call(servers.processes.id(0), span, connect, Client::take).await?;
     sample.record("library_admission_cpu_us", cpu);
     sample.record("http_admission_cpu_us", cpu);
     Ok(sample)

@@ -5,9 +5,8 @@ use crate::bench::child::free_address;
 use crate::bench::client::{ApiClient, Request};
 use crate::bench::processes::Processes;
 use anyhow::{Context, Result, bail};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::body::Bytes;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -16,46 +15,14 @@ use std::time::Duration;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const MEMBERS: usize = 3;
-const VALUE: &[u8] = &[b'x'; 100];
+pub(super) const VALUE: &[u8] = &[b'x'; 100];
+/// The prefix of all keys, and the first key after them.
+pub(super) const PREFIX: &str = "bench/";
+pub(super) const PREFIX_END: &str = "bench0";
 
 /// Returns a key of 24 bytes.
-fn key(number: u64) -> String {
-    format!("bench/{number:018}")
-}
-
-/// The requests of a key-value store.
-pub(super) struct StoreApi {
-    pub(super) put: fn(u64) -> Request,
-    /// Lists the keys of all puts, after the given one.
-    pub(super) list: fn(&str) -> Request,
-    /// Deletes them.
-    pub(super) delete: fn(&str) -> Request,
-}
-
-pub(super) const BRUIT: StoreApi = StoreApi {
-    put: |number| ("PUT", format!("/v1/kv/{}?ack=2", key(number)), VALUE.into()),
-    list: |after| ("GET", format!("/v1/kv?prefix=bench/&after={after}"), Bytes::new()),
-    delete: |_| ("DELETE", "/v1/kv?prefix=bench/&ack=2".into(), Bytes::new()),
-};
-
-/// etcd's JSON gateway, which needs no pages.
-pub(super) const ETCD: StoreApi = StoreApi {
-    put: etcd_put,
-    list: |_| etcd_range("/v3/kv/range"),
-    delete: |_| etcd_range("/v3/kv/deleterange"),
-};
-
-fn etcd_range(path: &str) -> Request {
-    let [key, end] = ["bench/", "bench0"].map(|key| BASE64_STANDARD.encode(key));
-    ("POST", path.into(), json!({ "key": key, "range_end": end }).to_string().into())
-}
-
-fn etcd_put(number: u64) -> Request {
-    let body = json!({
-        "key": BASE64_STANDARD.encode(key(number)),
-        "value": BASE64_STANDARD.encode(VALUE),
-    });
-    ("POST", "/v3/kv/put".into(), body.to_string().into())
+pub(super) fn key(number: u64) -> String {
+    format!("{PREFIX}{number:018}")
 }
 
 /// The processes of one system, ready for requests.
@@ -121,7 +88,9 @@ impl Servers {
             servers.processes.spawn(name, command)?;
         }
         for (_, _, client) in members {
-            servers.wait_for(client, etcd_put(0)).await?;
+            // A put succeeds once there is a leader. The key is `ready`, in base64.
+            let put = ("POST", "/v3/kv/put".into(), r#"{"key":"cmVhZHk="}"#.into());
+            servers.wait_for(client, put).await?;
             let status = servers
                 .wait_for(client, ("POST", "/v3/maintenance/status".into(), "{}".into()))
                 .await?;

@@ -2,13 +2,12 @@
 
 use super::cluster::Cluster;
 use super::{PROVIDERS, QUERIED, SERVICE};
-use crate::bench::client::ApiClient;
+use crate::bench::client::{ApiClient, time_calls};
 use crate::bench::serf::milliseconds;
 use anyhow::{Context, Result, bail};
 use bruit_daemon::process;
 use bruit_lab::bench::Sample;
 use futures_util::future::try_join_all;
-use hyper::body::Bytes;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -27,7 +26,8 @@ pub(super) async fn reads(cluster: &Cluster, span: Duration, sample: &mut Sample
     let start = Instant::now();
     let read = async |_| {
         let mut client = ApiClient::connect_tcp(cluster.http_address(QUERIED)).await?;
-        client.time_requests((start + span).into(), |_| ("GET", health_path(), Bytes::new())).await
+        time_calls((start + span).into(), async |_| client.get(&health_path()).await.map(drop))
+            .await
     };
     let count: usize = try_join_all((0..READERS).map(read)).await?.iter().map(Vec::len).sum();
     sample.record("health_reads_per_s", count as f64 / start.elapsed().as_secs_f64());
