@@ -44,8 +44,6 @@ pub(crate) struct EffectSink<P: Protocol> {
     pub(crate) boundary: Option<Box<Boundary>>,
     receipts: u64,
     effect_count: u32,
-    /// Whether the current turn is periodic work, which shares no packet with the next.
-    pub(crate) is_periodic: bool,
 }
 
 impl<P: Protocol> EffectSink<P> {
@@ -71,14 +69,12 @@ impl<P: Protocol> EffectSink<P> {
             boundary: None,
             receipts: 0,
             effect_count: 0,
-            is_periodic: false,
         }
     }
 
     /// Resets the effect count at the start of a turn.
     pub(crate) fn begin_turn(&mut self) {
         self.effect_count = 0;
-        self.is_periodic = false;
     }
 
     fn mark(&self, to: PeerId) -> Option<Mark> {
@@ -362,7 +358,7 @@ where
     }
 
     fn join_tick(&mut self) -> Option<Tick> {
-        self.is_periodic = true;
+        self.scratch.get_or_insert_default().is_periodic = true;
         None
     }
 

@@ -483,8 +483,9 @@ where
     pub fn tick(&mut self, now: Now) {
         self.enter(now);
         while let Some(timer) = self.effects.timers.take_due(now.mono) {
+            self.effects.scratch.get_or_insert_default().is_periodic = false;
             self.turn(|p, cx| p.on_timer(cx, timer));
-            if self.effects.is_periodic {
+            if self.effects.scratch.as_ref().is_some_and(|scratch| scratch.is_periodic) {
                 self.settle();
             }
         }

@@ -21,6 +21,8 @@ pub struct Scratch<E> {
     pub(crate) drafts: Vec<Draft>,
     /// Whether the drafts stay open for the next call.
     pub(crate) holds_drafts: bool,
+    /// Whether the timer that runs does periodic work, which shares no packet with the next.
+    pub(crate) is_periodic: bool,
     touched: Vec<StreamId>,
     pub(crate) outputs: VecDeque<Output<E>>,
 }
@@ -30,6 +32,7 @@ impl<E> Default for Scratch<E> {
         Scratch {
             drafts: Vec::new(),
             holds_drafts: false,
+            is_periodic: false,
             touched: Vec::new(),
             outputs: VecDeque::new(),
         }
