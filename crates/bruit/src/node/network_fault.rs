@@ -68,6 +68,7 @@ impl fmt::Display for NetworkFault {
         let peers = self.peers.join(", ");
         let advertised = list(&self.advertised);
         let others = if self.is_local { "the other members" } else { &peers };
+        let blocked = if self.is_local { "this node" } else { &peers };
         let protocols = if self.transport == Transport::Tcp { "TCP" } else { "UDP and TCP" };
         match self.kind {
             NetworkFaultKind::UdpBlocked if self.is_inbound_blocked => write!(
@@ -86,7 +87,7 @@ impl fmt::Display for NetworkFault {
                 f,
                 "probes of {peers} are answered over TCP but not over UDP, so updates are late \
                  and queries fail; allow UDP in both directions between {advertised} and \
-                 {others}, or restart this node with the setting `transport = \"tcp\"`"
+                 {others}, or restart {blocked} with the setting `transport = \"tcp\"`"
             ),
             NetworkFaultKind::TcpBlocked if !self.is_local => write!(
                 f,
@@ -260,5 +261,26 @@ impl Node {
     /// and `address` is not.
     pub fn loopback_problem(&self, address: SocketAddr) -> Option<String> {
         loopback_obstacle(self.local_addr(), address, false).map(|obstacle| obstacle.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_remedy_for_blocked_udp_names_the_node_that_needs_tcp() {
+        for (is_local, expected) in [(true, "restart this node with"), (false, "restart b with")] {
+            let fault = NetworkFault {
+                kind: NetworkFaultKind::UdpBlocked,
+                is_local,
+                peers: vec!["b".into()],
+                advertised: Vec::new(),
+                transport: Transport::Udp,
+                is_inbound_blocked: false,
+                awaited: Vec::new(),
+            };
+            assert!(fault.to_string().contains(expected), "{fault}");
+        }
     }
 }
