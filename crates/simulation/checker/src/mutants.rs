@@ -115,6 +115,7 @@ const STORED_CASES: &[&str] = &[
     include_str!("../cases/mutants/k1-new-node-cannot-reach-its-seed.json"),
     include_str!("../cases/mutants/o1-long-partition-in-halves.json"),
     include_str!("../cases/mutants/k1-delete-of-a-key-that-had-a-ttl.json"),
+    include_str!("../cases/mutants/k2-request-follows-its-update.json"),
     include_str!("../cases/mutants/q1-pause-before-the-request.json"),
     include_str!("../cases/mutants/q1-restart-before-the-answer.json"),
     include_str!("../cases/mutants/q2-partition-after-the-request.json"),
