@@ -395,7 +395,7 @@ fn three_givers_with_a_large_sketch_send_one_transfer_at_a_time() {
 #[test]
 fn joiner_fetches_the_catalog_once() {
     for seed in effort::sample(SEEDS) {
-        for (near, kilobytes) in [(3, 270), (18, 400)] {
+        for (near, kilobytes) in [(3, 270), (18, 380)] {
             let instances = 450 / near as usize;
             let mut sites =
                 Setup { near, instances, has_full_start: false, ..DEVICE }.start(seed, 1);
