@@ -15,6 +15,7 @@ use crate::view::View;
 use crate::view::suspect::Accusation;
 use crate::{Cx, Status, Timer};
 use bruit_proto::{Duration, PeerId, Time};
+use std::cmp::Reverse;
 
 impl Detector {
     /// Schedules the first probe at a random time in the first period, so that nodes started
@@ -267,8 +268,13 @@ impl Detector {
     }
 }
 
+/// Returns the member that is most likely to answer promptly: the last that did, or else the least
+/// slow. An old round trip may precede the queue, however short it was.
 fn nearest_member(view: &View) -> Option<PeerId> {
     let alive = view.members().iter_overrides().filter(|member| member.status == Status::Alive);
-    let (_, peer) = alive.filter_map(|member| Some((member.rtt()?.0, member.id()))).min()?;
-    Some(peer)
+    let ranks = alive.filter_map(|member| {
+        let (round_trip, measured) = member.rtt()?;
+        Some((view.timing().lateness(round_trip), Reverse(measured), member.id()))
+    });
+    ranks.min().map(|(.., peer)| peer)
 }

@@ -85,15 +85,15 @@ impl Pacing {
 
     /// Returns whether `round_trip` affects an estimate. A prompt one only ends a slowdown.
     pub(super) fn is_sample(&self, config: &Config, round_trip: Duration) -> bool {
-        let is_quiet = !is_slow(config, round_trip) && self.samples == [Duration::ZERO; 2];
+        let is_quiet =
+            lateness(config, round_trip).is_zero() && self.samples == [Duration::ZERO; 2];
         !is_quiet && config.adapts_to_round_trips()
     }
 
     /// Updates the estimates when `peer` acknowledges a direct ping that was sent at `sent`.
     /// Returns whether the sample would multiply the slowdown by [`RECHECK_FACTOR`].
     pub(super) fn sample(&mut self, config: &Config, peer: PeerId, sent: Time, now: Time) -> bool {
-        let measured = now.since(sent);
-        let sample = if is_slow(config, measured) { measured } else { Duration::ZERO };
+        let sample = lateness(config, now.since(sent));
         // An ack that takes longer than a period indicates a pause or congestion rather than
         // distance.
         if !sample.is_zero() && sample <= config.probe_every {
@@ -187,6 +187,11 @@ impl Timing<'_> {
             && now.since(sampled.1) <= self.config.probe_every * MAX_SLOWDOWN / UNIT
     }
 
+    /// Returns `round_trip` if it would slow the node down, and otherwise zero.
+    pub(crate) fn lateness(&self, round_trip: Duration) -> Duration {
+        lateness(self.config, round_trip)
+    }
+
     /// Returns the last round trip that exceeded the probe timeout, or zero if none has lately.
     pub(crate) fn late_round_trip(&self) -> Duration {
         self.pacing.late.0
@@ -211,8 +216,8 @@ impl Timing<'_> {
     }
 }
 
-fn is_slow(config: &Config, round_trip: Duration) -> bool {
-    round_trip * 3 / 2 > config.probe_timeout
+fn lateness(config: &Config, round_trip: Duration) -> Duration {
+    if round_trip * 3 / 2 > config.probe_timeout { round_trip } else { Duration::ZERO }
 }
 
 /// Returns the slowdown at which the probe timeout is 1.5 times `round_trip`.

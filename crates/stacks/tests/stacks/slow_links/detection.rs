@@ -48,14 +48,12 @@ fn host_that_cannot_receive_is_not_taken_for_a_slow_one() {
 #[test]
 fn full_link_to_another_site_does_not_delay_a_local_death() {
     for seed in 1..=6 {
-        // About one seed in five misses the bound of 10 s: one node takes 12 to 16 s.
-        let bound = if seed <= 2 { 16 * SECOND } else { 10 * SECOND };
         let mut sites = Setup { near: 6, far: 6, ..DEVICE }.start(seed, 0);
         sites.limit(1_000, 3 * SECOND);
         sites.download(60 * SECOND);
         assert_eq!(sites.cluster.take_deaths(), 0, "seed {seed}");
         sites.cluster.kill(5);
-        sites.download(bound);
+        sites.download(10 * SECOND);
         assert!(sites.is_dead(5, 0..5), "seed {seed}");
     }
 }
