@@ -98,6 +98,22 @@ impl Checksums {
         }
     }
 
+    /// Answers checksums of ranges. A difference in all ranges is narrowed down with one peer at a
+    /// time, because every other one would send the same state.
+    pub(crate) fn on_ranges(
+        &mut self,
+        cx: Cx,
+        mut ranges: Ranges<'_>,
+        from: Origin,
+        sums: &RangeChecksums,
+    ) {
+        let is_split = sums.parts.len() > 1;
+        ranges.is_busy |= is_split && self.pacer.has_other_partner(cx.now, from.peer);
+        if ranges.on_checksums(cx, from, sums) && is_split && !ranges.is_busy {
+            self.pacer.set_partner(cx.now, ranges.table.config(), from.peer);
+        }
+    }
+
     /// Returns whether comparisons are put off, because missing state is already on its way.
     pub(crate) fn is_busy(&self, now: Time, table: &Table, outbox: &Outbox) -> bool {
         outbox.is_streaming() || self.fetches.is_busy(now, table.config().every)

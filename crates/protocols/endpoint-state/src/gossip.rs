@@ -5,8 +5,8 @@ use crate::checksums::Checksums;
 use crate::heartbeats::{Heartbeats, phi};
 use crate::ranges::Ranges;
 use crate::{
-    Config, Counters, Cx, Delta, Detector, Difference, Digest, Message, Missing, Outbox, Syn,
-    Table, To, Update,
+    Config, Counters, Cx, Delta, Detector, Difference, Digest, Message, Missing, Outbox,
+    RangeChecksums, Syn, Table, To, Update,
 };
 use bruit_proto::{Change, Origin, PeerId, Time};
 
@@ -39,6 +39,22 @@ impl News<'_> {
 
 // The steps of an exchange, in order.
 impl Gossip {
+    /// Answers a peer's checksums of ranges.
+    pub(crate) fn on_ranges(
+        &mut self,
+        cx: Cx,
+        table: &Table,
+        outbox: &mut Outbox,
+        from: Origin,
+        sums: &RangeChecksums,
+    ) {
+        let mut ranges = self.ranges(cx, table, outbox);
+        match self {
+            Gossip::Heartbeats(_) => _ = ranges.on_checksums(cx, from, sums),
+            Gossip::Checksums(it) => it.on_ranges(cx, ranges, from, sums),
+        }
+    }
+
     /// Removes from the answer to a SYN what the sender has or gets in another way. Returns whether
     /// the nodes that the SYN omits must be compared as well.
     pub(crate) fn on_syn(

@@ -24,14 +24,19 @@ pub(crate) struct Ranges<'a> {
 
 impl Ranges<'_> {
     /// Narrows down each of a peer's ranges whose checksum differs from the local one.
-    pub(crate) fn on_checksums(&mut self, cx: Cx, from: Origin, sums: &RangeChecksums) {
+    /// Returns whether all of them do.
+    pub(crate) fn on_checksums(&mut self, cx: Cx, from: Origin, sums: &RangeChecksums) -> bool {
         let mut low = sums.first;
+        let mut all_differ = true;
         for (last, sum) in &sums.parts {
-            if self.checksum(cx.now, low, *last) != *sum {
+            if self.checksum(cx.now, low, *last) == *sum {
+                all_differ = false;
+            } else {
                 self.narrow(cx, from, low, *last);
             }
             low = PeerId(last.0 + 1);
         }
+        all_differ
     }
 
     /// Narrows down a range that differs: replies with its digests if it has few nodes, or else

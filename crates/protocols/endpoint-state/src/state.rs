@@ -149,9 +149,7 @@ impl State {
             Message::Batch { deltas } => _ = self.merge_all(cx, from, &deltas, false),
             Message::Echo { generation } => echo::on_request(cx, table, from, generation),
             Message::EchoReply { generation } => echo::on_reply(cx, table, from, generation),
-            Message::RangeChecksums(sums) => {
-                gossip.ranges(cx, table, outbox).on_checksums(cx, from, &sums)
-            }
+            Message::RangeChecksums(sums) => gossip.on_ranges(cx, table, outbox, from, &sums),
             Message::DigestRequest { node } => {
                 gossip.ranges(cx, table, outbox).narrow(cx, from, node, node)
             }

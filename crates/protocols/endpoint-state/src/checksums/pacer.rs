@@ -2,7 +2,7 @@
 //! round, and rarely while a recent update may still be propagating.
 
 use crate::config::Config;
-use bruit_proto::Time;
+use bruit_proto::{PeerId, Time};
 
 /// The number of rounds for which a steady flow of changes may put off the exchange.
 const MAX_POSTPONED_ROUNDS: u32 = 5;
@@ -32,6 +32,8 @@ pub(crate) struct Pacer {
     is_reversed: bool,
     /// The number of exchanges that have closely followed each other.
     repeats: u32,
+    /// The peer with which a large difference is being narrowed down, and until when.
+    partner: Option<(PeerId, Time)>,
 }
 
 impl Pacer {
@@ -70,6 +72,15 @@ impl Pacer {
     pub(crate) fn on_difference_found(&mut self, now: Time, config: &Config) {
         let max_delay = config.every * MAX_POSTPONED_ROUNDS;
         self.postponed_since.take_if(|since| now.since(*since) >= max_delay);
+    }
+
+    /// Leaves a large difference to `peer` for as long as there is between two exchanges.
+    pub(crate) fn set_partner(&mut self, now: Time, config: &Config, peer: Option<PeerId>) {
+        self.partner = peer.map(|peer| (peer, now + config.every / 2));
+    }
+
+    pub(crate) fn has_other_partner(&self, now: Time, peer: Option<PeerId>) -> bool {
+        self.partner.is_some_and(|(partner, until)| Some(partner) != peer && now < until)
     }
 
     fn is_propagating(&self, now: Time, config: &Config) -> bool {
