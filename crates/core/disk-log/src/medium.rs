@@ -163,6 +163,12 @@ pub struct Memory {
 }
 
 impl Memory {
+    /// Discards the unsynced bytes of the log.
+    pub fn lose_unsynced(&mut self) {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        self.log.iter_mut().for_each(|log| log.truncate(log.len() - unsynced));
+    }
+
     /// Cuts the unsynced bytes of the log short at random, and turns some of their sectors into
     /// zeros.
     pub fn cut_power(&mut self, rng: &mut Rng) {

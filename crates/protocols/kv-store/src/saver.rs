@@ -429,9 +429,9 @@ impl Saver {
     /// Records that the disk has been given a batch, and returns the position of its last change.
     pub(crate) fn begin(&mut self, batch: InFlight, receipt: Receipt) -> u64 {
         let position = batch.position;
-        if self.flushes().next().is_none()
-            && batch.flush == Flush::Later
+        if batch.flush == Flush::Later
             && mutant("unflushed batch counts as stored")
+            && self.flushes().next().is_none()
         {
             self.persisted = position;
             return position;

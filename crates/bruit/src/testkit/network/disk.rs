@@ -41,10 +41,7 @@ impl Stored {
     pub(super) fn lose_unsynced(&mut self) {
         self.files.clone_from(&self.synced_files);
         self.write_ahead.clear();
-        for memory in self.logs.values_mut() {
-            let unsynced = std::mem::take(&mut memory.unsynced);
-            memory.log.iter_mut().for_each(|log| log.truncate(log.len() - unsynced));
-        }
+        self.logs.values_mut().for_each(Memory::lose_unsynced);
     }
 
     fn apply(&mut self, operation: FileOperation) -> io::Result<()> {
