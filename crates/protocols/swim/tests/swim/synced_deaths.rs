@@ -59,6 +59,24 @@ fn paused_member_survives_the_report_of_its_death() {
     assert_eq!(deaths(&mut world, secs(15)), 0);
 }
 
+#[test]
+fn gossiped_verdict_among_many_suspects_waits_for_a_ping() {
+    let mut world = agents(70, 1);
+    let gossip = |world: &mut World<Swim>, update| {
+        let from = Origin { peer: Some(id(1)), path: Path::new(0, None) };
+        world.command(0, |swim, cx| swim.on_message(cx, from, Message::Update(update)));
+    };
+    // The suspects do not hear of their suspicions, as if their refutations were late.
+    world.partition(&[0]);
+    for peer in (2..11).map(id) {
+        gossip(&mut world, Update::Suspect { peer, incarnation: 0, accusers: vec![id(1)] });
+    }
+    world.run(Duration::from_millis(350));
+    world.heal();
+    gossip(&mut world, Update::Dead { peer: id(2), incarnation: 0, by: id(1) });
+    assert_eq!(deaths(&mut world, secs(2)), 0);
+}
+
 /// A partition, near whose end a node joins the larger side.
 #[derive(Clone, Copy, Debug)]
 struct Split {

@@ -21,9 +21,12 @@ use crate::view::suspicions::{Suspicion, Verdict};
 use crate::{Cx, Silence, Status};
 use bruit_proto::{Origin, PeerId, Time, mutant};
 
-/// With more suspects than this, refutations travel mainly by sync, so only a ping shows that a
-/// suspect is silent. The value spares clusters of up to 64 members that wait at each gossip hop.
-const MAX_GOSSIPED_SUSPECTS: usize = 64;
+/// In a cluster of this size, gossip carries every refutation in time.
+const SMALL_CLUSTER: u32 = 64;
+/// In a larger one, more suspects than this are the sign of a mass failure, of which one node may
+/// have seen only a part. Refutations then travel mainly by sync, so only a ping shows that a
+/// suspect is silent.
+const MAX_GOSSIPED_SUSPECTS: usize = 8;
 
 /// A received [`Update::Dead`](crate::Update::Dead).
 #[derive(Clone, Copy)]
@@ -157,8 +160,9 @@ fn is_confirmed(view: &mut View, death: Death, now: Time) -> bool {
     let Some(suspicion) = view.suspicions().at(peer, incarnation) else { return false };
     let since = suspicion.since();
     let timeout = view.timing().probe_timeout_for(peer);
-    let trusts_gossip =
-        death.is_credible(view, now) && view.suspicions().count() <= MAX_GOSSIPED_SUSPECTS;
+    let is_gossip_prompt = view.members().count() <= SMALL_CLUSTER
+        || view.suspicions().count() <= MAX_GOSSIPED_SUSPECTS;
+    let trusts_gossip = is_gossip_prompt && death.is_credible(view, now);
     let could_refute = suspicion.pinged().is_some_and(|at| at + timeout <= now)
         || (trusts_gossip && since + timeout <= now);
     let evidence = view.evidence(peer);
