@@ -16,8 +16,8 @@ pub(crate) enum Tokens {
     /// Generate a token for the HTTP API.
     ///
     /// Writes the token to a new file that only its owner can read, and prints the entry for the
-    /// agent's settings. The entry holds only the token's hash. The settings must also have
-    /// `http_auth = "require"`, above their first table.
+    /// agent's settings. The entry holds only the token's hash. The settings must also set
+    /// `http_auth`, usually to `"require"`, above their first table.
     #[command(after_long_help = EXAMPLE)]
     Generate {
         /// The name that the log and the history record.

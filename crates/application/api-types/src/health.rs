@@ -151,9 +151,8 @@ pub(crate) fn operations() -> Vec<Operation> {
             .id("get_readiness")
             .public()
             .summary(
-                "Readiness probe: passes if the agent is not leaving, has its key-value data, and \
-                 either is in contact with another member or has no seed that resolves to another \
-                 node.",
+                "Readiness probe: passes if the agent is not leaving, has found its cluster, and \
+                 has the data of all its features.",
             )
             .query::<ReadyQuery>()
             .text(&["text/plain"], "The agent is ready."),

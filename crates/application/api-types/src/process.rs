@@ -184,10 +184,7 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new("get", "/v1/access")
             .id("get_access")
             .public()
-            .summary(
-                "Get the caller's permissions. Without tokens, a TCP listener on a non-loopback \
-                 address is read-only.",
-            )
+            .summary("Get the caller's permissions.")
             .json::<Access>("The caller's permissions."),
         Operation::new("get", "/v1/config")
             .id("get_config")
