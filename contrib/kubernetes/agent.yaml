@@ -65,7 +65,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: bruit
-          image: localhost/bruit:0.8.0
+          image: localhost/bruit:0.9.0
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -32,7 +32,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: sweep
-          image: localhost/bruit:0.8.0-lab
+          image: localhost/bruit:0.9.0-lab
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:
@@ -87,7 +87,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: report
-          image: localhost/bruit:0.8.0-lab
+          image: localhost/bruit:0.9.0-lab
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

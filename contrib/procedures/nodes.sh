@@ -29,7 +29,7 @@ start_node() {
   "ipam": {"type": "host-local", "subnet": "${pod_subnet[$1]}"}}]}
 END
     on "$1" 'systemctl start containerd'
-    on m1 "docker save localhost/{pause:1,coredns:1,bruit:0.8.0} busybox:1.37 $curl_image" |
+    on m1 "docker save localhost/{pause:1,coredns:1,bruit:0.9.0} busybox:1.37 $curl_image" |
         on "$1" 'ctr --namespace k8s.io images import -'
 
     # The kubelet insists on these settings of the kernel, and on its log. It gets private files, so the host's stay as they are.

@@ -131,7 +131,7 @@ spec:
       initContainers:
         # `fsGroup` does not apply to a host path.
         - name: own-data
-          image: &image localhost/bruit:0.8.0
+          image: &image localhost/bruit:0.9.0
           command: [install, -d, -o, "65534", -g, "65534", -m, "750", /var/lib/bruit]
           securityContext:
             runAsUser: 0
