@@ -68,7 +68,12 @@ impl fmt::Display for NetworkFault {
         let peers = self.peers.join(", ");
         let advertised = list(&self.advertised);
         let others = if self.is_local { "the other members" } else { &peers };
-        let blocked = if self.is_local { "this node" } else { &peers };
+        // Beside members that use TCP, a blocked node has no proof that the fault is its own.
+        let blocked = match self.peers.len() {
+            _ if self.is_local => "this node".into(),
+            1 => peers.clone(),
+            _ => format!("this node, if the other members name it, and otherwise {peers},"),
+        };
         let protocols = if self.transport == Transport::Tcp { "TCP" } else { "UDP and TCP" };
         match self.kind {
             NetworkFaultKind::UdpBlocked if self.is_inbound_blocked => write!(
@@ -270,11 +275,16 @@ mod tests {
 
     #[test]
     fn the_remedy_for_blocked_udp_names_the_node_that_needs_tcp() {
-        for (is_local, expected) in [(true, "restart this node with"), (false, "restart b with")] {
+        let table: [(bool, &[&str], &str); 3] = [
+            (true, &["b"], "restart this node with"),
+            (false, &["b"], "restart b with"),
+            (false, &["b", "c"], "this node, if the other members name it, and otherwise b, c,"),
+        ];
+        for (is_local, peers, expected) in table {
             let fault = NetworkFault {
                 kind: NetworkFaultKind::UdpBlocked,
                 is_local,
-                peers: vec!["b".into()],
+                peers: peers.iter().copied().map(String::from).collect(),
                 advertised: Vec::new(),
                 transport: Transport::Udp,
                 is_inbound_blocked: false,
