@@ -11,7 +11,8 @@
 //! | until a peer has nothing more to send, if it is part of a backlog | concurrent events share a time, so the other rules do not show that a backlog is complete |
 //!
 //! The first three waits end early if the origin has nothing more to send, except for the
-//! predecessors of a young event. All end after [`MAX_ORDER_WAIT`].
+//! predecessors of a young event. All end after [`MAX_ORDER_WAIT`]. The events of other origins
+//! with lower times then leave first, again except for a young one that lacks its predecessor.
 
 use crate::config::Config;
 use crate::id::{EventId, Stamp};
@@ -45,6 +46,8 @@ struct Queue {
     events: BTreeMap<Stamp, Waiting>,
     /// The origin has no missing event below this stamp to send.
     complete_to: Option<Stamp>,
+    /// The last of its events whose wait has ended.
+    expired_to: Option<Stamp>,
 }
 
 /// An event that leaves the queue.
@@ -62,7 +65,7 @@ pub(crate) struct Order {
     /// The waiting events in the order of arrival, each with the end of its wait. May include some
     /// that have left.
     deadlines: VecDeque<(Time, Stamp)>,
-    /// The events up to this stamp wait no longer.
+    /// The last event of any origin whose wait has ended.
     expired_to: Option<Stamp>,
     /// For each origin, the event that was sent last among those that have left the queue.
     latest: BTreeMap<PeerId, (Moment, Stamp)>,
@@ -147,6 +150,9 @@ impl Order {
                     return;
                 }
                 self.expired_to = self.expired_to.max(Some(stamp));
+                if let Some(queue) = self.queues.get_mut(&stamp.id.origin) {
+                    queue.expired_to = queue.expired_to.max(Some(stamp));
+                }
             }
             self.deadlines.pop_front();
         }
@@ -160,6 +166,7 @@ impl Order {
         };
         let queue = self.queues.get_mut(&stamp.id.origin)?;
         let stored = queue.events.remove(&stamp)?.stored;
+        queue.expired_to.take_if(|expired| *expired == stamp);
         self.heads.remove(&stamp);
         match queue.events.keys().next() {
             Some(next) => _ = self.heads.insert(*next),
@@ -179,9 +186,6 @@ impl Order {
 
     fn find_ready(&self, ledger: &Ledger, is_under_load: bool) -> Option<Stamp> {
         for stamp in &self.heads {
-            if Some(*stamp) <= self.expired_to {
-                return Some(*stamp);
-            }
             let queue = &self.queues[&stamp.id.origin];
             let catch_up = queue.events[stamp].catch_up;
             let has_lower_times = stamp.ltime <= self.frontier.saturating_add(1);
@@ -195,6 +199,12 @@ impl Order {
                 // before a young event may still be on their way.
                 None => !is_old && serials_since_start(stamp) > Some(1),
             };
+            if Some(*stamp) <= self.expired_to {
+                if Some(*stamp) <= queue.expired_to || is_old || !lacks_predecessor {
+                    return Some(*stamp);
+                }
+                continue;
+            }
             let ignores_times = is_under_load && catch_up.is_none() && serials.is_some();
             let has_no_gap = !lacks_predecessor && (has_lower_times || ignores_times);
             // The event may be from an earlier process of the origin. The current one has then got

@@ -78,6 +78,23 @@ fn wait_is_bounded_and_the_missing_event_is_then_marked_as_late() {
     assert_eq!(late_events(&cluster, 3, &delivered), ["v1"]);
 }
 
+#[test]
+fn expiry_of_another_senders_wait_does_not_end_that_of_a_young_event() {
+    let mut cluster = with_isolated_receiver();
+    cluster.run(1);
+    for name in ["w1", "w2"] {
+        cluster.publish(2, name);
+    }
+    cluster.run(1);
+    relay(&mut cluster, "w2");
+    cluster.net.run(MAX_ORDER_WAIT - Duration::from_millis(100));
+    relay(&mut cluster, "v2");
+    cluster.net.run(Duration::from_millis(200));
+    assert_eq!(cluster.delivered(3), ["w2"]);
+    relay(&mut cluster, "v1");
+    assert_eq!(cluster.delivered(3), ["v1", "v2"]);
+}
+
 /// The backlog holds events of more processes of the sender than the receiver remembers.
 #[test]
 fn late_event_is_marked_after_a_backlog_of_many_earlier_processes() {
