@@ -7,7 +7,8 @@ use bruit_stacks::Message;
 use bruit_stacks::swim::{self, Update};
 use std::ops::Range;
 
-const LOST: Range<u32> = 70..100;
+/// With more suspects, a node pings each before it accepts its death.
+const LOST: Range<u32> = 92..100;
 
 /// Passes node 0 an update about each lost member, as in one packet of node 1.
 fn receive(cluster: &mut Cluster, update: fn(PeerId) -> Update) {
