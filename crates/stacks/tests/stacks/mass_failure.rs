@@ -7,8 +7,7 @@ use bruit_stacks::Message;
 use bruit_stacks::swim::{self, Update};
 use std::ops::Range;
 
-/// With more suspects, a node pings each before it accepts its death.
-const LOST: Range<u32> = 92..100;
+const LOST: Range<u32> = 70..100;
 
 /// Passes node 0 an update about each lost member, as in one packet of node 1.
 fn receive(cluster: &mut Cluster, update: fn(PeerId) -> Update) {
@@ -28,6 +27,8 @@ fn deaths_of_one_packet_make_one_new_catalog() {
         cluster.unplug(i);
     }
     receive(&mut cluster, |peer| Update::Suspect { peer, incarnation: 0, accusers: vec![id(1)] });
+    // Among so many suspects, a death needs a ping. A suspect's verdict causes only that.
+    receive(&mut cluster, |peer| Update::Dead { peer, incarnation: 0, by: id(LOST.start) });
     cluster.run(400 * MS);
     let before = cluster.protocol(0).catalog().unwrap().version();
     receive(&mut cluster, |peer| Update::Dead { peer, incarnation: 0, by: id(1) });
