@@ -5,7 +5,8 @@
 //! has none, or the wait times out. The node that waits asks, so a lost answer is requested again,
 //! and nothing is sent while no member is awaited.
 //!
-//! Only faulty members run into the timeout.
+//! Only faulty members run into the timeout. If most members are silent, the fault may be this
+//! node's own, so it keeps waiting.
 
 pub(crate) mod endpoint;
 #[cfg(test)]
@@ -78,8 +79,9 @@ pub(crate) trait Sources {
     fn is_searching(&self) -> bool;
     /// Returns whether the node has peers, and is neither searching nor cut off.
     fn has_joined(&self) -> bool;
-    /// Returns whether this node's own network works, so that silence can be blamed on a member.
-    fn is_connected(&self) -> bool;
+    /// Returns whether this node's own network works although it awaits this many members, so that
+    /// their silence can be blamed on them.
+    fn is_connected(&self, awaited: usize) -> bool;
     /// Returns when and whom this node asks, so that a large cluster does not ask a joiner all at
     /// once.
     fn stagger(&self) -> Stagger;
@@ -294,6 +296,7 @@ impl Arrivals {
     /// member also counts for the others, unless that member came up long after them.
     fn measure_silence(&mut self, sources: &impl Sources, progress: Option<Time>, now: Time) {
         let last_scan = std::mem::replace(&mut self.last_scan, now);
+        let awaited = self.awaited.len();
         self.awaited.retain(|peer, wait| {
             if sources.is_searching()
                 || progress.is_some_and(|since| since <= wait.since + STATE_TIMEOUT)
@@ -303,7 +306,7 @@ impl Arrivals {
             }
             // After a longer gap, this node may have been paused.
             wait.silence += now.since(last_scan.max(wait.since)).min(MAX_ROUND_INTERVAL);
-            let is_overdue = wait.silence >= STATE_TIMEOUT && sources.is_connected();
+            let is_overdue = wait.silence >= STATE_TIMEOUT && sources.is_connected(awaited);
             if is_overdue && let Some(Evidence { session, .. }) = sources.evidence(*peer) {
                 self.verdicts.insert(*peer, Verdict { session, arrival: Arrival::Overdue });
             }

@@ -31,7 +31,7 @@ impl Sources for View {
         self.has_joined
     }
 
-    fn is_connected(&self) -> bool {
+    fn is_connected(&self, _: usize) -> bool {
         self.is_connected
     }
 

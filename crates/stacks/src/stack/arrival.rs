@@ -43,8 +43,10 @@ impl Sources for Parts<'_> {
         self.lifecycle.status().wait.is_none() && !self.is_searching() && !self.swim.is_empty()
     }
 
-    fn is_connected(&self) -> bool {
-        self.swim.health() == 0
+    fn is_connected(&self, awaited: usize) -> bool {
+        // Probes are small, so they pass a path that drops the packets with state.
+        2 * awaited <= self.swim.len() as usize
+            && self.swim.health() == 0
             && !self.swim.is_isolated()
             && self.swim.diagnostics().unreachable().is_none()
     }

@@ -2,7 +2,7 @@
 //! members.
 
 use crate::effort;
-use crate::fixtures::web;
+use crate::fixtures::{services, web};
 use bruit_cluster::{Cluster, MS, Process, SECOND, id, lossy_udp};
 use bruit_proto::{Duration, Wire};
 use bruit_sim::Direction;
@@ -103,6 +103,22 @@ fn a_member_that_never_answers_is_awaited_until_the_timeout() {
     let elapsed = restart(&mut cluster);
     assert!((10 * SECOND..13 * SECOND).contains(&elapsed), "{elapsed:?}");
     assert!(!is_asked(&mut cluster, 30 * SECOND));
+}
+
+#[test]
+fn an_agent_that_receives_no_state_lists_no_services() {
+    let agent = |process: Process| {
+        process.agent(|parts| parts.services = Some(ServicesPart::new(services(8))))
+    };
+    let mut cluster = Cluster::builder(4).seed(1).nodes(agent).settled();
+    cluster.set_path_mtu(1, 1_000);
+    cluster.restart(1);
+    let has_list = |cluster: &mut Cluster| cluster.protocol(1).catalog().is_ok();
+    assert_eq!(cluster.poll(100 * MS, 60 * SECOND, has_list), None);
+    assert_eq!(cluster.protocol(1).swim().members().filter(|it| it.is_live()).count(), 4);
+    cluster.heal();
+    cluster.poll(10 * MS, 30 * SECOND, has_list).expect("the agent lists services");
+    assert!(cluster.lists(1, "web", 0));
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl Feature for LifecycleFeature {
                 }
                 (None, _) => {
                     "the state of some members has not arrived; this ends within seconds unless \
-                     the check `reachable` fails"
+                     the check `reachable` or `progress` fails"
                 }
             };
             report.unready.contains(&reason).then(|| format!("{subject}: {cause}"))
@@ -109,7 +109,7 @@ impl Feature for LifecycleFeature {
         }
         let lacks_events = report.unready.contains(&Unready::Events).then(|| {
             "no member has told the agent yet which events precede its join; this ends within \
-             seconds unless the check `reachable` fails"
+             seconds unless the check `reachable` or `progress` fails"
                 .to_owned()
         });
         health.require(
