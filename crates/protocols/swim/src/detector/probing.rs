@@ -249,13 +249,13 @@ impl Detector {
         if pace.has_changed {
             self.follow_timing(cx, view);
         }
-        // The delay may concern only some members, or be over. The nearest one shows at once
+        // The delay may concern only some members, or be over. The promptest one shows at once
         // whether it does.
         if pace.is_surprising && !view.is_leaving() {
-            let nearest = nearest_member(view).unwrap_or(peer);
+            let promptest = promptest_member(view).unwrap_or(peer);
             let seq = pings.next();
-            view.ping(cx, nearest, seq);
-            pings.time(nearest, seq, cx.now);
+            view.ping(cx, promptest, seq);
+            pings.time(promptest, seq, cx.now);
         }
     }
 
@@ -270,7 +270,7 @@ impl Detector {
 
 /// Returns the member that is most likely to answer promptly: the last that did, or else the least
 /// slow. An old round trip may precede the queue, however short it was.
-fn nearest_member(view: &View) -> Option<PeerId> {
+fn promptest_member(view: &View) -> Option<PeerId> {
     let alive = view.members().iter_overrides().filter(|member| member.status == Status::Alive);
     let ranks = alive.filter_map(|member| {
         let (round_trip, measured) = member.rtt()?;

@@ -7,7 +7,7 @@
 //!
 //! So each probe measures a round trip, even if its ack arrives after the probe has failed. The
 //! estimate is the smaller of the last two samples: one prompt ack resets it. A slow ack is
-//! followed by a ping to the nearest member, so the estimate rises only if the whole network is
+//! followed by a ping to the promptest member, so the estimate rises only if the whole network is
 //! slow, and not for a slow site. While 1.5 times the estimate exceeds the probe timeout, every
 //! timeout and interval is multiplied by the excess. Failure detection then behaves as on a fast
 //! network, only slower, and its traffic falls by the same factor.
@@ -27,8 +27,8 @@ const UNIT: u32 = 1_000;
 /// The largest slowdown. On a LAN the probe period is then 16 s, so a node notices the end of an
 /// overload within that time.
 const MAX_SLOWDOWN: u32 = 16 * UNIT;
-/// A round trip that would multiply the slowdown by this is checked against the nearest member. On
-/// a LAN that starts at 600 ms, which is more than distance alone explains.
+/// A round trip that would multiply the slowdown by this is checked against the promptest member.
+/// On a LAN that starts at 600 ms, which is more than distance alone explains.
 const RECHECK_FACTOR: u32 = 3;
 /// Longer round trips count as this. They are more likely due to a pause than to a queue.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_secs(5);
