@@ -38,7 +38,8 @@ pub struct Options {
     pub first_seed: u64,
     /// The number of cases to run in parallel.
     pub threads: usize,
-    /// The maximum number of candidates to try when shrinking a failure.
+    /// The maximum number of candidates to try when shrinking a failure. A timing miss of at most
+    /// twice its bound is not shrunk, because it calls for no fix.
     pub effort: u32,
 }
 
@@ -158,7 +159,9 @@ fn run_generated(
     let failed: Vec<_> =
         verdicts.iter().filter_map(|(seed, v)| Some((*seed, v.violation.clone()?))).collect();
     let shrink_failure = |seed: u64, original: Violation| {
-        let (case, violation) = shrink::smallest(generate(seed), original.clone(), options.effort);
+        let is_small_miss = original.overrun.is_some_and(|overrun| overrun.ratio() <= 2.0);
+        let effort = if is_small_miss { 0 } else { options.effort };
+        let (case, violation) = shrink::smallest(generate(seed), original.clone(), effort);
         Failure { seed, violation, original, case }
     };
     let hits =

@@ -31,8 +31,8 @@ const LINKS_HELP: &str = "With a topology, print the number of messages on every
 pub(crate) enum Lab {
     /// Check the invariants of complete nodes under random faults.
     ///
-    /// Each failing case is minimised and written to a file for `bruit lab replay`. Exits 1 if a
-    /// case violates an invariant.
+    /// Each failing case is written to a file for `bruit lab replay`. Exits 1 if a case violates
+    /// an invariant.
     Check(CheckOptions),
     /// Replay a case from `lab check`, or a run from a sweep.
     Replay(ReplayOptions),

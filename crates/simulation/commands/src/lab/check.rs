@@ -73,7 +73,7 @@ fn print_report(options: &CheckOptions, report: &Report, format: Format) -> Resu
         let file = write(case, &format!("bruit-case-{seed}.json"))?;
         if format == Format::Text {
             println!(
-                "seed {seed}, minimised to {} actions: {violation}\n  bruit lab replay {file}",
+                "seed {seed}, with {} actions: {violation}\n  bruit lab replay {file}",
                 case.script.len()
             );
         }
