@@ -4,8 +4,8 @@
 //! * `<!-- test COMMANDS -->` comments, on one line or several, add waits and assertions to that
 //!   script, which the reader does not see. One that begins with `|` or `>` continues the command
 //!   before it, as in `<!-- test | grep alive -->`.
-//! * `console` blocks contain `$ COMMAND` lines and their exact output. `UPDATE_PAGES=1`
-//!   regenerates the output.
+//! * `console` blocks contain `$ COMMAND` lines and their exact output, in which a line `...`
+//!   stands for omitted lines. `UPDATE_PAGES=1` replaces an outdated output with the whole new one.
 //! * `toml` blocks must be valid agent settings.
 //! * `sh no_run` blocks are skipped, because they install or build something or need another
 //!   machine.
@@ -165,16 +165,36 @@ fn page(name: &str, number: u32) {
         blocks(&text, "console").into_iter().map(|(at, block)| (at, block.into())).collect();
     for (line, block) in consoles {
         let actual = sandbox.run_console(&block);
-        if std::env::var_os(UPDATE).is_some() {
+        if !is_excerpt(&block, &actual) {
+            assert!(
+                std::env::var_os(UPDATE).is_some(),
+                "{name}:{line} has different output; {UPDATE}=1 updates the page:\n{actual}"
+            );
             text = text.replace(&block, &actual);
         }
-        assert!(
-            text.contains(&actual),
-            "{name}:{line} has different output; {UPDATE}=1 updates the page:\n{actual}"
-        );
     }
     if std::env::var_os(UPDATE).is_some() {
         std::fs::write(&file, text).expect("the page");
+    }
+}
+
+/// Returns whether `shown` equals `output`, apart from the lines that each `...` stands for.
+fn is_excerpt(shown: &str, output: &str) -> bool {
+    let Some((start, rest)) = shown.split_once("\n...\n") else { return shown == output };
+    let omitted = output.strip_prefix(start).and_then(|output| output.strip_prefix('\n'));
+    omitted.is_some_and(|omitted| {
+        omitted.match_indices('\n').any(|(end, _)| is_excerpt(rest, &omitted[end + 1..]))
+    })
+}
+
+#[test]
+fn an_excerpt_omits_only_whole_lines() {
+    let output = "a\nb\nc\nd\n";
+    for shown in [output, "a\n...\nd\n", "a\n...\n", "a\n...\nc\n...\n"] {
+        assert!(is_excerpt(shown, output), "{shown}");
+    }
+    for shown in ["a\nb\n", "b\n...\n", "a\n...\nc\n", "a\n...\nb\nc\nd\n"] {
+        assert!(!is_excerpt(shown, output), "{shown}");
     }
 }
 

@@ -24,8 +24,8 @@
 //! 4. Second and third owners are chosen by the same rule, from zones that the slot does not use
 //!    yet.
 //!
-//! `docs/ring.md` specifies the algorithm for implementations in other languages, with test
-//! vectors.
+//! `docs/internals/ring.md` specifies the algorithm for implementations in other languages, with
+//! test vectors.
 
 pub mod agreement;
 mod balance;

@@ -1,5 +1,5 @@
 //! Compares the ring with a literal implementation of the specification in
-//! `docs/ring.md`, and tests its properties.
+//! `docs/internals/ring.md`, and tests its properties.
 
 use bruit_proto::{PeerId, mix};
 use bruit_ring::{BALANCED_OWNERS, Ring, SLOTS, slot};

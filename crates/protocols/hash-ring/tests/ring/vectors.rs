@@ -1,4 +1,4 @@
-//! Checks the test vectors that `docs/ring.md` provides for implementations in other languages.
+//! Checks the test vectors that `docs/internals/ring.md` provides for other implementations.
 
 use bruit_proto::PeerId;
 use bruit_ring::{Ring, slot};
@@ -15,6 +15,6 @@ fn documented_vectors_match_the_ring() {
     };
     let rows: String = ["user-17", "user-18", "room/42", "clé"].map(row).concat();
     let version = format!("The version is `{:016x}`.", ring.hash());
-    let page = include_str!("../../../../../docs/ring.md");
+    let page = include_str!("../../../../../docs/internals/ring.md");
     assert!(page.contains(&rows) && page.contains(&version), "{rows}\n{version}");
 }
