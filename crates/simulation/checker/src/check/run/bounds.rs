@@ -145,6 +145,10 @@ impl Run<'_> {
     pub(super) fn check_traffic(&mut self) -> Result<(), Violation> {
         let recent =
             self.cluster.now().saturating_sub(2 * Duration::from_millis(TRAFFIC_WINDOW_MS));
+        // Each new process fetches the events of its window, and all may ask the same peer.
+        let new_processes = self.processes.iter().flatten().filter(|it| it.since >= recent).count();
+        let refills = new_processes as u64 * self.event_log.sent_since(Duration::ZERO) * 1_000
+            / TRAFFIC_WINDOW_MS;
         for i in 0..self.cluster.len() {
             // Allow extra traffic for each recent event or write, which is relayed, acknowledged
             // and repaired. With direct mail one node does all of that. The allowance extends back
@@ -168,7 +172,7 @@ impl Run<'_> {
             let bytes = spent.bytes() * 1_000 / TRAFFIC_WINDOW_MS;
             self.peak_packet_rate = self.peak_packet_rate.max(packets);
             let max_packets = MAX_PACKETS_PER_S + copies;
-            let max_bytes = MAX_BYTES_PER_S + copies * MAX_EVENT_PACKET_BYTES + values;
+            let max_bytes = MAX_BYTES_PER_S + (copies + refills) * MAX_EVENT_PACKET_BYTES + values;
             if (packets > MAX_PACKETS_PER_S || bytes > MAX_BYTES_PER_S)
                 && !self.excuses.grant(Excuse::Load, packets <= max_packets && bytes <= max_bytes)
             {

@@ -282,8 +282,11 @@ impl Run<'_> {
     /// size is bounded (K6).
     pub(super) fn check_replica_size(&self, node: u32) -> Result<(), Violation> {
         let Some(kv) = self.kv(node) else { return Ok(()) };
-        let result = self.clients.watchers[node as usize].check_matches(kv.table());
-        result.map_err(|(invariant, message)| self.violation(invariant, Some(node), message))?;
+        // A write is reported in the next turn, which a paused or overloaded node has yet to run.
+        if self.can_act(node) && self.cluster.now() > self.slow[node as usize].1 {
+            let result = self.clients.watchers[node as usize].check_matches(kv.table());
+            result.map_err(|(invariant, text)| self.violation(invariant, Some(node), text))?;
+        }
         let base = kv.table();
         let keys = self.clients.model.keys();
         let waiting = self.clients.model.waiting();
