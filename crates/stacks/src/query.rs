@@ -1,5 +1,4 @@
-//! The types of queries. [`Stack::with_queries`](crate::Stack::with_queries) adds them to a
-//! stack.
+//! The types of queries. [`Parts::queries`](crate::parts::Parts::queries) adds them to a stack.
 
 pub use bruit_query::{
     ANSWER_GRACE, Answer, Cause, Counters, DEFAULT_TIMEOUT, Deadline, InvalidQuery, MAX_NAME,

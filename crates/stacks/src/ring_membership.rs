@@ -143,7 +143,7 @@ impl Stack {
     /// Publishes this node's ring status and returns it. `Leaving` becomes `Left` if the node owns
     /// no slots.
     ///
-    /// A node that was built [with a ring](Stack::with_ring) uses
+    /// A node that was built [with a ring](crate::parts::Parts::ring) uses
     /// [`command_ring`](Stack::command_ring) instead.
     ///
     /// # Errors

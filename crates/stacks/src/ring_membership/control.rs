@@ -132,7 +132,7 @@ impl Stack {
     /// status is then unchanged.
     ///
     /// # Panics
-    /// Panics if the node was not built [with a ring](Stack::with_ring).
+    /// Panics if the node was not built [with a ring](crate::parts::Parts::ring).
     pub fn command_ring(
         &mut self,
         cx: Cx<'_, '_>,

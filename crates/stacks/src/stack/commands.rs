@@ -160,7 +160,7 @@ impl Stack {
     }
 
     /// Sends a direct message with [`Unicast::send`](bruit_unicast::Unicast::send). Returns `None`
-    /// if the stack has no [mailbox](Stack::with_mailbox).
+    /// if the stack has no [mailbox](crate::parts::Parts::mailbox).
     pub fn send(
         &mut self,
         cx: Cx<'_, '_>,
