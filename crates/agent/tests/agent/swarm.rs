@@ -76,7 +76,7 @@ fn full_campaign_passes() {
     let report: Value = serde_json::from_slice(&out.stdout).expect("a report");
     assert_eq!(report["cases"], 460);
     let failures = report["failures"].as_array().unwrap();
-    assert_eq!(Vec::from_iter(failures.iter().filter(|it| !is_recorded_miss(it))), [&json!(0); 0]);
+    assert!(failures.iter().all(is_recorded_miss), "{failures:#?}");
     assert!(report["marks"].as_object().unwrap().values().all(|cases| cases != 0), "{report}");
 }
 
